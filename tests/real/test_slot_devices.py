@@ -15,7 +15,6 @@ from fleet.release import CHUNK_BYTES, ReleaseError
 from runners import boot, loader, loader_slots
 from runners.slots import Slots
 
-from ..waiting import wait_until
 from .test_slots import check_every_cut, image, launched, offer, started, update
 
 DEVICE_BYTES = 8 * 1024 * 1024
@@ -147,13 +146,16 @@ def test_a_device_takes_what_fits_and_what_is_for_it(tmp_path: Path, devices: di
         place.write(offer(place, tmp_path / "1.ext4", "5", 5))
 
 
-def run_losetup(*words: str) -> str:
-    return subprocess.run(["losetup", *words], capture_output=True, text=True, check=True).stdout
-
-
+@pytest.mark.parametrize(("damaged", "expected"), [(False, "B"), (True, "A")])
 @pytest.mark.parametrize("on_device", [True, False])
-def test_the_launcher_starts_what_is_in_a_file_system(tmp_path: Path, devices: dict[str, str], on_device: bool) -> None:
-    """Mounted read-only, from a device or from a file in a directory; one that cannot be mounted is not started, the other is."""
+def test_the_launcher_starts_what_is_in_a_file_system(
+    tmp_path: Path, devices: dict[str, str], on_device: bool, damaged: bool, expected: str
+) -> None:
+    """Mounted read-only, from a device or a file; if the active slot cannot be mounted, the other one is started.
+
+    The slot is damaged before it is ever mounted: a mount lives on in every mount namespace that another test
+    creates meanwhile, and keeps its device busy.
+    """
     home = tmp_path / "home"
     place = Slots(home, devices if on_device else {})
     marker = tmp_path / "marker"
@@ -166,21 +168,16 @@ def test_the_launcher_starts_what_is_in_a_file_system(tmp_path: Path, devices: d
             int(version),
         )
         update(place, made, True)
-    assert launched(home) == ["B"]
-    assert marker.read_text() == f"2 {place.folder / 'B.mounted'}\n"
+    if damaged:
+        target = place.record().slots["B"].source
+        os.chmod(target, 0o644)
+        restore(target, bytes(65536))
+    assert launched(home) == [expected]
+    record, root = place.record(), place.folder / f"{expected}.mounted"
+    assert marker.read_text() == f"{1 if damaged else 2} {root}\n"
+    assert (record.active, record.slots["B"].state) == (expected, "unreadable" if damaged else "ok")
     with pytest.raises(OSError, match="[Rr]ead-only"):
-        (place.folder / "B.mounted" / "x").touch()
-    subprocess.run(["umount", str(place.folder / "B.mounted")], check=True)
-    target = devices["B"] if on_device else str(place.folder / "B" / "image")
-    if not on_device:  # the kernel releases the loop device of the mount a little later, with what it has cached
-        wait_until("the file to be released", lambda: not run_losetup("-j", target))
-    os.chmod(target, 0o644)
-    with open(target, "r+b") as file:
-        file.write(b"\0" * 65536)
-    assert launched(home) == ["A"], "what was good before is started"
-    assert marker.read_text().splitlines()[-1] == f"1 {place.folder / 'A.mounted'}"
-    record = place.record()
-    assert (record.active, record.slots["B"].state) == ("A", "unreadable")
+        (root / "x").touch()
 
 
 def test_one_on_trial_that_cannot_be_mounted_is_given_up_at_once(tmp_path: Path, devices: dict[str, str]) -> None:
