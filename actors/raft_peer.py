@@ -79,6 +79,11 @@ DISK_STALL_S = 1.0
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
 SAVE_S = 5.0
+#: The election timeout lasts so many round trips, which covers TCP's retransmissions.  Its limit (seconds) lets an
+#: election end before machines lose their leases.
+ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5
+#: Seconds between two measurements of the round trips.
+MEASURE_S = 1.0
 #: Error codes of the leader that a follower returns unchanged.
 REFUSALS = ("config_busy", "not_caught_up", "missing", "config_change", "no_space", "overloaded", CORRUPT)
 
@@ -120,7 +125,7 @@ class RaftPeer(Actor):
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
         self._is_pumping = False
-        self._last_tick = 0.0
+        self._last_tick = self._measured_at = 0.0
         self._transferred_at = 0.0  # when a slow disk last made this peer transfer leadership
         self._connected: Config | None = None
         self._published: tuple[str, int] | None = None
@@ -200,10 +205,22 @@ class RaftPeer(Actor):
             self.membership.tick(now)
         self.expiry.tick(gap)
         self._check_disk(now)
+        self._follow_round_trip(now)
         self.proposals.fail_overdue(now)
         self.reads.fail_overdue(now)
         self.snapshots.abandon_idle(now)
         self.kick()
+
+    def _follow_round_trip(self, now: float) -> None:
+        """Adapt the election timeout to the leader's distance; the leader and candidates take the farthest voter."""
+        if now - self._measured_at < MEASURE_S:
+            return
+        self._measured_at = now
+        raft = self.replica.raft
+        peers = {raft.leader} if raft.leader and not self.replica.leads else raft.config.hosts - {raft.id}
+        round_trip = max(map(self._ports.net.round_trip_s, peers), default=0.0)
+        seconds = min(ELECTION_ROUND_TRIPS * round_trip, ELECTION_S_MAX)
+        raft.set_election_ticks(round(seconds / self.replica.settings.tick_s))
 
     def _check_disk(self, now: float) -> None:
         """Transfer leadership when this disk stalls and those of a quorum do not."""

@@ -65,6 +65,7 @@ class Raft:
         self.term, self.vote = hard_state
         self.settings = settings or Settings()
         self.settings.validate()
+        self.election_ticks = self.settings.election_ticks
         self._draw = draw
         self.role = Role.FOLLOWER
         self.leader = ""
@@ -106,13 +107,22 @@ class Raft:
         elif self._elapsed >= self._timeout and self.config.may_lead(self.id):
             self._campaign(pre=True)
 
+    def set_election_ticks(self, ticks: int) -> None:
+        """Adapt the election timeout to the network; it is never shorter than that of the settings."""
+        ticks = max(ticks, self.settings.election_ticks)
+        change = ticks - self.election_ticks
+        if self.role is not Role.LEADER and self._elapsed >= self.election_ticks:
+            self._elapsed += change  # a leader that was given up stays so
+        self._timeout += change
+        self.election_ticks = ticks
+
     def unreachable(self, peer: str) -> None:
         """The link to ``peer`` was lost: if it leads, start an election soon, not after the whole timeout.
 
         Peers that still hear from the leader refuse the pre-vote, so one broken link does not depose it.
         """
         if self.role is Role.FOLLOWER and peer == self.leader:
-            self._elapsed = max(self._elapsed, self.settings.election_ticks)
+            self._elapsed = max(self._elapsed, self.election_ticks)
             self._timeout = self._elapsed + 1 + self._draw(self.settings.lost_link_ticks)
 
     def step(self, m: Message) -> None:
@@ -170,7 +180,7 @@ class Raft:
     @property
     def hears_leader(self) -> bool:
         """Whether this peer leads, or has recently heard from a leader."""
-        return bool(self.leader) and (self.role is Role.LEADER or self._elapsed < self.settings.election_ticks)
+        return bool(self.leader) and (self.role is Role.LEADER or self._elapsed < self.election_ticks)
 
     def config_at(self, index: int) -> Config:
         """The configuration at an index, for a snapshot up to there."""
@@ -300,7 +310,7 @@ class Raft:
     def _tick_leader(self) -> None:
         self._heartbeat_elapsed += 1
         self._leave_joint()
-        if self._elapsed >= self.settings.election_ticks:
+        if self._elapsed >= self.election_ticks:
             self._elapsed = 0
             self._transfer_to = ""
             active = {p for p, progress in self.progress.items() if progress.active}
@@ -349,7 +359,7 @@ class Raft:
         self.leader = ""
         self._elapsed = 0
         self._heartbeat_elapsed = 0
-        self._timeout = self.settings.election_ticks + self._draw(self.settings.election_ticks)
+        self._timeout = self.election_ticks + self._draw(self.settings.election_ticks)
         self._votes = {}
         self._transfer_to = ""
         self._uncommitted_bytes = 0
@@ -369,7 +379,7 @@ class Raft:
         term = self.term + 1
         if pre:
             self._elapsed = 0
-            self._timeout = self.settings.election_ticks + self._draw(self.settings.election_ticks)
+            self._timeout = self.election_ticks + self._draw(self.settings.election_ticks)
             self.role = Role.PRE_CANDIDATE
             self.leader = ""
             self._votes = {}

@@ -85,6 +85,9 @@ class Net(Protocol):
     def set_peers(self, addresses: dict[str, str]) -> None:
         """Machines to keep links to, by id, with their transport addresses."""
 
+    def round_trip_s(self, machine: str) -> float:
+        """The measured round trip to a machine; 0 if it is not known."""
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Where incoming frames go: ``on_frame(machine, frame)``."""
 

@@ -374,6 +374,9 @@ class SimNet(Net):
     def set_peers(self, addresses: dict[str, str]) -> None:
         self._peers = dict(addresses)
 
+    def round_trip_s(self, machine: str) -> float:
+        return self._machine.world.faults.delay_s_max  # twice the mean delay
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         self._on_frame = on_frame
 

@@ -36,6 +36,7 @@ CATALOGUE = {
         Metric("gauge", "argosy_raft_commit_index", "Index of the last committed entry."),
         Metric("gauge", "argosy_raft_applied_index", "Index of the last applied entry."),
         Metric("counter", "argosy_raft_elections", "Elections in which this voter was a candidate."),
+        Metric("gauge", "argosy_raft_election_timeout_seconds", "The election timeout; it follows the round trip."),
         Metric("counter", "argosy_raft_leader_changes", "Changes of the leader that this voter has seen."),
         Metric("counter", "argosy_raft_proposals", "Proposals by outcome.", ("outcome",)),
         Metric("gauge", "argosy_raft_proposals_pending", "Proposals without an outcome yet."),

@@ -355,6 +355,12 @@ class TcpNet:
                 if (machine, lane) not in self._peers:
                     self._peers[machine, lane] = _Peer(self, machine, address, lane)
 
+    def round_trip_s(self, machine: str) -> float:
+        """The round trip of the control link to a machine; 0 if there is none."""
+        peer = self._peers.get((machine, CONTROL))
+        link = peer.link if peer is not None and peer.link is not None else self._callers.get((machine, CONTROL))
+        return (link.round_trip_s() if link is not None else None) or 0.0
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Set what receives incoming frames."""
         self._on_frame = on_frame

@@ -28,6 +28,7 @@ def _raft(replica: Replica, pending: int) -> Iterator[Sample]:
     yield Sample("argosy_raft_commit_index", raft.log.commit)
     yield Sample("argosy_raft_applied_index", raft.log.applied)
     yield Sample("argosy_raft_elections", raft.elections)
+    yield Sample("argosy_raft_election_timeout_seconds", raft.election_ticks * replica.settings.tick_s)
     yield Sample("argosy_raft_leader_changes", counters.leader_changes)
     yield Sample("argosy_raft_proposals", counters.proposals_committed, ("committed",))
     yield Sample("argosy_raft_proposals", counters.proposals_failed, ("failed",))

@@ -12,6 +12,7 @@ from .peers import Cluster
 def far_apart(cluster: Cluster, one_way_s: float) -> None:
     """Let every frame take so long, and up to a tenth longer."""
     world = cluster.world
+    world.faults.delay_s_max = 2 * one_way_s  # what hosts measure
 
     def carry(source: SimMachine, target: str, lane: int, frame: bytes) -> None:
         key = source.name, target, lane
@@ -40,3 +41,19 @@ def test_distance_elects_no_needless_leader(round_trip_ms: int) -> None:
             assert answer.error is None
             assert world.now - begun < 2 * one_way_s * 1.3 + 0.05
         assert {cluster.raft(name).term for name in "abc"} == {term}
+
+
+@pytest.mark.parametrize(("round_trip_ms", "keeps_leader"), [(1, False), (150, True)])
+def test_the_election_timeout_follows_the_round_trip(round_trip_ms: int, keeps_leader: bool) -> None:
+    """Over a long distance, 1.2 s of silence are a few retransmissions; in one data centre, the leader has failed."""
+    cluster = Cluster("abc")
+    far_apart(cluster, round_trip_ms / 2000)
+    with cluster.world as world:
+        world.run(10.0)
+        leader = cluster.leader()
+        term = cluster.raft(leader).term
+        world.cut.update((leader, other) for other in "abc")
+        world.run(1.2)
+        world.cut.clear()
+        world.run(5.0)
+        assert (cluster.raft(leader).term == term) == keeps_leader
