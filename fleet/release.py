@@ -12,7 +12,8 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeVar
+from itertools import accumulate
+from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
 from cryptography.exceptions import InvalidSignature
@@ -21,7 +22,7 @@ from msgspec import Meta
 
 from kernel.errors import CodedError
 
-#: Bytes of a chunk; the last one of a file may be shorter.
+#: Bytes of a chunk, at most.
 CHUNK_BYTES = 64 * 1024
 #: Limits of one release.
 MANIFEST_BYTES_MAX, FILES_MAX, FILE_BYTES_MAX, SIGNATURES_MAX = 8 * 1024 * 1024, 200_000, 8 * 1024**3, 32
@@ -219,6 +220,14 @@ def rotate(old: Trust, envelope_: Envelope) -> Trust:
 # -- manifests ----------------------------------------------------------------------------------------
 
 
+class Extent(NamedTuple):
+    """The position of a chunk in its file."""
+
+    chunk: str
+    offset: int
+    size: int
+
+
 @dataclass(frozen=True, slots=True)
 class Entry:
     """One file (``chunks``), directory, or symbolic link (``target``) of an image."""
@@ -229,11 +238,18 @@ class Entry:
     size: int = 0
     chunks: tuple[str, ...] = ()
     target: str = ""
+    #: bytes of each chunk; empty if all but the last have CHUNK_BYTES
+    sizes: tuple[int, ...] = ()
+
+    def extents(self) -> list[Extent]:
+        """The chunks of a file with their positions."""
+        sizes = self.sizes or [min(CHUNK_BYTES, self.size - at) for at in range(0, self.size, CHUNK_BYTES)]
+        return list(map(Extent, self.chunks, accumulate(sizes, initial=0), sizes))
 
     def record(self) -> list[Any]:
         """Its row in the manifest."""
         if self.kind == "file":
-            return ["file", self.path, self.mode, self.size, list(self.chunks)]
+            return ["file", self.path, self.mode, list(self.sizes) or self.size, list(self.chunks)]
         return ["dir", self.path, self.mode] if self.kind == "dir" else ["link", self.path, self.target]
 
 
@@ -274,6 +290,15 @@ def _entry(row: list[Any]) -> Entry:
             ):
                 raise _malformed(f"{path!r}: its chunks do not make up its size")
             return Entry(path, "file", _mode(mode), size, tuple(chunks))
+        case ["file", str(path), mode, list(sizes), list(chunks)]:
+            if (
+                len(chunks) != len(sizes)
+                or not all(type(size) is int and 0 < size <= CHUNK_BYTES for size in sizes)
+                or sum(sizes) > FILE_BYTES_MAX
+                or not all(re.fullmatch(_HASH, chunk) for chunk in chunks)
+            ):
+                raise _malformed(f"{path!r}: each chunk needs a hash, and a size between 1 and {CHUNK_BYTES}")
+            return Entry(path, "file", _mode(mode), sum(sizes), tuple(chunks), sizes=tuple(sizes))
         case ["dir", str(path), mode]:
             return Entry(path, "dir", _mode(mode))
         case ["link", str(path), str(target)]:

@@ -11,10 +11,9 @@ import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fleet import release
-from fleet.release import CHUNK_BYTES, Entry, Envelope, ReleaseError, Statement
+from fleet.release import Entry, Envelope, Extent, ReleaseError, Statement
 
-from . import slots
-from .slot_places import piece_of
+from . import chunking, slots
 
 _MAGIC = b"argosy-release 1\n"
 #: Bytes of the first line, with the statement and its signatures.
@@ -65,11 +64,7 @@ class Artefact:
 
 def chunk_sizes(entries: list[Entry]) -> dict[str, int]:
     """Bytes of each chunk of an image, in the order of their first use."""
-    sizes: dict[str, int] = {}
-    for entry in entries:
-        for number, chunk in enumerate(entry.chunks):
-            sizes.setdefault(chunk, min(CHUNK_BYTES, entry.size - number * CHUNK_BYTES))
-    return sizes
+    return {extent.chunk: extent.size for entry in entries for extent in entry.extents()}
 
 
 def build(
@@ -90,10 +85,10 @@ def build(
     return made
 
 
-def _read_chunks(sizes: dict[str, int], where: dict[str, tuple[Path, int]]) -> Iterator[bytes]:
-    for chunk, size in sizes.items():
-        path, number = where[chunk]
-        data = piece_of(path, number)[:size]
+def _read_chunks(chunks: Iterable[str], where: dict[str, tuple[Path, Extent]]) -> Iterator[bytes]:
+    for chunk in chunks:
+        path, extent = where[chunk]
+        data = chunking.read(path, extent)
         if release.digest(data) != chunk:
             raise ReleaseError("damaged", f"{path} changed while the release was made")
         yield data

@@ -6,13 +6,13 @@ import errno
 import os
 import shutil
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-from fleet.release import CHUNK_BYTES, Entry, ReleaseError, digest
+from fleet.release import CHUNK_BYTES, Entry, Extent, ReleaseError, digest
 
-from . import boot
+from . import boot, chunking
 
 #: Bytes of free space that an update leaves on the disk.
 RESERVE_BYTES = 64 * 1024 * 1024
@@ -34,7 +34,7 @@ class Place(Protocol):
     def difference(self, entries: list[Entry]) -> str:
         """Read an image back; returns the first thing that differs, or nothing."""
 
-    def piece(self, entry: Entry, number: int) -> bytes:
+    def piece(self, entry: Entry, extent: Extent) -> bytes:
         """A chunk of a file as it is here, not verified; empty if it cannot be read."""
 
 
@@ -94,15 +94,19 @@ class Tree:
             elif entry.kind == "dir":
                 same = path.is_dir() and not path.is_symlink()
             else:
-                same = not path.is_symlink() and tuple(digest(data) for data in pieces(path)) == entry.chunks
-                same = same and path.stat().st_mode & 0o777 == entry.mode
+                found = path.lstat()
+                same = stat.S_ISREG(found.st_mode) and (found.st_mode & 0o777, found.st_size) == (
+                    entry.mode,
+                    entry.size,
+                )
+                same = same and all(digest(self.piece(entry, extent)) == extent.chunk for extent in entry.extents())
             if not same:
                 return f"{entry.path} is not as it was signed"
         return ""
 
-    def piece(self, entry: Entry, number: int) -> bytes:
+    def piece(self, entry: Entry, extent: Extent) -> bytes:
         """Read from the file."""
-        return piece_of(self.root / entry.path, number)
+        return chunking.read(self.root / entry.path, extent)
 
 
 class Device:
@@ -125,10 +129,9 @@ class Device:
             room = os.lseek(handle, 0, os.SEEK_END)
             if room < entry.size:
                 raise OSError(errno.ENOSPC, f"an image of {entry.size} bytes does not fit into {room}", self.source)
-            for number, chunk in enumerate(entry.chunks):
-                length = min(CHUNK_BYTES, entry.size - number * CHUNK_BYTES)
-                if digest(os.pread(handle, length, number * CHUNK_BYTES)) != chunk:
-                    _write_all(handle, _fetched(fetch, chunk, entry), number * CHUNK_BYTES)
+            for chunk, offset, size in entry.extents():
+                if digest(os.pread(handle, size, offset)) != chunk:
+                    _write_all(handle, _fetched(fetch, chunk, entry), offset)
             os.fsync(handle)
             os.posix_fadvise(handle, 0, 0, os.POSIX_FADV_DONTNEED)  # what is read back comes from the device
         finally:
@@ -139,14 +142,14 @@ class Device:
         if not is_file_system(entries):
             return "a block device holds no tree of files"
         [entry] = entries
-        for number, chunk in enumerate(entry.chunks):
-            if digest(self.piece(entry, number)) != chunk:
+        for number, extent in enumerate(entry.extents()):
+            if digest(self.piece(entry, extent)) != extent.chunk:
                 return f"piece {number} on {self.source} is not as it was signed"
         return ""
 
-    def piece(self, entry: Entry, number: int) -> bytes:
+    def piece(self, entry: Entry, extent: Extent) -> bytes:
         """Read from the device."""
-        return piece_of(Path(self.source), number)[: max(0, entry.size - number * CHUNK_BYTES)]
+        return chunking.read(Path(self.source), extent)
 
 
 def _fetched(fetch: Fetch, chunk: str, entry: Entry) -> bytes:
@@ -160,20 +163,3 @@ def _write_all(handle: int, data: bytes, at: int) -> None:
     while data:
         done = os.pwrite(handle, data, at)
         data, at = data[done:], at + done
-
-
-def piece_of(path: Path, number: int) -> bytes:
-    """The chunk with this number of a file; empty if it cannot be read."""
-    try:
-        with open(path, "rb") as file:
-            file.seek(number * CHUNK_BYTES)
-            return file.read(CHUNK_BYTES)
-    except OSError:
-        return b""
-
-
-def pieces(path: Path) -> Iterator[bytes]:
-    """A file, a chunk at a time."""
-    with open(path, "rb") as file:
-        while data := file.read(CHUNK_BYTES):
-            yield data

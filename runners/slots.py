@@ -14,12 +14,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from fleet import release
-from fleet.release import Entry, ReleaseError
+from fleet.release import CHUNK_BYTES, Entry, Extent, ReleaseError
 from kernel.boot_record import BootRecord, SlotImage
 from kernel.ports import Image
 
-from . import boot
-from .slot_places import RESERVE_BYTES, Device, Place, Tree, pieces
+from . import boot, chunking
+from .slot_places import RESERVE_BYTES, Device, Place, Tree
 
 #: Seconds for which a chunk is kept that no release needs yet: one may just be published here.
 FRESH_S = 3600.0
@@ -137,11 +137,11 @@ class Slots:
             entries = release.manifest(data, image.manifest)
             place = self.place(slot, entries)
             for entry in entries:
-                for number, chunk in enumerate(entry.chunks):
-                    if chunk in wanted and not self.chunks.has(chunk):
-                        piece = place.piece(entry, number)
-                        if release.digest(piece) == chunk:
-                            self.chunks.put(chunk, piece)
+                for extent in entry.extents():
+                    if extent.chunk in wanted and not self.chunks.has(extent.chunk):
+                        piece = place.piece(entry, extent)
+                        if release.digest(piece) == extent.chunk:
+                            self.chunks.put(extent.chunk, piece)
 
     def place(self, slot: str, entries: list[Entry]) -> Place:
         """Where a slot's image is written: its device, or its directory."""
@@ -184,24 +184,26 @@ class Slots:
         return self.chunks.keep_only(kept)
 
 
-def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, int]]]:
-    """The entries of a directory tree, and where each chunk can be read: (file, number).
+def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, Extent]]]:
+    """The entries of a directory tree, and where each chunk can be read.
 
     A file instead of a tree is an image that is a file system.  Raises ``OSError``, and
     :class:`ReleaseError` for what an image cannot contain.
     """
     entries: list[Entry] = []
-    where: dict[str, tuple[Path, int]] = {}
+    where: dict[str, tuple[Path, Extent]] = {}
 
-    def chunks_of(path: Path) -> tuple[str, ...]:
-        names = []
-        for number, data in enumerate(pieces(path)):
-            names.append(release.digest(data))
-            where.setdefault(names[-1], (path, number))
-        return tuple(names)
+    def file_entry(name: str, mode: int, path: Path) -> Entry:
+        found = [(release.digest(data), len(data)) for data in chunking.cut(path)]
+        chunks, sizes = tuple(chunk for chunk, _ in found), tuple(size for _, size in found)
+        is_regular = all(size == CHUNK_BYTES for size in sizes[:-1])
+        entry = Entry(name, "file", mode, sum(sizes), chunks, sizes=() if is_regular else sizes)
+        for extent in entry.extents():
+            where.setdefault(extent.chunk, (path, extent))
+        return entry
 
     if tree.is_file():
-        return [Entry(boot.IMAGE, "file", 0o444, tree.stat().st_size, chunks_of(tree))], where
+        return [file_entry(boot.IMAGE, 0o444, tree)], where
     for path in sorted(tree.rglob("*")):
         name = str(path.relative_to(tree))
         if path.is_symlink():
@@ -209,7 +211,7 @@ def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, int]]]:
         elif path.is_dir():
             entries.append(Entry(name, "dir", path.stat().st_mode & 0o777))
         elif path.is_file():
-            entries.append(Entry(name, "file", path.stat().st_mode & 0o777, path.stat().st_size, chunks_of(path)))
+            entries.append(file_entry(name, path.stat().st_mode & 0o777, path))
         else:
             raise ReleaseError("malformed", f"{path} is no file, directory or link")
     release.check_tree(entries)  # fail here, not on the machines that install it

@@ -186,3 +186,11 @@ def test_damaged_keys_are_not_replaced_by_a_guess() -> None:
     for kept in (b"", b"{}", b"\x00"):
         releases.load_keys(kept)
         assert re.search(r"trust\.json is damaged.*remove it", releases.target("stable", 0, {}, NOW).refused)
+
+
+@pytest.mark.parametrize("sizes", [[], [0], [-1], [True], [1.0], [release.CHUNK_BYTES + 1], [1, 1]])
+def test_a_chunk_needs_one_valid_size(sizes: list[object]) -> None:
+    rows = [["file", "image", 0o444, sizes, ["ab" * 32]]]
+    data = release.canonical({"format": 1, "chunk": release.CHUNK_BYTES, "entries": rows})
+    with pytest.raises(release.ReleaseError, match="each chunk needs a hash, and a size"):
+        release.manifest(data, release.digest(data))

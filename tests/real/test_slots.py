@@ -17,7 +17,7 @@ import pytest
 from fleet import release
 from fleet.release import ReleaseError, Statement
 from kernel.boot_record import BadImage
-from runners import artefact, boot, slot_places, slots
+from runners import artefact, boot, chunking, slots
 from runners.slots import Slots
 
 
@@ -37,8 +37,8 @@ def image(folder: Path, version: str, big: bytes = b"x" * 200_000) -> Path:
 def offer(place: Slots, tree: Path, version: str, sequence: int) -> Statement:
     entries, where = slots.scan(tree)
     data = release.manifest_bytes(entries)
-    for name, (path, number) in where.items():
-        place.chunks.put(name, slot_places.piece_of(path, number))
+    for name, (path, extent) in where.items():
+        place.chunks.put(name, chunking.read(path, extent))
     place.chunks.put(release.digest(data), data)
     return Statement("argosy", version, sequence, 0, 0, 10, release.digest(data), 1)
 

@@ -10,7 +10,7 @@ from msgspec import to_builtins
 
 from fleet import release
 from kernel.sim import SimMachine
-from runners import artefact, boot, slot_places, slots
+from runners import artefact, boot, chunking, slots
 from runners.slots import Slots
 
 T = TypeVar("T")
@@ -87,8 +87,8 @@ class Publisher:
         now = int(self.fleet.machines[0].wall())
         made = release.Statement("argosy", version, sequence, floor, now, now + 86400 * 365, release.digest(data), 1)
         pieces = {release.digest(data): data}
-        for name, (path, number) in where.items():
-            pieces[name] = slot_places.piece_of(path, number)
+        for name, (path, extent) in where.items():
+            pieces[name] = chunking.read(path, extent)
         if sequence == 1 or not self.fleet.do("release.trust"):
             self.fleet.do("release.trust", envelope=to_builtins(self.trust))
         self.fleet.do("release.put", pieces=pieces)
