@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import resource
 from collections.abc import Callable
@@ -49,6 +50,9 @@ class Client(Protocol):
 class Http1Client(Client, Protocol):
     """A connection of HTTP/1.1."""
 
+    def flush(self) -> None:
+        """Send the answers of this turn of the loop."""
+
     def late(self) -> None:
         """The client did not send its request in time."""
 
@@ -71,6 +75,7 @@ class Clients:
         self.connections: set[Client] = set()
         #: Connections of each address.
         self.clients = Shares()
+        self._unflushed: list[Http1Client] = []
         self.cut_off = 0
         self.bytes = Bytes()
         #: Whom the door waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
@@ -110,6 +115,17 @@ class Clients:
         request.answer(
             500, b"the request could not be answered; the host's log says why\n", "text/plain; charset=utf-8"
         )
+
+    def flush_soon(self, connection: Http1Client) -> None:
+        """Send all answers of a turn together: each write wakes a client, which may take the processor."""
+        if not self._unflushed:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._unflushed.append(connection)
+
+    def _flush(self) -> None:
+        connections, self._unflushed = self._unflushed, []
+        for connection in connections:
+            connection.flush()
 
     def end_late(self, now: float) -> None:
         """End what clients have left unfinished for too long."""

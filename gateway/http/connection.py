@@ -66,6 +66,7 @@ class Connection(asyncio.Protocol):
         self._refused = False
         self._first = b""  # what may become the preface of HTTP/2
         self._unread = b""  # came and waits to be parsed
+        self._unsent = b""  # small answers that wait for the end of this turn of the loop
         self._is_reading = False
         self._is_paused = False
         self._will_read = False  # in another turn of the loop
@@ -105,6 +106,9 @@ class Connection(asyncio.Protocol):
         self._unread += data
         if not self._will_read:
             self._read()
+
+    def eof_received(self) -> None:
+        self.flush()
 
     def _read(self) -> None:
         """Parse some of the received bytes; pipelined requests wait for the answer before them."""
@@ -354,7 +358,7 @@ class Connection(asyncio.Protocol):
         if encoding not in ("", "chunked"):
             raise HttpError(501, f"Transfer-Encoding: chunked is accepted, not {encoding[:100]}")
         if request.header("expect").lower() == "100-continue" and self._active is None:
-            self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self._send(b"HTTP/1.1 100 Continue\r\n\r\n")
         if request.path in self._clients.streams and request.method == "POST" and encoding:
             request.open = True
             request.unread = bytearray()
@@ -439,7 +443,7 @@ class Connection(asyncio.Protocol):
             self._clients.cut_off += 1
             self._transport.abort()
             return False
-        self._transport.write(data)
+        self._send(data)
         if self._is_behind:
             self._count()
         return True
@@ -447,7 +451,11 @@ class Connection(asyncio.Protocol):
     def finish(self, request: Request, data: bytes) -> None:
         if request is not self._active or self._transport.is_closing():
             return
-        self._transport.write(data)
+        if len(self._unsent) + len(data) > SMALL_BYTES or self._is_behind:
+            self._send(data)
+        else:
+            self._unsent += data
+            self._clients.flush_soon(self)
         self._active = None
         self._held -= min(self._held, request.head_bytes + len(request.body))
         request.release()
@@ -460,6 +468,16 @@ class Connection(asyncio.Protocol):
             self._next()
         self._settle()
 
+    def _send(self, data: bytes) -> None:
+        self.flush()
+        self._transport.write(data)
+
+    def flush(self) -> None:
+        """Send the answers that wait for the end of the turn."""
+        data, self._unsent = self._unsent, b""
+        if data and not self._transport.is_closing():
+            self._transport.write(data)
+
     def _next(self) -> None:
         if self._active is None and self._waiting and not self.full:
             self._take(self._waiting.popleft())
@@ -469,6 +487,7 @@ class Connection(asyncio.Protocol):
         self._refused = True
         self._waiting.clear()
         self._unread, self._held, self._silent = b"", 0, 0
+        self.flush()
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)
 
@@ -476,6 +495,7 @@ class Connection(asyncio.Protocol):
         """Close the connection once the client has read everything, or has stopped reading."""
         if self._transport is None or self._transport.is_closing():
             return
+        self.flush()
         self._left_bytes = self._transport.get_write_buffer_size()
         self._transport.close()
         if self._left_bytes:

@@ -135,7 +135,8 @@ class Request:
 
     def header(self, name: str) -> str:
         """A header of the request by its lower-case name; empty when it was not sent."""
-        return self._headers.get(name.encode(), b"").decode("latin-1")
+        value = self._headers.get(name.encode())
+        return "" if value is None else value.decode("latin-1")
 
     def answer_with(self, status: int, head: bytes, body: bytes) -> None:
         """:meth:`answer` with header lines that are rendered already."""

@@ -14,6 +14,8 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
+import msgspec
+
 from brain.records import Change, Event, Node, Outcome
 from brain.tree import MESSAGES, clean, hidden
 
@@ -31,7 +33,7 @@ MESSAGES_FORM = {
 }
 HTTP_STATUS = {100: 404, 101: 412, 102: 403, 105: 412, 108: 403, 110: 401, 300: 503, 301: 503}
 _BROKEN_ESCAPE = re.compile(r"%(?![0-9a-fA-F]{2})")
-_quoted = json.encoder.encode_basestring
+_quoted = msgspec.json.encode
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _FALSE = ("0", "f", "F", "FALSE", "false", "False")
 #: Fields of a query or a form (Go's limit).
@@ -64,7 +66,7 @@ class Form:
             raise FormError(210, str(error)) from None
 
     def _read(self, text: str) -> None:
-        if text.count("&") >= FIELDS_MAX:
+        if len(text) >= FIELDS_MAX and text.count("&") >= FIELDS_MAX:
             raise ValueError(f"fields_max: {FIELDS_MAX} fields in a query or a form")
         if ";" in text:
             raise ValueError("invalid semicolon separator in query")
@@ -74,9 +76,14 @@ class Form:
                 raise ValueError(f'invalid URL escape "{text[broken.start() : broken.start() + 3]}"')
             pairs = parse_qsl(text, True, errors="surrogateescape")
         else:  # nothing is quoted: most forms are so
-            pairs = [(pair.partition("=")[0], pair.partition("=")[2]) for pair in text.split("&") if pair]
+            parts = [pair.partition("=") for pair in text.split("&") if pair]
+            pairs = [(name, value) for name, _, value in parts]
         for name, value in pairs:
             self._values.setdefault(name, value)
+
+    def is_empty(self) -> bool:
+        """Whether no field was given."""
+        return not self._values
 
     def is_only(self, name: str) -> bool:
         """Whether this field was given and no other."""
@@ -132,7 +139,7 @@ def path_of(url_path: str) -> str:
 
 def check(method: str, form: Form) -> None:
     """Refuse what etcd refuses, in its order, whatever the method; raises :class:`FormError`."""
-    if form.is_only("value"):
+    if form.is_empty() or form.is_only("value"):
         return
     form.number("prevIndex", 203)
     form.number("waitIndex", 203)
@@ -281,7 +288,7 @@ def large_body(node: Node, now_ms: int) -> bytes:
 def _file_text(node: Node) -> str:
     value = node.value.decode("utf-8", "replace") if node.value else ""
     return (
-        f'{{"key":{_quoted(node.path)},"value":{_quoted(value)},"modifiedIndex":{node.modified},'
+        f'{{"key":{_quoted(node.path).decode()},"value":{_quoted(value).decode()},"modifiedIndex":{node.modified},'
         f'"createdIndex":{node.created}}}'
     )
 

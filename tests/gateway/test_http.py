@@ -6,6 +6,7 @@ import asyncio
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -267,3 +268,22 @@ async def test_a_flood_from_one_address_leaves_bytes_to_others(
     assert (await door.answer(whole, "127.0.0.3")).startswith(b"HTTP/1.1 200 ")
     for task in refused:
         task.cancel()
+
+
+@with_door
+async def test_answers_of_one_turn_leave_in_one_write(door: Door) -> None:
+    reader, _ = await door.connect()
+    await until(lambda: door.server.connections, "the connection")
+    (connection,) = door.server.connections
+    transport = connection._transport = Mock(wraps=connection._transport)
+    connection.data_received(b"GET /x HTTP/1.1\r\nHost: a\r\n\r\n" * 10)
+    for _ in range(10):
+        await reader.readuntil(b"host=a\n")
+    assert transport.write.call_count == 1
+
+
+@with_door
+async def test_a_client_that_closes_its_side_at_once_is_answered(door: Door) -> None:
+    reader, writer = await door.connect(b"GET /x HTTP/1.1\r\nHost: a\r\n\r\n")
+    writer.write_eof()
+    assert (await reader.read()).startswith(b"HTTP/1.1 200")
