@@ -202,11 +202,11 @@ class Raft:
             for peer in set(self.progress) - self.config.everyone:
                 del self.progress[peer]
 
-    def read(self, context: int) -> None:
-        """Ask for a linearizable read point (6.4); it comes in ``Ready.reads``."""
+    def read(self, *contexts: int) -> None:
+        """Ask for linearizable read points (6.4), which share a round; they come in ``Ready.reads``."""
         if self.role is not Role.LEADER:
             raise NotLeaderError(self.leader)
-        self._reads_waiting.append(context)
+        self._reads_waiting.extend(contexts)
         self._start_read_round()
 
     def transfer(self, to: str) -> None:

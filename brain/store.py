@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
+from typing import Any
 
 from . import auth, kv, locks, tree
 from .image import Image
@@ -21,20 +21,23 @@ __all__ = ["COMMANDS", "OWN_PREFIX", "Change", "Event", "Item", "Store", "StoreE
 logger = logging.getLogger("argosy.store")
 
 
-class Command(NamedTuple):
+class Command:
     """A command of the store: its function, and the checks of its arguments."""
 
-    function: Callable[..., Any]
-    arguments: tuple[Check, ...] = ()
-    optional_count: int = 0  # arguments at the end that may be left out
+    def __init__(
+        self, function: Callable[..., Any], arguments: tuple[Check, ...] = (), optional_count: int = 0
+    ) -> None:
+        self.function = function
+        self.arguments = arguments
+        self.optional_count = optional_count  # arguments at the end that may be left out
 
     def accepts(self, arguments: list[Any]) -> bool:
         """Whether the command may have these arguments."""
         checks = self.arguments
         if not len(checks) - self.optional_count <= len(arguments) <= len(checks):
             return False
-        for check, argument in zip(checks, arguments, strict=False):  # noqa: SIM110 - a hot path
-            if not check(argument):
+        for position, argument in enumerate(arguments):  # noqa: SIM110 - a hot path
+            if not checks[position](argument):
                 return False
         return True
 
@@ -53,10 +56,11 @@ class Store(Keyspace):
         known = COMMANDS.get(name) if type(name) is str else None
         if known is None:
             return StoreError("unknown_command", f"no command is named {name!r}"), []
-        if not known.accepts(command[1:]):
+        arguments = command[1:]
+        if not known.accepts(arguments):
             return StoreError("malformed", f"{name}: the arguments are not what this command takes"), []
         try:
-            result = known.function(self, *command[1:])
+            result = known.function(self, *arguments)
         except StoreError as error:
             self.undo()
             return error, []

@@ -85,11 +85,15 @@ class WatchHub:
                 out.setdefault(watch, []).append(event if whole else replace(event, changes=tuple(changes)))
         return out
 
-    def _on_ranges(self, key: bytes) -> Iterator[int]:
+    def _on_ranges(self, key: bytes) -> list[int]:
+        found: list[int] = []
         for length in lengths_within(self._lengths, len(key)):
-            yield from self._by_prefix.get(key[:length], ())
+            watches = self._by_prefix.get(key[:length])
+            if watches is not None:
+                found.extend(watches)
         if self._odd:
-            yield from self._odd.containing(key)
+            found.extend(self._odd.containing(key))
+        return found
 
     def _near_directory(self, path: bytes) -> Iterator[int]:
         """A directory's own event reaches watches on it, above it and below it."""

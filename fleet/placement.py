@@ -148,7 +148,8 @@ class Placements:
         """Machines, those with the fewest units first, then by id."""
         if self._by_load is None or len(self._by_load) != len(self.machines):
             self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
-        return (machine for _, machine in self._by_load)
+        for _, machine in self._by_load:  # compiled, a generator expression would list all machines
+            yield machine
 
     def binding(self, machine: str) -> set[str]:
         """Units on a machine whose rules affect which others may run there."""

@@ -6,16 +6,13 @@ other must be able to read, so what a reader would refuse is refused where it is
 
 from __future__ import annotations
 
-import re
 from io import BytesIO
-from typing import Any
+from typing import Any, Final
 
 import cbor2
 
 _BUILT_IN_TAGS = (*range(6), 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 43000, 55799)
-#: First bytes of ``undefined`` and of simple values: without one of them there can be none.
-_SIMPLE = re.compile(rb"[\xe0-\xf3\xf7\xf8]")
-_SCALARS = frozenset((str, bytes, int, bool, float, type(None)))
+_SCALARS: Final = frozenset((str, bytes, int, bool, float, type(None)))
 
 
 class DecodeError(ValueError):
@@ -66,12 +63,14 @@ def decode_trusted(data: bytes) -> Any:
 
 
 def _is_data(value: Any) -> bool:
-    kind = type(value)
-    if kind is list:
-        return all(map(_is_data, value))
-    if kind is dict:
-        return all(map(_is_data, value.values()))
-    return kind in _SCALARS
+    if isinstance(value, dict):
+        value = list(value.values())
+    if not isinstance(value, list):
+        return type(value) in _SCALARS
+    for item in value:  # noqa: SIM110 - a hot path
+        if type(item) not in _SCALARS and not _is_data(item):
+            return False
+    return True
 
 
 def decode(data: bytes, depth: int) -> Any:
@@ -96,7 +95,7 @@ def decode(data: bytes, depth: int) -> Any:
         raise
     except Exception as error:
         raise DecodeError(f"not a plain CBOR value: {error}") from None
-    if _SIMPLE.search(data) and not _is_data(value):
+    if not _is_data(value):
         raise DecodeError("undefined and simple values are not accepted")
     if stream.tell() != len(data):
         raise DecodeError(f"{len(data) - stream.tell()} bytes follow the CBOR value")

@@ -40,6 +40,7 @@ CATALOGUE = {
         Metric("counter", "argosy_raft_leader_changes", "Changes of the leader that this voter has seen."),
         Metric("counter", "argosy_raft_proposals", "Proposals by outcome.", ("outcome",)),
         Metric("gauge", "argosy_raft_proposals_pending", "Proposals without an outcome yet."),
+        Metric("counter", "argosy_raft_sent_messages", "Messages sent to other peers.", ("kind",)),
         Metric("histogram", "argosy_raft_sync_seconds", "Time to write a batch of the log durably."),
         Metric(
             "histogram",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import insort
 from collections import deque
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 
 from brain.store import Store
 from kernel.mailbox import Promise
@@ -28,12 +28,13 @@ TURN_S = 0.005
 READS_MAX = 50_000
 
 
-class _Read(NamedTuple):
+class _Read:
     """A read that waits for its point."""
 
-    serve: Callable[[int], None]
-    fail: Callable[[BaseException], None]
-    deadline: float
+    def __init__(self, serve: Callable[[int], None], fail: Callable[[BaseException], None], deadline: float) -> None:
+        self.serve = serve
+        self.fail = fail
+        self.deadline = deadline
 
 
 class Reads:
@@ -112,8 +113,7 @@ class Reads:
         if self._replica.leads:
             waiting, self._waiting = self._waiting, []
             self._handed.update(dict.fromkeys(waiting))
-            for read in waiting:
-                raft.read(read)
+            raft.read(*waiting)
         elif not self._asked:
             self._ask(raft.leader)
 

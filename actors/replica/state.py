@@ -66,11 +66,13 @@ class Counters:
     proposals_failed: int = 0
     proposals_applied: int = 0
     watches_dropped: int = 0
+    messages_sent: dict[int, int] = field(default_factory=dict)  # by kind
     _append_sent: dict[str, tuple[int, float]] = field(default_factory=dict)  # one sample at a time per follower
     _heartbeat_sent: dict[str, float] = field(default_factory=dict)
 
     def sent(self, message: Message, now: float) -> None:
         """A message leaves for another peer."""
+        self.messages_sent[message.kind] = self.messages_sent.get(message.kind, 0) + 1
         if message.kind == Kind.APPEND and message.entries:
             self.appends_sent += 1
             self._append_sent.setdefault(message.to, (message.index + len(message.entries), now))

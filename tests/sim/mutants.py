@@ -38,11 +38,11 @@ class AckWithoutSync(Raft):
 class ReadWithoutQuorum(Raft):
     """A leader answers linearizable reads at once, without asking whether it still leads."""
 
-    def read(self, context: int) -> None:
+    def read(self, *contexts: int) -> None:
         """The read point is whatever this peer believes is committed."""
         if self.role is not Role.LEADER:
             raise NotLeaderError(self.leader)
-        self._reads_done.append((context, self.log.commit))
+        self._reads_done.extend((context, self.log.commit) for context in contexts)
 
 
 class _EagerLog(RaftLog):
