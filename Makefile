@@ -18,13 +18,16 @@ ENGINE ?=
 STORE ?=
 # The tree again, with its hot path compiled and an environment of its own: benchmarks and long tests run there.
 COMPILED := .cache/compiled
+# It uses the system's Python, as the package and the image do, if that has the same version and the module venv.
+ABI := -c 'import ensurepip, sysconfig; print(sysconfig.get_config_var("SOABI"))' 2>/dev/null
+SHIPPED_PYTHON ?= $(if $(filter $(shell $(BIN)/python $(ABI)),$(shell /usr/bin/python3 $(ABI))),/usr/bin/python3,$(PYTHON))
 DEMO_DIR ?= .argosy/demo$(if $(ENGINE),-containers)$(if $(STORE),-etcd)
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Compiled modules are kept, whatever the environment says: a host would compile itself at every start.
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	lock clean debian-demo debian-test
+	container image lock clean debian-demo debian-test
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -47,7 +50,8 @@ debian-demo:
 
 debian-test:
 	@deploy/debian-packages haproxy prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
-		systemd dbus curl e2fsprogs mount procps chromium restic $(if $(CI),,|| true)
+		systemd dbus curl e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
+		squashfs-tools cryptsetup-bin fdisk dosfstools mtools $(if $(CI),,|| true)
 
 demo: $(INSTALLED) debian-demo
 	$(BIN)/argosy demo --dir $(DEMO_DIR) $(if $(ONCE),--once) $(if $(ENGINE),--engine $(ENGINE)) $(if $(STORE),--store $(STORE))
@@ -72,6 +76,12 @@ $(WHEEL): pyproject.toml constraints.txt $(shell find $(PACKAGES) -name '*.py') 
 deb: $(WHEEL)
 	deploy/debian/build $(BIN)/python dist/*.whl dist
 
+container: deb
+	docker build --tag argosy --file deploy/Dockerfile dist
+
+image: compiled
+	$(COMPILED)/.venv/bin/argosy os build --out dist/argosy.img
+
 compiled: $(WHEEL)
 	mkdir -p $(COMPILED)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
@@ -80,7 +90,7 @@ compiled: $(WHEEL)
 	rm -r $(COMPILED)/*.dist-info $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
-	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST)
+	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)
 
 test: debian-test $(INSTALLED_TEST)
 	$(PYTEST) -n $(LANES) --dist loadgroup -m 'not thorough'
@@ -97,9 +107,10 @@ test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest -n $(LANES) --dist loadgroup -m 'not thorough'
 
 # The system image is built, and boots in QEMU.
-test-os: $(INSTALLED_TEST)
-	@deploy/debian-packages mmdebstrap gpgv squashfs-tools fdisk dosfstools mtools e2fsprogs qemu-system-x86 qemu-utils ovmf
-	$(PYTEST) -m boots tests/os
+test-os: debian-test $(INSTALLED_TEST)
+	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make test-os" >&2; exit 1; }
+	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe
+	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
 fuzz: $(INSTALLED_TEST)

@@ -75,7 +75,7 @@ def _sync_times(folder: Path, times: int = 200) -> str:
 
 
 def _versions() -> dict[str, str]:
-    found = {"Python": sys.version.split()[0]}
+    found = {"Python": sys.version.split()[0] + (" (system)" if sys.base_prefix == "/usr" else "")}
     for name in _PACKAGES:
         try:
             found[name] = version(name)

@@ -15,16 +15,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from fleet.invitation import SETTINGS, START, Command, Invitation, install_command
+from fleet.invitation import Command, Invitation, install_command
+from transport import tls
+from transport.local import MACHINE_SOCKET
 
 #: Where the package lies on the machine while it is installed.
 _PACKAGE = "/run/argosy.deb"
+#: The context file that the first host writes.
+_CONTEXT = "/var/lib/argosy/context.toml"
 #: Lines of the host's log that an error shows.
 _LOG_LINES = 5
-#: Fixed text for the machine's shell, which prints a line for its name and for each thing that it is or has.
+#: Fixed text for the machine's shell, which prints a line for its name, its address, and each thing that it has.
 _FACTS = """
 say() { echo "argosy: $1"; }
 say "$(uname -n)"
+say "$(echo "$SSH_CONNECTION" | cut -d" " -f3)"
 test "$(id -u)" = 0 && say root
 sudo -n true 2>/dev/null && say sudo
 command -v apt-get >/dev/null && say apt
@@ -45,6 +50,7 @@ class Facts:
 
     name: str  # as its host will have
     found: frozenset[str]  # words of the script above
+    address: str = ""  # at which ssh has reached it
 
     def missing(self, package: Path | None) -> list[str]:
         """What the machine lacks, a phrase for each."""
@@ -78,11 +84,11 @@ class Remote:
     def facts(self) -> Facts:
         """What the machine is and has."""
         done = self._run(_FACTS)
-        found = [line[8:] for line in done.stdout.splitlines() if line.startswith("argosy: ")]
-        if done.returncode or not found:
+        found = _marked(done.stdout)
+        if done.returncode or len(found) < 2:
             raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
-        self._sudo = () if "root" in found[1:] else ("sudo", "-n")
-        return Facts(found[0].partition(".")[0], frozenset(found[1:]))
+        self._sudo = () if "root" in found[2:] else ("sudo", "-n")
+        return Facts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
 
     def call(self, command: Command, data: bytes = b"") -> str:
         """Run a program as root, with its input; its output, or an :class:`AddError` with the end of it."""
@@ -117,10 +123,30 @@ def install(remote: Remote, package: Path, tell: Callable[[str], None]) -> None:
 
 def start(remote: Remote, invitation: Invitation | None) -> None:
     """Start its host, with settings by which it joins; None for one that belongs to the cluster."""
-    if invitation is not None:
-        remote.write(SETTINGS, invitation.settings().encode())
-    for command in START if invitation is not None else [("systemctl", "enable", "--now", "argosy")]:
-        remote.call(command)
+    if invitation is None:
+        remote.call(("systemctl", "enable", "--now", "argosy"))
+        return
+    if invitation.wireguard:
+        remote.call(("sh", "-c", "command -v wg-quick || apt-get install -y -q wireguard-tools"))
+    for path, text in invitation.files().items():
+        remote.write(path, text.encode())
+    for service in invitation.services():
+        remote.call(("systemctl", "enable", service))
+        remote.call(("systemctl", "restart", service))  # it may run with the settings of an earlier attempt
+
+
+def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
+    """Copy the administrator's context file from the machine that creates the cluster, once its host is up."""
+    probe = ("sh", "-c", 'test -S "$1" && echo "argosy: up"; exit 0', "sh", str(MACHINE_SOCKET))
+    await_ready(remote, lambda: "argosy: up" in remote.call(probe), seconds)
+    output = remote.call(("sed", "s/^/argosy: /", _CONTEXT))
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    tls.write_private(path, "".join(f"{line}\n" for line in _marked(output)).encode())
+
+
+def _marked(output: str) -> list[str]:
+    """Our own lines in the output of a command; sudo and the shell's startup files may print others."""
+    return [line.removeprefix("argosy: ") for line in output.splitlines() if line.startswith("argosy: ")]
 
 
 def await_ready(remote: Remote, is_ready: Callable[[], bool], seconds: float) -> None:

@@ -3,21 +3,34 @@
 from __future__ import annotations
 
 import os
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 import click
 
-from fleet.invitation import installation, user_data
+from fleet.invitation import Invitation, installation, user_data
 
 from . import show
 from .config import JOINED_DATA_DIR, HostConfig
-from .inviting import invite, invite_from_afar, labels_of, metadata_option, role_option, ttl_option
+from .inviting import (
+    FILE,
+    invite,
+    invite_from_afar,
+    labels_of,
+    metadata_option,
+    public_keys_of,
+    role_option,
+    ttl_option,
+    tunnel_of,
+    wireguard_option,
+)
 from .options import answers, lists, pass_session
 from .session import FAILED, USAGE, Session, die
 from .show import Answer, Table
 
+#: Machines with another system that the status names.
+DRIFT_SHOWN = 10
 _MEMBER_COLUMNS: show.Columns = [
     ("MEMBER", "name"),
     ("ID", show.short("id")),
@@ -53,6 +66,10 @@ def cluster_status(session: Session) -> Answer:
     parts: list[str | Table] = [head, Table(status["members"], _MEMBER_COLUMNS)]
     if status.get("authority_end"):  # an older host may leave it out
         parts.append(f"the cluster's authority ends {show.day(status['authority_end'])}; its successor is ready before")
+    differing = status.get("drift", [])
+    parts += [show.cell(f"machine {row['machine']} {row['reason']}") for row in differing[:DRIFT_SHOWN]]
+    if len(differing) > DRIFT_SHOWN:
+        parts.append(f"{len(differing) - DRIFT_SHOWN} more machines differ; --json lists all")
     return Answer(status, *parts)
 
 
@@ -97,18 +114,39 @@ def cluster_token(session: Session, role: str, ttl: int) -> Answer:
     help="Where the machine finds Argosy's package: https://..., http://...#sha256=DIGEST, or a path; "
     "not needed if its image has Argosy.",
 )
+@click.option("--bootstrap", is_flag=True, help="For the first machine, which creates the cluster.")
+@click.option("--address", default="", help="The machine's address or network interface for other hosts.")
+@click.option("--ssh-key", "ssh_keys", multiple=True, type=FILE, help="A public key that may log in; repeatable.")
+@wireguard_option
 @pass_session
-def cluster_user_data(session: Session, role: str, ttl: int, metadata: tuple[str, ...], package: str) -> None:
+def cluster_user_data(
+    session: Session,
+    role: str,
+    ttl: int,
+    metadata: tuple[str, ...],
+    package: str,
+    bootstrap: bool,
+    address: str,
+    ssh_keys: tuple[Path, ...],
+    wireguard: Path | None,
+) -> None:
     """Print cloud-init user-data with which one machine joins by itself.
 
     Give it to the cloud when you create the machine.  It contains a token that admits one machine.
     """
-    labels = labels_of(metadata)
+    labels, tunnel, keys = labels_of(metadata), tunnel_of(wireguard), public_keys_of(ssh_keys)
+    if address and tunnel:
+        die("--address and --wireguard exclude each other: the tunnel has the address", USAGE)
+    if address.count(":") == 1:
+        die(f"--address {address}: an address or an interface, without a port", USAGE)
+    if bootstrap and (role != "voter" or not (address or tunnel)):
+        die("--bootstrap: the first machine is a voter, and needs --address or --wireguard", USAGE)
     try:
         install = installation(package)
     except ValueError as error:
         die(f"--package: {error}", USAGE)
-    click.echo(user_data(invite_from_afar(session, role, ttl, labels), install), nl=False)
+    invitation = Invitation((), "", role, labels) if bootstrap else invite_from_afar(session, role, ttl, labels)
+    click.echo(user_data(replace(invitation, address=address, wireguard=tunnel), install, keys), nl=False)
 
 
 @cluster.command("remove")

@@ -40,7 +40,7 @@ class HostConfig:
 
     name: str = _option("This host's name in the cluster; default: the machine's host name.")
     data_dir: str = _option("Where this host keeps its state.")
-    transport: str = _option("HOST:PORT for other hosts.", "127.0.0.1:7001")
+    transport: str = _option("HOST:PORT or INTERFACE:PORT for other hosts.", "127.0.0.1:7001")
     client: list[str] = field(
         default_factory=lambda: ["127.0.0.1:4001"],
         metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP; repeatable."},
@@ -232,9 +232,14 @@ def _address_towards(member: str) -> str:
     return f"[{found}]" if ":" in found else found
 
 
+def name_problems(name: str) -> list[str]:
+    """Why a machine cannot have this name; empty if it can."""
+    is_valid = re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", name)
+    return [] if is_valid else [f"--name: {name!r}: letters, digits, '.' and '-', at most 63"]
+
+
 def _check(config: HostConfig, problems: list[str]) -> None:
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", config.name):
-        problems.append(f"--name: {config.name!r}: letters, digits, '.' and '-', at most 63")
+    problems += name_problems(config.name)
     if not config.data_dir:
         problems.append("--data-dir: a host needs a directory of its own")
     if config.role not in ROLES:

@@ -11,6 +11,7 @@ import gc
 import logging
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Coroutine, Iterator
 from dataclasses import dataclass
@@ -29,18 +30,19 @@ from fleet import cloud, version
 from gateway.agent_door import AgentDoor
 from gateway.door import FleetAccess, Gateway
 from gateway.relay import Relay
+from kernel.boot_record import SlotImage
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.ports import DiskError, Ports
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from metrics.sample import Sample
-from runners import descriptors, priority
+from runners import descriptors, priority, verity
 from runners.abilities import architecture, systemd_version
 from runners.boot import REBOOT, SLOTS
 from runners.containers import Containers
 from runners.disk import RealDisk
 from runners.etcd import EtcdAccess, EtcdClient
-from runners.loader import running_slot
+from runners.loader import running_hash, running_slot
 from runners.loader_slots import LoaderSlots
 from runners.real import RealClock, RealRng
 from runners.sealing import SealedFile
@@ -56,7 +58,7 @@ from .certificates import CertificateKeeper
 from .config import HostConfig
 from .introduction import ask, check_agent, follow_voters, publish_addresses
 from .joining import join_cluster
-from .listeners import container_endpoint, host_names, listen_addresses, resolve, socket_paths
+from .listeners import container_endpoint, host_names, listen_addresses, published, resolve, socket_paths
 from .membership import HostError, Membership, found_cluster, lock_directory
 from .shutdown import is_machine_stopping, prepare_restart, reboot, transfer_leadership
 
@@ -65,6 +67,9 @@ logger = logging.getLogger("argosy.host")
 VERSION = os.environ.get("ARGOSY_RELEASE") or version.VERSION
 #: Where cloud-init describes the machine.
 _INSTANCE = Path("/run/cloud-init/instance-data.json")
+_COMMAND_LINE = Path("/proc/cmdline")
+#: Seconds between two checks whether the kernel has found the system partition damaged.
+SYSTEM_CHECK_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +103,7 @@ class Host:
         #: why the host ends; None when it was told to
         self.ended: asyncio.Future[BaseException | None] = self._loop.create_future()
         self._supervisor = ""  # what runs the processes of units
+        self._is_system_damaged = False
         self._keeps_units = False  # for the next host process
         self._keeper: CertificateKeeper | None = None  # None in a cluster without TLS
         self._etcd: EtcdClient | None = None
@@ -159,6 +165,8 @@ class Host:
         self.company.router.client_of = self.net.client_of
         if self._keeper is not None:
             self._run(self._keeper.run())
+        if self.config.efi:
+            self._run(self._watch_system())
         if self._store_only is None:
             await self._serve_clients(addresses)
             self._run(self._introduce())
@@ -182,7 +190,7 @@ class Host:
                 (server_tls, client_tls),
                 lambda: ask(self.company.raft, Status()),
                 self._ask_control,
-                self._certificate_changed,
+                self._record_changed,
             )
         role = AGENT if self._is_agent else MACHINE
         self.net = TcpNet(
@@ -198,7 +206,18 @@ class Host:
         is_own = machine == self.membership.machine
         return await ask(self.company.control if is_own else self.company.router.ref(machine, "control"), command)
 
-    def _certificate_changed(self) -> None:
+    async def _watch_system(self) -> None:
+        """Report to the cluster when dm-verity has found a damaged block."""
+        while not self._is_system_damaged:
+            await asyncio.sleep(SYSTEM_CHECK_S)
+            try:
+                self._is_system_damaged = await asyncio.to_thread(verity.is_damaged)
+            except (OSError, subprocess.SubprocessError) as error:
+                logger.warning("the state of the system partition is unknown: %s", error)
+        logger.error("the system partition does not match its hash: install a release, or reinstall this machine")
+        self._record_changed()
+
+    def _record_changed(self) -> None:
         if self.company.machine is not None:
             self.company.machine.offer(RecordChanged())
 
@@ -231,7 +250,7 @@ class Host:
         """The system images of this machine, if it has two of them."""
         folder, config = self.folder, self.config
         if config.efi:
-            running = running_slot(Path("/proc/cmdline").read_text())
+            running = running_slot(_COMMAND_LINE.read_text())
             if not running:
                 raise HostError(f"--efi {config.efi}: this machine was not started from a system image of Argosy")
             try:
@@ -254,6 +273,7 @@ class Host:
         environment = Environment(member.cluster, ports, dispatcher, pool, authority, self.end, config.store_prefix)
         if self._store_only is not None:
             return boot_replica(environment, member.machine, config.name, VERSION, self._store_only.settings)
+        image = ports.slots.record().image(ports.slots.running) if ports.slots else SlotImage()
         identity = Identity(
             id=member.machine,
             name=config.name,
@@ -262,14 +282,16 @@ class Host:
             host=config.advertise or resolve(config.transport)[0],
             metadata={**_cloud_labels(), **config.metadata},
             role=member.role,
-            version=VERSION,
+            version=image.version or VERSION,
             container_endpoint=container_endpoint(config, addresses),
             cpus=float(len(os.sched_getaffinity(0))),
             memory=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
             architecture=architecture(),
             systemd=systemd_version(),
             supervisor=self._supervisor,
-            slot=os.environ.get("ARGOSY_SLOT", "") if ports.slots else "",
+            slot=ports.slots.running if ports.slots else "",
+            system=running_hash(_COMMAND_LINE.read_text()) if config.efi else image.manifest,
+            is_system_damaged=lambda: self._is_system_damaged,
             certificate_end=self._keeper.certificate_end if self._keeper is not None else lambda: 0.0,
         )
         if self._is_agent:
@@ -374,6 +396,7 @@ def run(config: HostConfig) -> int:
     """Run one host until it is told to stop; returns the exit status, raises :class:`HostError`."""
     folder = Path(config.data_dir).absolute()
     lock_directory(folder)
+    config.transport = published(config.transport)
     membership = Membership.load(folder)
     if membership is None:
         if config.bootstrap:

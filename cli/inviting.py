@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import click
 
 from fleet.invitation import Invitation
@@ -14,6 +16,33 @@ ttl_option = click.option("--ttl", default=3600, show_default=True, help="Second
 metadata_option = click.option(
     "--metadata", multiple=True, help="KEY=VALUE, a label that units choose machines by; repeatable."
 )
+FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+wireguard_option = click.option(
+    "--wireguard",
+    type=FILE,
+    help="The machine's configuration for wg-quick: it reaches the cluster through this tunnel.",
+)
+
+
+def tunnel_of(path: Path | None) -> str:
+    """The configuration that ``--wireguard`` names; empty without that option."""
+    if path is None:
+        return ""
+    text = path.read_text(errors="replace")
+    if not all(word in text.lower() for word in ("[interface]", "address")):
+        die(f"--wireguard {path}: not a configuration for wg-quick, which has [Interface] with an Address", USAGE)
+    return text
+
+
+def public_keys_of(paths: tuple[Path, ...]) -> list[str]:
+    """The keys in the files that ``--ssh-key`` names."""
+    keys = []
+    for path in paths:
+        found = [line for line in path.read_text(errors="replace").splitlines() if line and not line.startswith("#")]
+        if not found or not all(line.startswith(("ssh-", "ecdsa-", "sk-")) for line in found):
+            die(f"--ssh-key {path}: not a file of public keys, such as ~/.ssh/id_ed25519.pub", USAGE)
+        keys += found
+    return keys
 
 
 def labels_of(words: tuple[str, ...]) -> dict[str, str]:

@@ -32,6 +32,19 @@ def resolve(text: str) -> tuple[str, int]:
     return host, int(port)
 
 
+def published(transport: str) -> str:
+    """The transport address for other hosts, to which the name of an interface means nothing."""
+    host, port = resolve(transport)
+    try:
+        socket.getaddrinfo(host, port)
+    except socket.gaierror:
+        raise HostError(
+            f"--transport {transport}: this machine has no network interface {host}, and no host has this name; "
+            "'ip address' lists the interfaces"
+        ) from None
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
     """The addresses for HTTP, then gRPC's; refuses one that the network reaches without TLS, unless told otherwise."""
     listed = [("--client", text) for text in config.client]

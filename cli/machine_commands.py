@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import click
 
 from fleet import syntax
+from fleet.invitation import Invitation
 
 from . import show
-from .inviting import invite_from_afar, labels_of, metadata_option, role_option
+from .inviting import FILE, invite_from_afar, labels_of, metadata_option, role_option, tunnel_of, wireguard_option
 from .options import answers, lists, no_block_option, pass_session
-from .session import FAILED, USAGE, Session, die
+from .session import FAILED, USAGE, Session, default_context, die
 from .show import Answer, Table
 
 #: Seconds during which the token of a machine that is added is valid.
@@ -45,50 +47,79 @@ def machine_show(session: Session, name: str) -> Answer:
 
 
 @machine.command("add")
-@click.argument("destination", metavar="[USER@]HOST")
+@click.argument("destinations", metavar="[USER@]HOST...", nargs=-1, required=True)
 @role_option
 @metadata_option
+@click.option("--package", type=FILE, help="Argosy's Debian package; not needed if the machine has it.")
 @click.option(
-    "--package",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Argosy's Debian package; not needed if the machine has it.",
+    "--bootstrap", is_flag=True, help="Create a cluster on the first machine, and save its context file here."
 )
+@wireguard_option
 @answers
 @pass_session
 def machine_add(
-    session: Session, destination: str, role: str, metadata: tuple[str, ...], package: Path | None
+    session: Session,
+    destinations: tuple[str, ...],
+    role: str,
+    metadata: tuple[str, ...],
+    package: Path | None,
+    bootstrap: bool,
+    wireguard: Path | None,
 ) -> Answer:
-    """Install a host on a Debian or Ubuntu machine, and let it join.
+    """Install hosts on Debian or Ubuntu machines, and let them join.
 
-    The machine is reached by ssh, with your configuration and keys.  The command can be repeated.
+    The machines are reached by ssh, with your configuration and keys.  The command can be repeated.
     """
-    from . import adding
+    from .adding import AddError
 
-    labels = labels_of(metadata)
+    if wireguard is not None and len(destinations) > 1:
+        die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
+    wanted = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
+    try:
+        names = [_add(session, to, wanted, package, bootstrap and to == destinations[0]) for to in destinations]
+    except AddError as error:
+        die(str(error), FAILED)
+    rows = [row for row in session.ask("machine.list") if row["name"] in names]
+    return Answer(rows, Table(rows, show.MACHINE_COLUMNS))
+
+
+def _add(session: Session, destination: str, wanted: Invitation, package: Path | None, is_first: bool) -> str:
+    """Add one machine, or create the cluster on it; returns its name."""
+    from . import adding
 
     def tell(text: str) -> None:
         click.echo(f"{destination}: {text}", err=True)
 
-    def row(name: str) -> list[dict[str, Any]]:
-        return [row for row in session.ask("machine.list") if row["name"] == name]
+    def states() -> dict[str, str]:
+        return {row["name"]: row["state"] for row in session.ask("machine.list")}
 
-    try:
-        with adding.Remote(destination) as remote:
-            facts = remote.facts()
-            if missing := facts.missing(package):
-                raise adding.AddError(f"{destination}: {'; '.join(missing)}")
-            is_member = "joined" in facts.found
-            if not is_member and row(facts.name):
-                raise adding.AddError(f"{destination}: the cluster has another machine named {facts.name}")
-            if package is not None:
-                adding.install(remote, package, tell)
-            tell("it belongs to a cluster already; its settings are kept" if is_member else "joining")
-            adding.start(remote, None if is_member else invite_from_afar(session, role, TOKEN_S, labels))
-            adding.await_ready(remote, lambda: any(r["state"] == "ready" for r in row(facts.name)), session.timeout)
-    except adding.AddError as error:
-        die(str(error), FAILED)
-    rows = row(facts.name)
-    return Answer(rows, Table(rows, show.MACHINE_COLUMNS))
+    context = Path(session.context) if session.context else default_context()
+    with adding.Remote(destination) as remote:
+        facts = remote.facts()
+        if missing := facts.missing(package):
+            raise adding.AddError(f"{destination}: {'; '.join(missing)}")
+        is_member = "joined" in facts.found
+        if not is_member and is_first and os.path.lexists(context):
+            raise adding.AddError(f"--bootstrap: {context} belongs to another cluster; name a new file with --context")
+        if not is_member and not is_first and facts.name in states():
+            raise adding.AddError(f"{destination}: the cluster has another machine named {facts.name}")
+        if package is not None:
+            adding.install(remote, package, tell)
+        if is_member:
+            tell("it belongs to a cluster already; its settings are kept")
+            adding.start(remote, None)
+        elif is_first:
+            tell("creating the cluster")
+            adding.start(remote, replace(wanted, role="voter", address=facts.address))
+        else:
+            tell("joining")
+            invitation = invite_from_afar(session, wanted.role, TOKEN_S, wanted.metadata)
+            adding.start(remote, replace(invitation, wireguard=wanted.wireguard))
+        if is_first and not context.exists():
+            adding.fetch_context(remote, context, session.timeout)
+            tell(f"saved the administrator's context as {context}")
+        adding.await_ready(remote, lambda: states().get(facts.name) == "ready", session.timeout)
+    return facts.name
 
 
 @machine.command("remove")

@@ -173,6 +173,7 @@ MACHINE_COLUMNS: Columns = [
     ("UNITS", "units"),
     ("VERSION", "version"),
     ("SLOT", "slot"),
+    ("SYSTEM", short("system")),
     ("METADATA", "metadata"),
 ]
 ROLLOUT_COLUMNS: Columns = [

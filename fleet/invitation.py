@@ -3,35 +3,48 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 #: Where the Debian package has the settings of a host.
 SETTINGS = "/etc/argosy/host.toml"
+#: The WireGuard interface of a machine that reaches the cluster through a tunnel.
+TUNNEL = "argosy"
 #: Where the first boot keeps a package that it downloads.
 _DOWNLOADED = "/run/argosy.deb"
 #: A program and its arguments.
 Command = tuple[str, ...]
-#: Enables the service, and lets the host process read its settings; units keep running.
-START: tuple[Command, ...] = (("systemctl", "enable", "argosy"), ("systemctl", "restart", "argosy"))
 
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """Admits one machine."""
+    """Admits one machine; without members, that machine creates a cluster."""
 
     members: tuple[str, ...]  # transport addresses of voters
     token: str
     role: str  # voter or agent
     metadata: dict[str, str] = field(default_factory=dict)
+    address: str = ""  # or interface, at which other hosts reach it; by default the one that leads to the members
+    wireguard: str = ""  # its configuration for wg-quick(8)
+
+    def files(self) -> dict[str, str]:
+        """The files of the new machine by path.  Only root may read them."""
+        tunnel = {f"/etc/wireguard/{TUNNEL}.conf": self.wireguard} if self.wireguard else {}
+        return {SETTINGS: self.settings(), **tunnel}
+
+    def services(self) -> list[str]:
+        """The services to start there, in order."""
+        return [f"wg-quick@{TUNNEL}", "argosy"] if self.wireguard else ["argosy"]
 
     def settings(self) -> str:
-        """The file ``host.toml`` of the new machine.  It contains the token, so only root may read it."""
-        lines = [
-            'data-dir = "/var/lib/argosy"',
-            f"join = [{', '.join(map(_quoted, self.members))}]",
-            f"token = {_quoted(self.token)}",
-            f"role = {_quoted(self.role)}",
-        ]
+        """The file ``host.toml`` of the new machine."""
+        lines = ['data-dir = "/var/lib/argosy"', f"role = {_quoted(self.role)}"]
+        if self.members:
+            lines += [f"join = [{', '.join(map(_quoted, self.members))}]", f"token = {_quoted(self.token)}"]
+        else:
+            lines.append("bootstrap = true")
+        if host := TUNNEL if self.wireguard else self.address:
+            lines.append("transport = " + _quoted(f"[{host}]:7001" if ":" in host else f"{host}:7001"))
         if self.metadata:
             lines += ["", "[metadata]", *(f"{_quoted(key)} = {_quoted(self.metadata[key])}" for key in self.metadata)]
         return "".join(f"{line}\n" for line in lines)
@@ -66,19 +79,18 @@ def installation(package: str) -> list[Command]:
     return [("/usr/lib/apt/apt-helper", "download-file", url, _DOWNLOADED, *checked), *installation(_DOWNLOADED)]
 
 
-def user_data(invitation: Invitation, install: list[Command]) -> str:
+def user_data(invitation: Invitation, install: list[Command], ssh_keys: Sequence[str] = ()) -> str:
     """User-data that joins a machine at its first boot, after the commands ``install``.
 
     Running it again changes nothing.
     """
-    lines = [
-        "#cloud-config",
-        "write_files:",
-        f"- path: {SETTINGS}",
-        '  permissions: "0600"',
-        "  content: |",
-        *(f"    {line}".rstrip() for line in invitation.settings().splitlines()),
-        "runcmd:",
-        *(f"- [{', '.join(map(_quoted, command))}]" for command in (*install, *START)),
-    ]
+    lines = ["#cloud-config"]
+    if ssh_keys:
+        lines += ["ssh_authorized_keys:", *(f"- {_quoted(key)}" for key in ssh_keys)]
+    lines.append("write_files:")
+    for path, text in invitation.files().items():
+        lines += [f"- path: {path}", '  permissions: "0600"', "  content: |"]
+        lines += [f"    {line.strip()}".rstrip() for line in text.splitlines()]
+    start = [("systemctl", "enable", "--now", service) for service in invitation.services()]
+    lines += ["runcmd:", *(f"- [{', '.join(map(_quoted, command))}]" for command in (*install, *start))]
     return "".join(f"{line}\n" for line in lines)

@@ -308,6 +308,8 @@ class MachineRecord(Record, frozen=True):
     supervisor: str = ""  # what runs its units: ``systemd`` or ``built-in``; empty: not known
     engine: bool = True  # it can have containers, or has some
     engine_version: str | None = None  # empty while no engine answers; None: its Argosy does not say
+    system: str = ""  # the hash of the running system image; empty on a machine without one
+    system_damaged: bool = False  # a block of it does not match that hash
 
 
 class AliveRecord(Record, frozen=True):

@@ -13,14 +13,18 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from .verity import HashTree
+
 #: Where the entries are on the EFI system partition, and what else the boot loader reads.
 ENTRIES, CONFIGURATION = "loader/entries", "loader/loader.conf"
 #: Partition labels of the system of each slot, of the data, and of the EFI system partition.
 SYSTEMS, DATA, EFI = {"A": "system-a", "B": "system-b"}, "var", "efi"
+#: Where Linux shows partitions by their labels.
+LABELS = Path("/dev/disk/by-partlabel")
 #: A kernel that panics restarts the machine, which costs the entry a try.
-OPTIONS = "rootfstype=squashfs ro quiet panic=5 console=tty0 console=ttyS0"
-#: The word of the kernel's command line that names the slot.
-SLOT = "argosy.slot="
+OPTIONS = "root=/dev/mapper/system rootfstype=squashfs ro quiet panic=5 fsck.repair=yes console=tty0 console=ttyS0"
+#: The words of the kernel's command line that name the slot, and the root hash of its system.
+SLOT, HASH = "argosy.slot=", "argosy.hash="
 #: Starts that a new system has before the boot loader returns to the other one.
 TRIES = 3
 #: argosy-SLOT-NUMBER, then the tries that are left and those that were made, as systemd-boot writes them.
@@ -37,12 +41,17 @@ class Entry:
     tries: int | None  # that are left; None for a system that was found good
 
 
-def text(slot: str, number: int, title: str) -> str:
+def options(source: str, tree: HashTree) -> str:
+    """The kernel's command line for the system in ``source``, which the initrd opens with dm-verity."""
+    return f"argosy.system={source} {HASH}{tree.root} argosy.hash-offset={tree.offset} {OPTIONS}"
+
+
+def text(slot: str, number: int, title: str, tree: HashTree) -> str:
     """What the entry of a slot says; the one with the highest number is started first."""
     return (
         f"title {title}\nsort-key argosy\nversion {number}\n"
         f"linux /{kernel(slot)}\ninitrd /{initrd(slot)}\n"
-        f"options root=PARTLABEL={SYSTEMS[slot]} {SLOT}{slot} {OPTIONS}\n"
+        f"options {SLOT}{slot} {options(f'{LABELS}/{SYSTEMS[slot]}', tree)}\n"
     )
 
 
@@ -58,8 +67,17 @@ def initrd(slot: str) -> str:
 
 def running_slot(command_line: str) -> str:
     """The slot that the kernel was started from, by its command line; empty if that does not say it."""
-    slots = [word.removeprefix(SLOT) for word in command_line.split() if word.startswith(SLOT)]
-    return slots[-1] if slots and slots[-1] in SYSTEMS else ""
+    slot = _option(command_line, SLOT)
+    return slot if slot in SYSTEMS else ""
+
+
+def running_hash(command_line: str) -> str:
+    """The root hash against which the kernel verifies the system; empty if it does not."""
+    return _option(command_line, HASH)
+
+
+def _option(command_line: str, start: str) -> str:
+    return next((word.removeprefix(start) for word in reversed(command_line.split()) if word.startswith(start)), "")
 
 
 class Loader:
@@ -103,14 +121,14 @@ class Loader:
                 os.fsync(file.fileno())
         self._sync()
 
-    def try_slot(self, slot: str, title: str) -> None:
+    def try_slot(self, slot: str, title: str, tree: HashTree) -> None:
         """Start a slot next, and the other one again when its tries are used up."""
         self.remove(slot)
         number = 1 + max((entry.number for entry in self.entries()), default=0)
         folder = self.efi / ENTRIES
         new = folder / "new.part"  # the boot loader reads only *.conf
         with open(new, "w") as file:
-            file.write(text(slot, number, title))
+            file.write(text(slot, number, title, tree))
             file.flush()
             os.fsync(file.fileno())
         new.rename(folder / f"argosy-{slot}-{number}+{TRIES}.conf")

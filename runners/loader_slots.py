@@ -11,15 +11,12 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from fleet.release import ReleaseError
+from fleet.release import ReleaseError, digest
 from kernel.boot_record import BootRecord
 from kernel.ports import Image
 
-from . import boot, loader
+from . import boot, chunking, loader, verity
 from .slots_port import HostSlots
-
-#: Where Linux shows partitions by their labels.
-LABELS = Path("/dev/disk/by-partlabel")
 
 
 class LoaderSlots(HostSlots):
@@ -29,7 +26,9 @@ class LoaderSlots(HostSlots):
         self, loop: asyncio.AbstractEventLoop, home: Path, efi: Path, running: str, reboot: Callable[[], None]
     ) -> None:
         """``running`` is the slot that this machine was started from, ``efi`` the mounted EFI system partition."""
-        super().__init__(loop, home, {slot: str(LABELS / name) for slot, name in loader.SYSTEMS.items()}, reboot)
+        devices = {slot: str(loader.LABELS / name) for slot, name in loader.SYSTEMS.items()}
+        super().__init__(loop, home, devices, reboot)
+        self._searched: set[str] = set()  # chunks that the running system does not contain
         self._loader = loader.Loader(efi)
         self._running = running
         self._follow_loader()
@@ -69,8 +68,25 @@ class LoaderSlots(HostSlots):
                 self._loader.remove(before)
         boot.save(self.folder, record)
         if record.trial and not before:
-            self._loader.try_slot(record.trial, f"Argosy {record.image(record.trial).version}")
+            tree = verity.read(Path(self.devices[record.trial]))
+            self._loader.try_slot(record.trial, f"Argosy {record.image(record.trial).version}", tree)
         return record
+
+    def _take_from_slots(self, wanted: set[str]) -> None:
+        """Search the system that the machine was installed with, too: no manifest describes it."""
+        super()._take_from_slots(wanted)
+        if self.record().image(self._running).manifest or wanted <= self._searched:
+            return
+        device = Path(self.devices[self._running])
+        left, absent = verity.read(device).end, set(wanted)
+        for data in chunking.cut(device):
+            if (chunk := digest(data)) in absent:
+                self.chunks.put(chunk, data)
+                absent.remove(chunk)
+            left -= len(data)
+            if left <= 0:
+                break
+        self._searched = absent
 
     def write(self, image: Image) -> str:
         """Write an image to the slot that does not run, verify it, and copy its kernel to where the loader finds it."""
@@ -79,6 +95,7 @@ class LoaderSlots(HostSlots):
             raise ReleaseError("bad", f"slot {slot} runs")
         self._loader.remove(slot)
         super().write(image)
+        verity.read(Path(self.devices[slot]))  # refuse an image that cannot boot before the machine is drained
         with tempfile.TemporaryDirectory(prefix="argosy-") as name:
             boot.run("mount", "-o", f"{boot.MOUNT_OPTIONS},noexec", self.devices[slot], name)
             try:

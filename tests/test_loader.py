@@ -9,18 +9,20 @@ from pathlib import Path
 import pytest
 
 from kernel.boot_record import BootRecord, SlotImage
-from runners import loader
+from runners import loader, verity
 from runners.loader_slots import LoaderSlots
 
 Boot = Callable[[str], LoaderSlots]
+TREE = verity.HashTree("cd" * 32, 8192, 16384)
 
 
 @pytest.fixture
-def boot(tmp_path: Path) -> Iterator[Boot]:
+def boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Boot]:
     """Starts a host on a machine that was started from a slot."""
     entries = tmp_path / loader.ENTRIES
     entries.mkdir(parents=True)
-    (entries / "argosy-A-1.conf").write_text(loader.text("A", 1, "Argosy"))
+    (entries / "argosy-A-1.conf").write_text(loader.text("A", 1, "Argosy", TREE))
+    monkeypatch.setattr(verity, "read", lambda partition: TREE)  # tests/os has real partitions
     loop = asyncio.new_event_loop()
     started: list[LoaderSlots] = []
 
@@ -52,7 +54,7 @@ def test_a_version_on_trial_is_started_next_and_kept_when_it_is_good(boot: Boot,
     begin_trial(boot("A"))
     assert entries(tmp_path) == ["argosy-A-1.conf", "argosy-B-2+3.conf"]
     text = (tmp_path / loader.ENTRIES / "argosy-B-2+3.conf").read_text()
-    assert "version 2\n" in text and "root=PARTLABEL=system-b argosy.slot=B " in text
+    assert "version 2\n" in text and f"/system-b argosy.hash={TREE.root} " in text
     _count_a_start(tmp_path)
     new = boot("B")
     assert new.record().trial == new.running == "B"

@@ -23,7 +23,7 @@ LOOK_S = 0.05
 NOT_YET = (RemoteError, ClientTimeout, UnreachableError, OSError, HTTPException, ValueError)
 
 
-def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S) -> T:
+def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
     """Look until the condition gives something true, and return that; fail after ``seconds``."""
     deadline = time.monotonic() + seconds
     last: Any = None
@@ -38,4 +38,4 @@ def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PA
             last = error
         if time.monotonic() > deadline:
             raise AssertionError(f"{what}: not within {seconds:g} s; last seen: {last!r}")
-        time.sleep(max(LOOK_S, time.monotonic() - begun))  # no more than half of the time is spent looking
+        time.sleep(max(look_s, time.monotonic() - begun))  # no more than half of the time is spent looking

@@ -30,6 +30,9 @@ class Identity:
     supervisor: str = ""  # what runs the processes of units
     #: the system image that runs, of the two; empty on a machine without them
     slot: str = ""
+    #: the hash of that image, and whether it has been found damaged
+    system: str = ""
+    is_system_damaged: Callable[[], bool] = lambda: False
     #: when this host's certificate expires, in seconds since 1970; 0 without TLS
     certificate_end: Callable[[], float] = lambda: 0.0
 
@@ -45,6 +48,8 @@ class Identity:
             version=self.version,
             argosy=VERSION,
             slot=self.slot,
+            system=self.system,
+            system_damaged=self.is_system_damaged(),
             certificate_end=self.certificate_end(),
             cpus=self.cpus,
             memory=self.memory,

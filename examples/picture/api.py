@@ -58,4 +58,4 @@ if __name__ == "__main__":
     threading.Thread(target=follow, daemon=True).start()
     port = int(os.environ["PORT"])
     print(f"{os.environ['ARGOSY_UNIT']} serves on port {port}", flush=True)
-    ThreadingHTTPServer(("127.0.0.1", port), Page).serve_forever()
+    ThreadingHTTPServer((os.environ.get("BIND", "127.0.0.1"), port), Page).serve_forever()

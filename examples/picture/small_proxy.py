@@ -5,6 +5,7 @@ Reads the ``server NAME HOST:PORT`` lines of a HAProxy configuration; SIGHUP rea
 
 import http.client
 import itertools
+import os
 import signal
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -52,4 +53,4 @@ class Proxy(BaseHTTPRequestHandler):
 
 read()
 signal.signal(signal.SIGHUP, read)
-ThreadingHTTPServer(("127.0.0.1", port), Proxy).serve_forever()
+ThreadingHTTPServer((os.environ.get("BIND", "127.0.0.1"), port), Proxy).serve_forever()

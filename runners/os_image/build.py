@@ -5,16 +5,14 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
-from fleet.version import VERSION
-
-from .. import loader
-from . import debian, disk
-from .tools import QEMU, TOOLS, ImageError, require, run
+from . import debian, disk, installer
+from .tools import DISK_TOOLS, FORMAT_TOOLS, SYSTEM_TOOLS, ImageError, require, run
 
 #: The format of an image by the end of its name.
-FORMATS = {".img": "raw", ".raw": "raw", ".qcow2": "qcow2"}
+FORMATS = {".img": "raw", ".raw": "raw", ".qcow2": "qcow2", ".iso": "iso", ".pxe": "pxe"}
 #: The time of all files, unless SOURCE_DATE_EPOCH says another one: the same input gives the same image.
 EPOCH = 1767225600  # 2026-01-01
 
@@ -22,30 +20,50 @@ EPOCH = 1767225600  # 2026-01-01
 def format_of(out: Path) -> str:
     """The format that the name of an image stands for; raises :class:`ImageError` for an unknown one."""
     if out.suffix not in FORMATS:
-        raise ImageError(f"{out}: the name does not end with {', '.join(FORMATS)}; say --format raw or qcow2")
+        raise ImageError(f"{out}: the name does not end with {', '.join(FORMATS)}; choose a format with --format")
     return FORMATS[out.suffix]
 
 
-def build(out: Path, kind: str, sizes: disk.Sizes) -> Path:
-    """Write the image ``out`` in the format ``kind`` (raw, qcow2); returns the file of its system, beside it.
+def build(
+    out: Path, kind: str, source: Path | debian.Additions, sizes: disk.Sizes, tell: Callable[[str], None]
+) -> Path:
+    """Write the image ``out`` in the format ``kind``; returns the file of its system.
 
+    ``source`` is a system that was built before, or the additions to a new one, which is written beside the image.
     Raises :class:`ImageError`, and ``OSError`` if a file cannot be written.
     """
-    require(TOOLS | QEMU if kind == "qcow2" else TOOLS)
+    require(DISK_TOOLS | FORMAT_TOOLS.get(kind, {}) | ({} if isinstance(source, Path) else SYSTEM_TOOLS))
+    system = source if isinstance(source, Path) else out.with_suffix(".squashfs")
+    if out.resolve() == system.resolve():
+        raise ImageError(f"{out} is the name of the system: choose another one for the image")
+    if out.exists() and (kind == "pxe" or not out.is_file()):
+        raise ImageError(f"{out} exists and cannot be replaced: choose another name")
     epoch = int(os.environ.get("SOURCE_DATE_EPOCH", EPOCH))
-    result = out.with_suffix(".squashfs")
     with tempfile.TemporaryDirectory(prefix=".argosy-os-", dir=out.parent) as name:
-        folder = Path(name)
+        folder = Path(name).absolute()
         folder.chmod(0o755)  # mmdebstrap reads files here as another user
-        debian.build(folder, epoch)
-        system = debian.squash(folder, epoch)
-        boot_loader, kernel, initrd = debian.boot_files(folder)
-        boot = {"EFI/BOOT/BOOTX64.EFI": boot_loader, loader.kernel("A"): kernel, loader.initrd("A"): initrd}
-        raw = folder / "disk.img"
-        disk.write(raw, folder, system, boot, f"Argosy {VERSION}", sizes, epoch)
-        if kind == "qcow2":
-            run("qemu-img", "convert", "-O", "qcow2", str(raw), str(folder / "disk.qcow2"))
-            raw = folder / "disk.qcow2"
-        shutil.move(system, result)
-        shutil.move(raw, out)
-    return result
+        if isinstance(source, debian.Additions):
+            tell(f"installing Debian {debian.SUITE} and Argosy; this takes a few minutes")
+            debian.build(folder, source, epoch)
+            tell("compressing the system")
+            built = debian.squash(folder, epoch)
+            debian.add_hash_tree(built)
+            shutil.move(built, system)
+        tell(f"writing {out}")
+        shutil.move(_image(folder, kind, system, sizes, epoch), out)
+    return system
+
+
+def _image(folder: Path, kind: str, system: Path, sizes: disk.Sizes, epoch: int) -> Path:
+    image = folder / kind
+    if kind == "pxe":
+        installer.write_pxe(image, folder, system)
+    elif kind == "iso":
+        installer.write_iso(image, folder, system, epoch)
+    elif kind == "qcow2":
+        run("qemu-img", "convert", "-f", "raw", "-O", "qcow2", _image(folder, "raw", system, sizes, epoch), image)
+    else:
+        with open(image, "wb") as file:
+            file.truncate(sizes.total)
+        disk.write(image, folder, system, sizes, {}, epoch)
+    return image

@@ -4,29 +4,65 @@ from __future__ import annotations
 
 import shlex
 import sys
-import tarfile
+import uuid
+from dataclasses import dataclass
 from pathlib import Path
 
 from . import payload
-from .tools import ImageError, run
+from .tools import DISK_TOOLS, ImageError, run
 
 #: The release of Debian that images contain, and its version of Python.
 SUITE, PYTHON = "bookworm", (3, 11)
 PACKAGES = (
-    "linux-image-cloud-amd64 initramfs-tools zstd kmod systemd-sysv systemd-boot systemd-resolved systemd-timesyncd "
-    "udev dbus iproute2 procps python3 cloud-init cloud-guest-utils e2fsprogs ca-certificates"
-).split()
-#: What nobody reads on a machine without a login, and package lists, which differ from build to build.
-LEFT_OUT = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*")
+    "linux-image-amd64 initramfs-tools zstd kmod systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
+    "udev dbus iproute2 procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
+    "libnss-myhostname docker.io iptables apparmor wireguard-tools dmsetup"
+).split() + sorted(DISK_TOOLS.values())
+#: Documentation, and drivers that servers do not need.
+LEFT_OUT = (
+    *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),
+    *(f"/lib/modules/*/kernel/{name}/*" for name in ("sound", "net/bluetooth", "net/wireless", "net/mac80211")),
+    *(
+        f"/lib/modules/*/kernel/drivers/{name}/*"
+        for name in ("gpu", "media", "net/wireless", "bluetooth", "staging", "iio", "comedi", "isdn")
+    ),
+)
+#: The updater decides whether a boot was good; packages never change on a machine; there is no LVM to scrub.
+MASKED = (
+    "systemd-bless-boot.service ldconfig.service apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer "
+    "e2scrub_reap.service e2scrub_all.timer"
+)
+#: Files that describe the machine or the time of the build.
+REMOVED = (
+    "etc/apt/sources.list etc/hostname etc/ssh/ssh_host_* var/cache/ldconfig/* var/log/*.log var/lib/dbus/machine-id"
+)
 SERVICES = (
     "argosy.service",
     "argosy-trial@A.timer",
     "argosy-trial@B.timer",
+    "argosy-verify.timer",
     "systemd-networkd.service",
     "systemd-resolved.service",
 )
 #: The boot loader, in the system's packages.
 LOADER = "usr/lib/systemd/boot/efi/systemd-bootx64.efi"
+
+
+@dataclass(frozen=True, slots=True)
+class Additions:
+    """What an operator adds to a system: Debian packages, and a directory that is copied to ``/``."""
+
+    packages: tuple[str, ...] = ()
+    files: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class BootFiles:
+    """The files of a system that the firmware and the boot loader read."""
+
+    loader: Path
+    kernel: Path
+    initrd: Path
 
 
 def sources() -> list[str]:
@@ -41,7 +77,7 @@ def sources() -> list[str]:
     return lines
 
 
-def build(folder: Path, epoch: int) -> None:
+def build(folder: Path, additions: Additions, epoch: int) -> None:
     """Build the system as ``system.tar`` in ``folder``; ``epoch`` is the latest time of a file in it."""
     if sys.version_info[:2] != PYTHON:
         raise ImageError(
@@ -52,18 +88,22 @@ def build(folder: Path, epoch: int) -> None:
     payload.write(added, epoch)
     steps = [
         f'chroot "$1" python3 -m venv --without-pip /{payload.HOME}',
-        f'chroot "$1" python3 -m compileall -q --invalidation-mode unchecked-hash /{payload.HOME}',
+        'chroot "$1" env PYTHONHASHSEED=0 python3 -m compileall -qf --invalidation-mode unchecked-hash '
+        f"/{payload.HOME} /usr/lib/python3 /usr/lib/python{PYTHON[0]}.{PYTHON[1]}",
         f'chroot "$1" /{payload.HOME}/bin/python3 -c "import cli.host"',  # fails if a package is missing
         f'chroot "$1" systemctl --quiet enable {" ".join(SERVICES)}',
-        # the updater says whether a boot was good
-        'chroot "$1" systemctl --quiet mask systemd-bless-boot.service',
-        'mkdir -p "$1/efi" && rm -f "$1/etc/apt/sources.list" "$1/etc/hostname"',
+        f'chroot "$1" systemctl --quiet mask {MASKED}',
+        f'chroot "$1" dpkg-query --show > "$1/{payload.HOME}/packages"',
+        f'cd "$1" && mkdir efi && touch etc/.updated && rm -rf {REMOVED}',
         'ln -sf ../run/systemd/resolve/stub-resolv.conf "$1/etc/resolv.conf"',
     ]
+    if additions.files is not None:
+        payload.write_folder(folder / "files.tar", additions.files, epoch)
+        steps.append(f"tar-in {shlex.quote(str(folder / 'files.tar'))} /")
     run(
         "mmdebstrap",
         "--variant=minbase",
-        f"--include={','.join(PACKAGES)}",
+        f"--include={','.join([*PACKAGES, *additions.packages])}",
         *(f"--dpkgopt=path-exclude={path}" for path in LEFT_OUT),
         f"--essential-hook=tar-in {shlex.quote(str(added))} /",  # before the kernel, whose package makes the initrd
         *(f"--customize-hook={step}" for step in steps),
@@ -84,18 +124,20 @@ def squash(folder: Path, epoch: int) -> Path:
     return system
 
 
-def boot_files(folder: Path) -> tuple[Path, Path, Path]:
-    """The boot loader, the kernel and the initrd of the system that was built in ``folder``."""
-    wanted = {f"./{LOADER}": "loader", "./boot/vmlinuz-": "kernel", "./boot/initrd.img-": "initrd"}
-    found: dict[str, Path] = {}
-    with tarfile.open(folder / "system.tar") as archive:
-        for entry in archive:
-            for start, name in wanted.items():
-                if entry.name.startswith(start) and entry.isfile():
-                    data = archive.extractfile(entry)
-                    assert data is not None
-                    found[name] = folder / name
-                    found[name].write_bytes(data.read())
-    if missing := set(wanted.values()) - found.keys():
-        raise ImageError(f"the system has no {' and no '.join(sorted(missing))}")
-    return found["loader"], found["kernel"], found["initrd"]
+def add_hash_tree(system: Path) -> None:
+    """Append the hash tree for dm-verity to a squashfs.  It has no salt, so that it depends on the content alone."""
+    options = ("--salt=-", f"--uuid={uuid.UUID(int=0)}", f"--hash-offset={system.stat().st_size}")
+    run("veritysetup", "format", *options, system, system)
+
+
+def boot_files(system: Path, folder: Path) -> BootFiles:
+    """Extract the boot files of a system into ``folder``."""
+    root, patterns = folder / "boot-files", (LOADER, "boot/vmlinuz-*", "boot/initrd.img-*")
+    run("unsquashfs", "-quiet", "-no-progress", "-no-xattrs", "-dest", root, system, *patterns)
+    found = []
+    for pattern in patterns:
+        paths = list(root.glob(pattern))
+        if len(paths) != 1:
+            raise ImageError(f"the system has {len(paths)} files /{pattern}; it needs exactly one")
+        found += paths
+    return BootFiles(*found)

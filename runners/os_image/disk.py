@@ -1,26 +1,31 @@
-"""A disk image with a system: an EFI system partition, two partitions for systems, and one for data.
+"""A disk with a system: an EFI system partition, two partitions for systems, and one for data.
 
-Everything is written into files at offsets: neither loop devices nor root are needed.
+Everything is written at offsets, into a file or a block device: an image needs neither loop devices nor root.
 """
 
 from __future__ import annotations
 
-import hashlib
 import os
-import shutil
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePath
+from typing import BinaryIO
 
-from .. import loader
+from .. import loader, verity
+from . import debian
 from .tools import ImageError, run
 
 MIB = 1024 * 1024
+SECTOR_BYTES = 512
 #: Room for two kernels with their initrds.
 EFI_BYTES = 256 * MIB
 #: What GPT needs at both ends.
 MARGIN_BYTES = MIB
+#: The offset of slot A.
+SYSTEM_OFFSET = MARGIN_BYTES + EFI_BYTES
+#: The program that the firmware starts from a disk for which it has no boot option.
+DEFAULT_LOADER = "EFI/BOOT/BOOTX64.EFI"
 #: Partition types of sfdisk(8): EFI system partition, Linux file system.
 _EFI_TYPE, _LINUX_TYPE = "U", "L"
 
@@ -32,82 +37,79 @@ class Sizes:
     system: int = 1024 * MIB
     data: int = 2048 * MIB
 
+    @property
+    def total(self) -> int:
+        """Bytes of the whole disk."""
+        return SYSTEM_OFFSET + 2 * self.system + self.data + MARGIN_BYTES
 
-def write(
-    out: Path, folder: Path, system: Path, boot: Mapping[str, Path], title: str, sizes: Sizes, epoch: int
-) -> None:
-    """Write a disk image that starts ``system`` from slot A.
 
-    ``boot`` has the files of the EFI system partition by their names there; ``folder`` is for temporary files.
+def write(disk: Path, folder: Path, system: Path, sizes: Sizes, seed: Mapping[str, bytes], epoch: int) -> None:
+    """Make a file or a block device of at least ``sizes.total`` bytes boot ``system`` from slot A.
+
+    ``seed`` has files for cloud-init, on a machine without a cloud; ``folder`` is for temporary files.
     """
-    if system.stat().st_size > sizes.system:
-        raise ImageError(
-            f"the system has {system.stat().st_size // MIB + 1} MiB, and its partition {sizes.system // MIB} MiB"
-        )
-    content = _digest(system)
-    parts = [
-        (loader.EFI, _EFI_TYPE, EFI_BYTES, _efi(folder, boot, title, _id(content, "efi"), epoch)),
-        (loader.SYSTEMS["A"], _LINUX_TYPE, sizes.system, system),
-        (loader.SYSTEMS["B"], _LINUX_TYPE, sizes.system, None),
-        (loader.DATA, _LINUX_TYPE, sizes.data, _data(folder, sizes.data, _id(content, "data"), epoch)),
-    ]
-    layout, start = ["label: gpt", f"label-id: {_id(content, 'disk')}"], MARGIN_BYTES
-    with open(out, "wb") as disk:
-        for name, kind, size, source in parts:
-            layout.append(
-                f"start={start // 512}, size={size // 512}, type={kind}, name={name}, uuid={_id(content, name)}"
-            )
-            if source is not None:
-                _copy_sparse(source, disk.fileno(), start)
-            start += size
-        disk.truncate(start + MARGIN_BYTES)
-    run("sfdisk", "--quiet", str(out), stdin="\n".join(layout) + "\n")
+    tree = verity.read(system)
+    if tree.end > sizes.system:
+        raise ImageError(f"the system has {tree.end // MIB + 1} MiB, and its partition {sizes.system // MIB} MiB")
+    boot = debian.boot_files(system, folder)
+    files: dict[str, Path | bytes] = {
+        DEFAULT_LOADER: boot.loader,
+        loader.kernel("A"): boot.kernel,
+        loader.initrd("A"): boot.initrd,
+        f"{loader.ENTRIES}/argosy-A-1.conf": loader.text("A", 1, "Argosy", tree).encode(),
+        loader.CONFIGURATION: b"timeout 1\neditor no\n",
+        **seed,
+    }
+    run("wipefs", "--quiet", "--all", "--force", disk)
+    write_fat(disk, MARGIN_BYTES, EFI_BYTES, "CIDATA" if seed else "EFI", files, folder, epoch)
+    with open(disk, "r+b") as file:
+        file.seek(SYSTEM_OFFSET)
+        copy(system, tree.end, file)
+    volume, offset = _id(tree, "data"), SYSTEM_OFFSET + 2 * sizes.system
+    options = f"offset={offset},nodiscard,hash_seed={volume},lazy_itable_init=1,root_owner=0:0"
+    run("mkfs.ext4", "-q", "-F", "-U", volume, "-E", options, disk, f"{sizes.data // MIB}M", epoch=epoch)
+    run("sfdisk", "--quiet", "--no-reread", "--wipe-partitions=never", disk, stdin=_table(tree, sizes))
 
 
-def _digest(path: Path) -> str:
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+def _table(tree: verity.HashTree, sizes: Sizes) -> str:
+    """The partition table, as input for sfdisk."""
+    lines, start = ["label: gpt", f"label-id: {_id(tree, 'disk')}"], MARGIN_BYTES
+    for name, kind, size in (
+        (loader.EFI, _EFI_TYPE, EFI_BYTES),
+        (loader.SYSTEMS["A"], _LINUX_TYPE, sizes.system),
+        (loader.SYSTEMS["B"], _LINUX_TYPE, sizes.system),
+        (loader.DATA, _LINUX_TYPE, sizes.data),
+    ):
+        place = f"start={start // SECTOR_BYTES}, size={size // SECTOR_BYTES}"
+        lines.append(f"{place}, type={kind}, name={name}, uuid={_id(tree, name)}")
+        start += size
+    return "\n".join(lines) + "\n"
 
 
-def _id(content: str, name: str) -> uuid.UUID:
+def _id(tree: verity.HashTree, name: str) -> str:
     """An identifier that is the same for the same system."""
-    return uuid.uuid5(uuid.NAMESPACE_OID, f"{content} {name}")
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{tree.root} {name}"))
 
 
-def _copy_sparse(source: Path, target: int, start: int) -> None:
-    """Copy a file to an offset; zeros stay holes."""
+def copy(source: Path, size: int, target: BinaryIO) -> None:
+    """Copy the first ``size`` bytes of a file or a partition."""
     with open(source, "rb") as file:
-        at = start
-        while data := file.read(MIB):
-            if data.strip(b"\0"):
-                os.pwrite(target, data, at)
-            at += len(data)
+        for at in range(0, size, MIB):
+            target.write(file.read(min(MIB, size - at)))
 
 
-def _efi(folder: Path, boot: Mapping[str, Path], title: str, volume: uuid.UUID, epoch: int) -> Path:
-    """The EFI system partition."""
-    files, image = folder / "efi", folder / "efi.img"
-    for name, source in boot.items():
-        (files / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(source, files / name)
-    (files / loader.ENTRIES).mkdir(parents=True)
-    (files / loader.ENTRIES / "argosy-A-1.conf").write_text(loader.text("A", 1, title))
-    (files / loader.CONFIGURATION).write_text("timeout 1\neditor no\n")
-    for path in (files, *files.rglob("*")):
-        os.utime(path, (epoch, epoch))
-    with open(image, "wb") as file:
-        file.truncate(EFI_BYTES)
-    run("mkfs.vfat", "-F", "32", "-n", "EFI", "-i", volume.hex[:8], "--invariant", str(image), epoch=epoch)
-    names = sorted(str(path) for path in files.iterdir())
-    run("mcopy", "-s", "-m", "-i", str(image), *names, "::/", epoch=epoch)
-    return image
-
-
-def _data(folder: Path, size: int, volume: uuid.UUID, epoch: int) -> Path:
-    """The partition for data, which is empty: the system makes its directories when it boots."""
-    image = folder / "data.img"
-    with open(image, "wb") as file:
-        file.truncate(size)
-    options = f"hash_seed={volume},lazy_itable_init=1,root_owner=0:0"
-    run("mkfs.ext4", "-q", "-F", "-U", str(volume), "-E", options, str(image), epoch=epoch)
-    return image
+def write_fat(
+    disk: Path, offset: int, size: int, label: str, files: Mapping[str, Path | bytes], folder: Path, epoch: int
+) -> None:
+    """Write a FAT file system at an offset; the same files give the same bytes."""
+    geometry = ("-F", "32", "-s", "4", f"--offset={offset // SECTOR_BYTES}", "--mbr=no")
+    run("mkfs.vfat", "-I", "--invariant", "-n", label, *geometry, disk, str(size // 1024), epoch=epoch)
+    volume = f"{disk}@@{offset}"
+    folders = {f"::/{parent}" for name in files for parent in PurePath(name).parents[:-1]}
+    run("mmd", "-i", volume, *sorted(folders), epoch=epoch)
+    for name, content in sorted(files.items()):
+        source = content if isinstance(content, Path) else folder / "content"
+        if isinstance(content, bytes):
+            source.write_bytes(content)
+        os.utime(source, (epoch, epoch))
+        run("mcopy", "-m", "-i", volume, source, f"::/{name}", epoch=epoch)

@@ -14,7 +14,7 @@ HOME = "usr/lib/argosy"
 #: Argosy's packages, for an installation that refers to a source tree.
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "kernel", "metrics", "runners", "transport")
 #: Files of an installed package that only make sense where it is installed.
-_LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json"}
+_LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json", "RECORD", "REQUESTED"}
 #: A requirement of a package: its name, and the condition under which it is needed.
 _REQUIREMENT = re.compile(r"([\w.-]+)[^;]*(?:;\s*(.*))?")
 
@@ -25,7 +25,16 @@ def write(path: Path, epoch: int) -> None:
     packages = f"{HOME}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/"
     for name, source in _installed_files("argosy"):
         files[packages + name] = source
-    with tarfile.open(path, "w", format=tarfile.GNU_FORMAT) as archive:
+    _archive(path, files, epoch)
+
+
+def write_folder(path: Path, folder: Path, epoch: int) -> None:
+    """Write a tar archive of an operator's own files."""
+    _archive(path, dict(_files_below(folder, "")), epoch)
+
+
+def _archive(path: Path, files: dict[str, Path], epoch: int) -> None:
+    with tarfile.open(path, "w", format=tarfile.GNU_FORMAT, dereference=True) as archive:
         for name, source in sorted(files.items()):
             entry = archive.gettarinfo(source, name)
             entry.uid = entry.gid = 0
@@ -59,6 +68,7 @@ def _installed_files(package: str) -> Iterator[tuple[str, Path]]:
         root = Path(__file__).parents[2]
         for name in PACKAGES:
             yield from _files_below(root / name, f"{name}/")
+        yield from ((path.name, path) for path in root.glob("argosy__mypyc.*.so"))  # if the tree is compiled
 
 
 def _requirements(package: metadata.Distribution) -> Iterator[str]:

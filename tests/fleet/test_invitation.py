@@ -42,3 +42,19 @@ def test_a_package_is_downloaded_only_if_nobody_can_replace_it() -> None:
     for package in ("http://x/a.deb", "a.deb", f"http://x/a.deb#sha256={DIGEST[1:]}", "ftp://x/a.deb"):
         with pytest.raises(ValueError, match="neither|not a SHA-256"):
             installation(package)
+
+
+def test_the_first_machine_creates_the_cluster() -> None:
+    read = yaml.safe_load(user_data(Invitation((), "", "voter", address="fd00::1"), [], ["ssh-ed25519 AAAA a: b"]))
+    settings = tomllib.loads(read["write_files"][0]["content"])
+    assert (settings["bootstrap"], settings["transport"], "join" in settings) == (True, "[fd00::1]:7001", False)
+    assert read["ssh_authorized_keys"] == ["ssh-ed25519 AAAA a: b"]
+
+
+def test_a_tunnel_is_started_before_the_host_that_uses_it() -> None:
+    invitation = Invitation(("10.0.0.1:7001",), "t", "agent", wireguard="  [Interface]\r\nAddress = 10.0.0.2/24\r\n")
+    read = yaml.safe_load(user_data(invitation, []))
+    settings, tunnel = read["write_files"]
+    assert tomllib.loads(settings["content"])["transport"] == "argosy:7001"
+    assert list(tunnel.values()) == ["/etc/wireguard/argosy.conf", "0600", "[Interface]\nAddress = 10.0.0.2/24\n"]
+    assert [command[-1] for command in read["runcmd"]] == ["wg-quick@argosy", "argosy"]

@@ -1,127 +1,165 @@
-"""A machine in QEMU that boots a disk image, with user-data for cloud-init."""
+"""Machines in QEMU, on a network of their own with a DHCP server."""
 
 from __future__ import annotations
 
-import base64
-import json
 import select
-import shutil
-import socket
 import subprocess
-import urllib.request
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
 from pathlib import Path
-from typing import Any
+
+from ..real.namespaces import HUB, Network
+from ..waiting import wait_until
 
 #: Seconds that anything may take on a machine that is emulated by software, on a busy host.
 PATIENCE_S = 900.0
 #: Seconds in which a machine prints something, or KVM does not work here.
-SIGN_OF_LIFE_S = 10.0
+SIGN_OF_LIFE_S = 5.0
+DISK_BYTES = 8 * 1024**3
+SUBNET = "10.79.0"
+#: The address of the operator, and of the servers for DHCP, TFTP and HTTP.
+SERVER = f"{SUBNET}.254"
 _FIRMWARE = "/usr/share/ovmf/OVMF.fd"
 
 
-class Machine:
-    """Starts QEMU, and starts it again whenever the machine reboots, until it is closed."""
+class Rack:
+    """A network namespace with a switch, the servers that machines boot from, and the operator's ssh key."""
 
-    def __init__(self, folder: Path, image: Path, user_data: str, files: tuple[Path, ...] = ()) -> None:
-        """``files`` are beside the user-data on the volume CIDATA."""
-        folder.mkdir()
-        self.console = folder / "console"
-        self.port = _free_port()
-        self._disk, self._seed = folder / "disk.qcow2", folder / "seed"
-        subprocess.run(
-            ["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.resolve(), self._disk, "8G"],
-            check=True,
+    def __init__(self, folder: Path, cleanup: ExitStack) -> None:
+        self.folder = folder
+        self.cleanup = cleanup
+        self.key = folder / "ssh-key"
+        network = Network([])
+        cleanup.callback(network.close)
+        network.open()
+        self.inside = tuple(network.command(HUB))
+        self.run("ip", "address", "add", f"{SERVER}/24", "dev", "bridge")
+        self.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self.key))
+        self.serve(
+            *f"""dnsmasq --no-daemon --conf-file= --port=0 --leasefile-ro --dhcp-authoritative --dhcp-option=option:router
+            --dhcp-range={SUBNET}.0,static --enable-tftp --tftp-root=/usr/lib/ipxe --dhcp-userclass=set:ipxe,iPXE
+            --dhcp-boot=tag:!ipxe,ipxe.efi --dhcp-boot=tag:ipxe,http://{SERVER}/boot.ipxe""".split(),
+            *(f"--dhcp-host={_mac(number)},{SUBNET}.{number}" for number in (1, 2, 3)),
         )
-        _write_seed(self._seed, user_data, files)
-        self._accelerator = "kvm" if _has_kvm() else "tcg,thread=multi"
-        self.starts = 0
-        self._process: subprocess.Popen[bytes] | None = None
-        self.start()
 
-    def start(self) -> None:
-        """Switch it on."""
-        self.starts += 1
-        network = f"user,id=net,hostfwd=tcp:127.0.0.1:{self.port}-:4001"
+    @classmethod
+    @contextmanager
+    def opened(cls, folder: Path) -> Iterator[Rack]:
+        with ExitStack() as cleanup:
+            yield cls(folder, cleanup)
+
+    def run(self, *words: str) -> str:
+        """The output of a command on this network; raises ``OSError`` if it fails."""
+        done = subprocess.run([*self.inside, *words], input="", capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise OSError(f"{' '.join(words)}: {done.stderr}{done.stdout}")
+        return done.stdout
+
+    def serve(self, *words: str) -> None:
+        """Start a server on this network."""
+        with open(self.folder / "servers.log", "ab") as log:
+            server = self.cleanup.enter_context(subprocess.Popen([*self.inside, *words], stdout=log, stderr=log))
+        self.cleanup.callback(server.kill)
+
+
+def _mac(number: int) -> str:
+    return f"52:54:00:00:00:{number:02x}"
+
+
+class Machine:
+    """A machine whose disk is a copy of ``image``, or empty."""
+
+    def __init__(self, rack: Rack, number: int, image: Path | None) -> None:
+        self.name, self.address = f"m{number}", f"{SUBNET}.{number}"
+        self.disk, self._console = rack.folder / f"{self.name}.img", rack.folder / f"{self.name}.console"
+        self.boots = 0
+        self._rack, self._mac = rack, _mac(number)
+        self._seed: list[str] = []
+        self._power_is_cut = threading.Event()
+        self._thread: threading.Thread | None = None
+        if image is not None:
+            rack.run("cp", "--sparse=always", str(image), str(self.disk))
+        rack.run("truncate", f"--size={DISK_BYTES}", str(self.disk))
+        rack.run("ip", "tuntap", "add", self.name, "mode", "tap")
+        rack.run("ip", "link", "set", self.name, "master", "bridge", "up")
+        self._console.touch()
+        rack.cleanup.callback(self.disk.unlink)
+        rack.cleanup.callback(self.cut_power)
+
+    def give(self, user_data: str) -> None:
+        """Attach a volume with user-data, as a cloud does."""
+        folder, volume = self._rack.folder / f"{self.name}-seed", self._rack.folder / f"{self.name}.seed"
+        folder.mkdir()
+        (folder / "user-data").write_text(user_data)
+        (folder / "meta-data").write_text(f"instance-id: {self.name}\nlocal-hostname: {self.name}\n")
+        self._rack.run("mkfs.vfat", "-C", "-n", "CIDATA", str(volume), "1024")
+        self._rack.run("mcopy", "-i", str(volume), *map(str, folder.iterdir()), "::/")
+        self._seed = ["-drive", f"file={volume},format=raw,if=virtio"]
+
+    def start(self, *devices: str) -> None:
+        """Switch it on.  It boots from its disk if it can, else from ``devices`` (index 2), else from the network."""
         words = f"""
-            qemu-system-x86_64 -machine q35 -accel {self._accelerator} -m 1024 -smp 1 -bios {_FIRMWARE}
+            qemu-system-x86_64 -machine q35 {_processor()} -m 2048 -bios {_FIRMWARE}
             -nodefaults -no-reboot -display none -serial stdio -device virtio-rng-pci
-            -netdev {network} -device virtio-net-pci,netdev=net
+            -drive id=disk,file={self.disk},format=raw,if=none -device virtio-blk-pci,drive=disk,bootindex=1
+            -netdev tap,id=net,ifname={self.name},script=no,downscript=no
+            -device virtio-net-pci,netdev=net,mac={self._mac},romfile=,bootindex=3
         """.split()
-        words += ["-cpu", "host" if self._accelerator == "kvm" else "Nehalem"]
-        for path, kind in ((self._disk, "qcow2"), (self._seed, "raw")):
-            words += ["-drive", f"file={path},format={kind},if=virtio"]
-        with open(self.console, "ab") as console:
-            self._process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=console, stderr=console)
+        self._power_is_cut.clear()
+        self._thread = threading.Thread(target=self._run, args=([*self._rack.inside, *words, *self._seed, *devices],))
+        self._thread.start()
 
-    def start_again(self) -> bool:
-        """Start it if it has ended, as ``-no-reboot`` ends QEMU when the machine reboots; returns whether it had."""
-        assert self._process is not None
-        if self._process.poll() is None:
-            return False
-        self.start()
-        return True
+    def _run(self, words: list[str]) -> None:
+        """A new QEMU for each boot is quicker than a reset."""
+        with open(self._console, "ab") as console:
+            while not self._power_is_cut.is_set():
+                self.boots += 1
+                with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=console, stderr=console) as self._process:
+                    while self._process.poll() is None:
+                        if self._power_is_cut.wait(0.5):
+                            self._process.kill()
+                            return
+                assert self._process.returncode == 0, self.output()[-1000:]
 
     def cut_power(self) -> None:
-        """End it at once."""
-        assert self._process is not None
-        self._process.kill()
-        self._process.wait()
+        self._power_is_cut.set()
+        if self._thread is not None:
+            self._thread.join()
 
     def output(self) -> str:
-        """All that it has printed."""
-        return self.console.read_text(errors="replace")
+        """Everything on its serial console."""
+        return self._console.read_text(errors="replace")
 
-    def health(self) -> bool:
-        """Whether its store answers, and is healthy."""
-        return bool(self._ask("GET", "/health")["health"] == "true")
+    def expect(self, text: str) -> None:
+        wait_until(f"{self.name} prints {text!r}", lambda: text in self.output(), PATIENCE_S)
 
-    def put(self, key: str, value: str) -> None:
-        """Set a key of the store."""
-        self._ask("POST", "/v3/kv/put", key=key, value=value)
+    def type(self, line: str) -> None:
+        """Type on its serial console."""
+        assert self._process.stdin is not None
+        self._process.stdin.write(line.encode() + b"\n")
+        self._process.stdin.flush()
 
-    def get(self, key: str) -> str | None:
-        """Read a key of the store; None if it does not exist."""
-        found = self._ask("POST", "/v3/kv/range", key=key).get("kvs", [])
-        return base64.b64decode(found[0]["value"]).decode() if found else None
-
-    def _ask(self, method: str, path: str, **fields: str) -> Any:
-        body = json.dumps({name: base64.b64encode(value.encode()).decode() for name, value in fields.items()})
-        data = body.encode() if fields else None
-        request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", data, method=method)
-        with urllib.request.urlopen(request, timeout=10) as answer:
-            return json.load(answer)
+    def ssh(self, command: str) -> str:
+        """Run a shell command.  The machine's host key must never change."""
+        options = f"-oBatchMode=yes -oConnectTimeout=30 -oStrictHostKeyChecking=accept-new -oUserKnownHostsFile={self._rack.folder}/known"
+        return self._rack.run(
+            "ssh", "-Fnone", *options.split(), f"-i{self._rack.key}", f"debian@{self.address}", command
+        )
 
 
-def _free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
-
-
-def _write_seed(path: Path, user_data: str, files: tuple[Path, ...]) -> None:
-    """The volume from which cloud-init's NoCloud reads."""
-    folder = path.with_name("seed-files")
-    folder.mkdir()
-    (folder / "user-data").write_text(user_data)
-    (folder / "meta-data").write_text("instance-id: m1\nlocal-hostname: m1\n")
-    for file in files:
-        shutil.copy(file, folder)
-    size = sum(file.stat().st_size for file in folder.iterdir()) + 32 * 1024**2
-    with open(path, "wb") as volume:
-        volume.truncate(size)
-    subprocess.run(["mkfs.vfat", "-n", "CIDATA", path], check=True, stdout=subprocess.DEVNULL)
-    subprocess.run(["mcopy", "-i", path, *folder.iterdir(), "::/"], check=True)
-    shutil.rmtree(folder)
-
-
-def _has_kvm() -> bool:
-    """Whether KVM works: the device may exist, and the firmware stop at its first instructions."""
-    if not Path("/dev/kvm").exists():
-        return False
-    words = f"qemu-system-x86_64 -machine q35 -accel kvm -cpu host -m 256 -bios {_FIRMWARE} -nodefaults -display none"
-    process = subprocess.Popen([*words.split(), "-serial", "stdio"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-    assert process.stdout is not None
-    try:
-        return bool(select.select([process.stdout], [], [], SIGN_OF_LIFE_S)[0] and process.stdout.read(1))
-    finally:
+@cache
+def _processor() -> str:
+    """KVM if it works: the device may exist, and the firmware stop at its first instructions."""
+    kvm = "-accel kvm -cpu host"
+    words = f"qemu-system-x86_64 -machine q35 {kvm} -m 256 -bios {_FIRMWARE} -nodefaults -display none -serial stdio"
+    with subprocess.Popen(
+        words.split(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+    ) as process:
+        assert process.stdout is not None
+        works = select.select([process.stdout], [], [], SIGN_OF_LIFE_S)[0] and process.stdout.read(1)
         process.kill()
-        process.wait()
+    return (
+        kvm if works else "-accel tcg -cpu qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt"
+    )  # AMD: the kernel isolates no page tables

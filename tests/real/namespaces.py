@@ -10,6 +10,9 @@ from pathlib import Path
 
 from .hosts import Hosts
 
+#: The name of the namespace that has the bridge.
+HUB = "hub"
+
 
 def missing() -> str:
     """What is missing here for such a network; empty for nothing."""
@@ -35,7 +38,7 @@ class Network:
 
     def __init__(self, names: list[str], subnet: str = "10.77.0") -> None:
         self._tag = secrets.token_hex(2)
-        self._hub = f"argosy-{self._tag}-hub"
+        self._hub = self.space(HUB)
         self.addresses = {name: f"{subnet}.{number}" for number, name in enumerate(names, 1)}
 
     def space(self, name: str) -> str:

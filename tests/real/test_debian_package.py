@@ -33,7 +33,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    made = Network(["founder", "other"], "10.78.0")
+    made = Network(["founder", "other", "laptop", "second"], "10.78.0")
     try:
         made.open()
         yield made
@@ -166,17 +166,45 @@ def test_a_machine_joins_by_its_user_data(founder: DebianMachine, machine: Debia
     founder.ok("argosy", "machine", "remove", "--force", "other")
 
 
+def allow_ssh(client: DebianMachine, server: DebianMachine, shared: Path) -> None:
+    """Start sshd on one machine, and let root of another one log in."""
+    install(server, shared, "openssh-server")
+    client.ok("sh", "-c", "mkdir -m 700 /root/.ssh || exit 0; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
+    keys = client.ok("cat", "/root/.ssh/id_ed25519.pub")
+    server.ok("sh", "-c", 'mkdir -m 700 /root/.ssh; echo "$1" > /root/.ssh/authorized_keys', "sh", keys)
+    server.ok("sh", "-c", "echo 'root:*:19000::::::' > /etc/shadow")  # no password, and not locked
+    server.ok("systemd-run", "-p", "RuntimeDirectory=sshd", "/usr/sbin/sshd", "-D", "-o", "UsePAM=no")
+    scan = f"ssh-keyscan {server.address} | grep ssh- >> /root/.ssh/known_hosts"
+    wait_until("sshd answers", lambda: client.run("sh", "-c", scan).returncode == 0)
+
+
+def test_three_commands_lead_from_fresh_machines_to_a_service(
+    machine: DebianMachine, shared: Path, network: Network, tmp_path: Path
+) -> None:
+    """As in the README.  The first one can be repeated, and never replaces the context of another cluster."""
+    with (
+        running(tmp_path / "laptop", shared, network, "laptop") as laptop,
+        running(tmp_path / "second", shared, network, "second") as second,
+    ):
+        laptop.ok("dpkg", "-i", package_in(shared))
+        for name, fresh in (("first", machine), ("second", second)):
+            fresh.ok("hostname", name)
+            allow_ssh(laptop, fresh, shared)
+        add = ("argosy", "machine", "add", "--bootstrap", f"root@{machine.address}", f"root@{second.address}")
+        refused = laptop.run("env", "ARGOSY_CONTEXT=/etc/passwd", *add, "--package", package_in(shared))
+        assert "belongs to another cluster" in refused.stderr
+        done = laptop.run(*add, "--package", package_in(shared), timeout=600)
+        assert done.returncode == 0, done.stderr
+        laptop.ok("argosy", "unit", "submit", "/usr/share/doc/argosy/examples/hello@.service")
+        assert laptop.ok("argosy", "unit", "start", "hello@{1..3}").count("running") == 3
+        assert [row["name"] for row in json.loads(laptop.ok(*add, "--json"))] == ["first", "second"]
+        assert laptop.ok("stat", "--format=%a", "/root/.config/argosy/context.toml") == "600\n"
+
+
 def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMachine, shared: Path) -> None:
     """What it lacks is said; the command can be repeated."""
-    install(machine, shared, "openssh-server")
     machine.ok("hostname", "third")
-    founder.ok("sh", "-c", "mkdir -m 700 /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
-    keys = founder.ok("cat", "/root/.ssh/id_ed25519.pub")
-    machine.ok("sh", "-c", 'mkdir -m 700 /root/.ssh; echo "$1" > /root/.ssh/authorized_keys', "sh", keys)
-    machine.ok("sh", "-c", "echo 'root:*:19000::::::' > /etc/shadow")  # no password, and not locked
-    machine.ok("systemd-run", "-p", "RuntimeDirectory=sshd", "/usr/sbin/sshd", "-D", "-o", "UsePAM=no")
-    scan = f"ssh-keyscan {machine.address} > /root/.ssh/known_hosts && test -s /root/.ssh/known_hosts"
-    wait_until("sshd answers", lambda: founder.run("sh", "-c", scan).returncode == 0)
+    allow_ssh(founder, machine, shared)
     add = ("argosy", "machine", "add", f"root@{machine.address}")
     refused = founder.run(*add)
     assert (refused.returncode, "--package FILE" in refused.stderr) == (1, True), refused.stderr

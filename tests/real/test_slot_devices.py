@@ -15,6 +15,7 @@ from fleet.release import CHUNK_BYTES, ReleaseError
 from runners import boot, loader, loader_slots
 from runners.slots import Slots
 
+from ..os import systems
 from .test_slots import check_every_cut, image, launched, offer, started, update
 
 DEVICE_BYTES = 8 * 1024 * 1024
@@ -22,9 +23,10 @@ DEVICE_BYTES = 8 * 1024 * 1024
 
 def _why_not() -> str:
     """What is missing for a loop device and a mount; they are the kernel's to give, the tools are not."""
-    if not shutil.which("losetup") or not shutil.which("mke2fs"):
-        assert not os.environ.get("CI"), "as root: apt-get install mount e2fsprogs"
-        return "as root: apt-get install mount e2fsprogs"
+    if not all(map(shutil.which, ("losetup", "mke2fs", "mksquashfs", "veritysetup"))):
+        advice = "as root: apt-get install mount e2fsprogs squashfs-tools cryptsetup-bin"
+        assert not os.environ.get("CI"), advice
+        return advice
     if os.geteuid() != 0:
         return "only root makes loop devices and mounts: run as root"
     tried = subprocess.run(["losetup", "-f"], capture_output=True, text=True, check=False)
@@ -203,12 +205,14 @@ def test_a_new_system_is_written_with_its_kernel_and_tried_by_the_boot_loader(
         (labels / label).symlink_to(devices[slot])
     (efi / loader.ENTRIES).mkdir(parents=True)
     (efi / loader.ENTRIES / "argosy-A-1.conf").write_text("the first system")
-    monkeypatch.setattr(loader_slots, "LABELS", labels)
+    monkeypatch.setattr(loader, "LABELS", labels)
     loop = asyncio.new_event_loop()
     slots = loader_slots.LoaderSlots(loop, tmp_path / "home", efi, "A", lambda: None)
     try:
-        files = {"boot/vmlinuz-6.1": "a kernel", "boot/initrd.img-6.1": "an initrd"}
-        release = offer(slots, file_system(tmp_path, "2", files), "2.0", 2)
+        with pytest.raises(OSError, match="not a system from"):
+            slots.write(offer(slots, file_system(tmp_path, "1", {"version": "1"}), "1.0", 1))
+        files = {"boot/vmlinuz-6.1": b"a kernel", "boot/initrd.img-6.1": b"an initrd", "data": os.urandom(10_000)}
+        release = offer(slots, systems.make(tmp_path / "2.squashfs", files), "2.0", 2)
         assert slots.write(release) == "B"
         assert content(devices["A"]) == b"\xff" * DEVICE_BYTES, "the running system is not touched"
         assert (efi / loader.kernel("B")).read_text() == "a kernel"

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from brain.protocol import EXTERNAL
 from brain.store import Store
-from fleet import electorate, placement
+from fleet import drift, electorate, placement
+from fleet.drift import Drift
 from fleet.records import ELECTORATE, MACHINES, REBALANCE, RebalancePlan, VoterCount
 from fleet.version import KNOWS_EXTERNAL_STORE, older_voters
 from kernel.errors import ArgosyError, BadRequest, Failed
@@ -60,6 +61,7 @@ class ClusterStatus(Struct):
     authority_end: float  # seconds since 1970; 0 without TLS
     quorum_margin: int
     store: str  # what keeps the log: one of STORES
+    drift: list[Drift]
 
 
 async def show_status(call: Call, _: Arguments) -> ClusterStatus:
@@ -108,6 +110,7 @@ def _status(call: Call, status: ReplicaStatus) -> ClusterStatus:
         authority_end=authority.ends()["authority"] if authority is not None else 0.0,
         quorum_margin=len(active & set(voters)) - quorum if leader else -1,
         store=STORES[0] if status.external else STORES[1],
+        drift=drift.find(machines.values()),
     )
 
 

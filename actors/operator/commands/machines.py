@@ -51,6 +51,7 @@ class MachineRow(Struct):
     units: int
     version: str
     slot: str
+    system: str
     last_seen_s: float | None  # None: it is lost
     endpoint: str
 
@@ -97,6 +98,7 @@ def _row(fleet: FleetMirror, machine: str, is_voter: bool | UnsetType, units: in
         units=units,
         version=record.version,
         slot=record.slot,
+        system=record.system,
         last_seen_s=fleet.last_seen_s if fleet.is_alive(machine) else None,
         endpoint=record.endpoint,
     )

@@ -1,0 +1,50 @@
+"""The system that the tests boot, and later versions of it."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+from runners.os_image import debian
+from runners.os_image.tools import run
+
+from ..real.cluster import argosy_command
+from ..test_tidy import ROOT
+
+PICTURE = ROOT / "examples" / "picture"
+
+
+def argosy(*words: str | Path) -> str:
+    """The output of a command that needs no cluster."""
+    return subprocess.run([argosy_command(), *words], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def build(folder: Path) -> Path:
+    """An image with HAProxy and the programs of the founding picture, with timeouts for emulated machines."""
+    picture = folder / "files" / "opt" / "picture"
+    shutil.copytree(PICTURE, picture)
+    template = picture / "haproxy.cfg.j2"
+    text = re.sub(r"\b(inter|client|server|queue|hard-stop-after) \d+m?s", r"\1 30s", template.read_text())
+    template.write_text(text.replace("connect 500ms", "connect 3s"))
+    units = folder / "files" / "etc" / "systemd" / "system"
+    units.mkdir(parents=True)
+    (units / "haproxy.service").touch()  # masks Debian's own
+    argosy("os", "build", "--out", folder / "argosy.img", "--package", "haproxy", "--files", folder / "files")
+    return folder / "argosy.img"
+
+
+def make(out: Path, files: Mapping[str, bytes], base: Path | None = None) -> Path:
+    """A system with these executable files, and with those of ``base`` in other top-level directories."""
+    tree = out.with_suffix(".files")
+    for name, content in files.items():
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        (tree / name).write_bytes(content)
+        (tree / name).chmod(0o755)
+    if base is not None:
+        shutil.copyfile(base, out)
+    run("mksquashfs", tree, out, "-quiet", "-no-progress", "-no-recovery", "-comp", "zstd")
+    debian.add_hash_tree(out)
+    return out

@@ -1,0 +1,64 @@
+"""The installer boots from an ISO image and from the network, and installs a system that boots."""
+
+from __future__ import annotations
+
+import filecmp
+import json
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from runners import verity
+
+from ..waiting import wait_until
+from . import systems
+from .machine import PATIENCE_S, SERVER, Machine, Rack
+from .systems import argosy
+
+pytestmark = [pytest.mark.boots, pytest.mark.timeout(3600)]
+
+
+@pytest.fixture
+def rack(tmp_path: Path) -> Iterator[Rack]:
+    with Rack.opened(tmp_path) as made:
+        yield made
+
+
+def test_the_same_inputs_give_the_same_image(image: Path, tmp_path: Path) -> None:
+    assert filecmp.cmp(systems.build(tmp_path), image, shallow=False)
+
+
+def test_the_iso_image_boots_to_a_shell_that_installs(rack: Rack, system: Path, tmp_path: Path) -> None:
+    iso = tmp_path / "argosy.iso"
+    argosy("os", "build", "--system", system, "--out", iso)
+    machine = Machine(rack, 1, None)
+    machine.start("-drive", f"id=dvd,file={iso},media=cdrom,if=none", "-device", "ide-cd,drive=dvd,bootindex=2")
+    machine.expect("root@")
+    machine.type("echo '#cloud-config' | argosy os install /dev/vda --user-data -; echo status=$? | tr = :")
+    machine.expect("status:")
+    assert "/dev/vda: installed and verified" in machine.output()
+
+
+def test_a_machine_is_installed_over_the_network_unattended(rack: Rack, system: Path, tmp_path: Path) -> None:
+    """It creates a cluster on a WireGuard interface."""
+    served, tunnel = tmp_path / "argosy.pxe", tmp_path / "tunnel.conf"
+    argosy("os", "build", "--system", system, "--out", served)
+    tunnel.write_text(f"[Interface]\nAddress = 10.80.0.1/24\nPrivateKey = {rack.run('wg', 'genkey')}")
+    user_data = argosy("cluster", "user-data", "--bootstrap", "--wireguard", tunnel, "--ssh-key", f"{rack.key}.pub")
+    (served / "metal.yaml").write_text(user_data)
+    install = f"curl -f http://{SERVER}/metal.yaml | argosy os install /dev/vda --name metal --user-data - && reboot"
+    (served / "user-data").write_text(f"#!/bin/sh\n{install}\n")
+    (served / "meta-data").write_text("instance-id: installer\n")
+    (served / "vendor-data").touch()
+    (served / "boot.ipxe").rename(served / "argosy.ipxe")
+    (served / "boot.ipxe").write_text(
+        f"#!ipxe\nset argosy-options ds=nocloud-net;s=http://{SERVER}/\nchain argosy.ipxe\n"
+    )
+    rack.serve(sys.executable, "-m", "http.server", "--directory", str(served), "80")
+    machine = Machine(rack, 1, None)
+    machine.start()
+    machine.expect("metal login:")
+    (row,) = wait_until("its host", lambda: json.loads(machine.ssh("sudo argosy machine list --json")), PATIENCE_S)
+    assert (row["name"], row["address"], row["system"]) == ("metal", "10.80.0.1:7001", verity.read(system).root)
