@@ -12,14 +12,14 @@ unit has ended; the state of a lost machine ends with its lease.
 
 from __future__ import annotations
 
-import heapq
 import logging
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
 from fleet import unitfile
+from fleet.backlog import Backlog
 from fleet.records import (
     ALIVE,
     DONE,
@@ -94,7 +94,7 @@ class Scheduler(LeaderActor):
         self._view: View | None = None
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # by unit: the hash of its file, and the parsed file
         self._losses = Losses()
-        self._due: dict[str, None] = {}  # units to look at
+        self._due = Backlog()
         self._waiting: set[str] = set()  # units to look at again when time has passed
         self._is_pending = False  # another pass is due when time has passed
         self._machines_changed = False  # global units may belong elsewhere
@@ -134,7 +134,7 @@ class Scheduler(LeaderActor):
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
-        self._view, self._due, self._waiting = None, {}, set()
+        self._view, self._due, self._waiting = None, Backlog(), set()
 
     def on_picture(self) -> None:
         """Look at everything."""
@@ -153,14 +153,14 @@ class Scheduler(LeaderActor):
             self._machines_changed = self._room_changed = True
         elif item is None and key.startswith((PLACES, VOLUMES)):
             self._room_changed = True
-        self._due.update(dict.fromkeys(touched or ()))
+        self._due.add(touched or ())
         self._arm()
 
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
         if item is None or self._is_draining or unit in self._involved:
             self._room_changed = self._room_changed or item is None
-            self._due[unit] = None
+            self._due.add([unit])
             self._arm()
         if item is not None and unit in self._recovering:
             state = StateRecord.load(item.value)
@@ -223,7 +223,8 @@ class Scheduler(LeaderActor):
         if self._view is None:
             self._view = View(self.items, self._spec, now)
             self._specs = {unit: known for unit, known in self._specs.items() if unit in self._view.units}
-            self._due = dict.fromkeys([*self._view.units, *self._view.placed, *self._view.remembered()])
+            self._due = Backlog()
+            self._due.add([*self._view.units, *self._view.placed, *self._view.remembered()])
             self.unplaced = {}
             self._machines_changed = self._room_changed = True
         self._view.begin(now)
@@ -236,13 +237,10 @@ class Scheduler(LeaderActor):
         """The units to look at: those that are due, and those with rules about others."""
         if self._room_changed:
             self._room_changed = False
-            self._due.update(dict.fromkeys([*self._unplaced_again(view), *sorted(self._waiting)]))
+            self._due.add([*self._unplaced_again(view), *sorted(self._waiting)])
             self._waiting = set()
-        units: Iterable[str] = list(self._due)
-        if len(self._due) > PASS_UNITS_MAX:
-            units = heapq.nlargest(PASS_UNITS_MAX, self._due, key=view.importance)
+        units = self._due.take(PASS_UNITS_MAX, view.importance)
         for unit in units:
-            del self._due[unit]
             if unit not in view.units:
                 self._specs.pop(unit, None)
         return sorted(view.involved.union(units, view.followers))
@@ -307,7 +305,7 @@ class Scheduler(LeaderActor):
             except NotWritten as error:
                 logger.info("placements were not written: %s", error)
                 pause = WRITE_RETRY_S
-            self._due.update(dict.fromkeys(turn.units))
+            self._due.add(turn.units)
             self._machines_changed = self._room_changed = True
             if pause:
                 self.after(pause, self._arm)

@@ -1,0 +1,38 @@
+"""The units that the scheduler has yet to look at."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+
+
+class Backlog:
+    """A queue by priority.  Each unit is ranked once, so a long queue does not make a pass slower."""
+
+    def __init__(self) -> None:
+        self._new: dict[str, None] = {}
+        self._ranked: dict[int, dict[str, None]] = {}  # by priority
+
+    def __bool__(self) -> bool:
+        return bool(self._new or self._ranked)
+
+    def __contains__(self, unit: str) -> bool:
+        return unit in self._new or any(unit in units for units in self._ranked.values())
+
+    def add(self, units: Iterable[str]) -> None:
+        """Queue units.  One that is queued already keeps its place, and gets another if its priority has changed."""
+        self._new.update(dict.fromkeys(units))
+
+    def take(self, most: int, priority: Callable[[str], int]) -> list[str]:
+        """Remove the units with the highest priorities; of equal ones, those that were added first."""
+        for unit in self._new:
+            self._ranked.setdefault(priority(unit), {})[unit] = None
+        self._new = {}
+        taken: list[str] = []
+        for rank, units in sorted(self._ranked.items(), reverse=True):
+            for unit in list(islice(units, most - len(taken))):
+                taken.append(unit)
+                del units[unit]
+            if not units:
+                del self._ranked[rank]
+        return taken

@@ -1,0 +1,17 @@
+"""The scheduler's queue of units."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+from fleet.backlog import Backlog
+
+
+def test_important_units_come_first_and_each_is_ranked_once() -> None:
+    backlog, priority = Backlog(), Mock(side_effect=len)
+    backlog.add(["b", "a", "cc", "b", "d"])
+    assert backlog.take(2, priority) == ["cc", "b"]
+    backlog.add(["eee"])
+    assert "a" in backlog and "eee" in backlog and "b" not in backlog
+    assert [backlog.take(2, priority) for _ in range(3)] == [["eee", "a"], ["d"], []]
+    assert not backlog and priority.call_count == 5
