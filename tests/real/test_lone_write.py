@@ -14,7 +14,7 @@ def sent(cluster: Cluster) -> Counter[str]:
     """Raft's messages that all hosts have sent, by kind and without heartbeats."""
     total = Counter[str]()
     for number in (1, 2, 3):
-        for family in text_string_to_metric_families(cluster.http(number, "GET", "/metrics").body.decode()):
+        for family in text_string_to_metric_families(cluster.http(number, "GET", "/metrics").text):
             if family.name == "argosy_raft_sent_messages":
                 total.update({sample.labels["kind"]: int(sample.value) for sample in family.samples})
     del total["heartbeat"], total["heartbeat_reply"]
