@@ -28,6 +28,7 @@ from metrics.sample import Sample
 from transport.errors import RemoteError
 from transport.router import CONTROL, LinkDown, Router
 
+from .replica import distance
 from .replica.applier import Applier
 from .replica.comparison import COMPARE_S, Comparison
 from .replica.expiry import Expiry
@@ -79,9 +80,6 @@ DISK_STALL_S = 1.0
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
 SAVE_S = 5.0
-#: The election timeout lasts so many round trips, which covers TCP's retransmissions.  Its limit (seconds) lets an
-#: election end before machines lose their leases.
-ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5
 #: Seconds between two measurements of the round trips.
 MEASURE_S = 1.0
 #: Error codes of the leader that a follower returns unchanged.
@@ -212,15 +210,17 @@ class RaftPeer(Actor):
         self.kick()
 
     def _follow_round_trip(self, now: float) -> None:
-        """Adapt the election timeout to the leader's distance; the leader and candidates take the farthest voter."""
+        """Adapt the timings to the leader's distance; the leader and candidates take the farthest voter."""
         if now - self._measured_at < MEASURE_S:
             return
         self._measured_at = now
         raft = self.replica.raft
         peers = {raft.leader} if raft.leader and not self.replica.leads else raft.config.hosts - {raft.id}
         round_trip = max(map(self._ports.net.round_trip_s, peers), default=0.0)
-        seconds = min(ELECTION_ROUND_TRIPS * round_trip, ELECTION_S_MAX)
-        raft.set_election_ticks(round(seconds / self.replica.settings.tick_s))
+        raft.set_election_ticks(round(distance.election_s(round_trip) / self.replica.settings.tick_s))
+        if self.replica.leads:
+            ttl_ms = distance.lease_ms(round_trip)
+            self.expiry.extend(distance.leases_to_extend(self.replica.store, ttl_ms), ttl_ms)
 
     def _check_disk(self, now: float) -> None:
         """Transfer leadership when this disk stalls and those of a quorum do not."""

@@ -366,6 +366,14 @@ def grant_lease(store: Keyspace, lease: int, ttl_ms: int) -> dict[str, Any]:
     return {"lease": lease, "ttl_ms": ttl_ms}
 
 
+def extend_leases(store: Keyspace, leases: list[int], ttl_ms: int) -> dict[str, Any]:
+    """Raise the TTL of leases.  It is never lowered: their holders rely on it."""
+    for lease in leases:
+        if (held := store.leases.get(lease)) is not None:
+            held.ttl_ms = max(held.ttl_ms, min(ttl_ms, LEASE_TTL_S_MAX * 1000))
+    return {"revision": store.revision}
+
+
 def revoke_leases(store: Keyspace, leases: list[int], outer: bool = False) -> dict[str, Any]:
     """End leases and delete their keys, in one revision; unknown ids are ignored."""
     gone = 0

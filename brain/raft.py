@@ -424,6 +424,8 @@ class Raft:
         if pre:
             reply_term = m.term if granted else self.term
             self._messages.append(Message(Kind.PRE_VOTE_REPLY, self.id, m.frm, reply_term, reject=not granted))
+            if granted and self.role is Role.PRE_CANDIDATE and m.frm < self.id:
+                self.role = Role.FOLLOWER  # two candidates would split the vote; this one's timer keeps running
             return
         if granted:
             self.vote = m.frm

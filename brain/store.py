@@ -98,6 +98,7 @@ COMMANDS: dict[str, Command] = {
     "delete": Command(kv.delete, (data, optional(data), flag), 2),
     "txn": Command(kv.txn, (each(compare), each(step), each(step), flag), 1),
     "lease_grant": Command(kv.grant_lease, (number, whole)),
+    "lease_extend": Command(kv.extend_leases, (each(number), whole)),
     "lease_revoke": Command(kv.revoke_leases, (each(number), flag), 1),
     "compact": Command(kv.compact, (whole, flag), 1),
     "history": Command(kv.set_history, (number, number)),

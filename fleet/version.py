@@ -23,6 +23,8 @@ HEEDS_LOCKSMITH = "0.2.0"
 KEEPS_VOLUMES = "0.2.0"
 #: The first version that follows a leader whom an external store has elected.
 KNOWS_EXTERNAL_STORE = "0.2.0"
+#: The first version whose store can raise the TTL of a lease.
+EXTENDS_LEASES = "0.2.0"
 
 
 def is_older(version: str, than: str) -> bool:

@@ -49,8 +49,8 @@ REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
 RECONNECT_S_FIRST, RECONNECT_S_LAST = 0.05, 1.0
 
-#: The position of the smoothed round trip (microseconds) in ``struct tcp_info``.
-_TCP_INFO_BYTES, _TCP_ROUND_TRIP = 104, struct.Struct("@68xI")
+#: The smoothed and the shortest recent round trip (microseconds) in ``struct tcp_info``.
+_TCP_ROUND_TRIPS = struct.Struct("@68xI76xI")
 
 
 class Counters:
@@ -167,16 +167,16 @@ class _Link(asyncio.Protocol):
         self.waiting_bytes = 0
         self.transport.write(b"".join(waiting) if len(waiting) > 1 else waiting[0])
 
-    def round_trip_s(self) -> float | None:
-        """The kernel's smoothed round trip (``TCP_INFO``); None if the link is not open."""
+    def round_trips_s(self) -> list[float]:
+        """The kernel's smoothed and shortest round trip (``TCP_INFO``); empty if the link is not open."""
         if self.peer is None or self.closed:
-            return None
+            return []
         connection = self.transport.get_extra_info("socket")
         try:
-            answer = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_BYTES)
-            return float(_TCP_ROUND_TRIP.unpack_from(answer)[0]) / 1e6
+            answer = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_ROUND_TRIPS.size)
+            return [microseconds / 1e6 for microseconds in _TCP_ROUND_TRIPS.unpack(answer)]
         except (OSError, struct.error):  # closed just now, or the kernel's struct is shorter
-            return None
+            return []
 
     def connection_lost(self, exc: Exception | None) -> None:
         if not self.closed:
@@ -356,10 +356,10 @@ class TcpNet:
                     self._peers[machine, lane] = _Peer(self, machine, address, lane)
 
     def round_trip_s(self, machine: str) -> float:
-        """The round trip of the control link to a machine; 0 if there is none."""
+        """The shortest round trip of the control link to a machine, which ignores its load; 0 without a link."""
         peer = self._peers.get((machine, CONTROL))
         link = peer.link if peer is not None and peer.link is not None else self._callers.get((machine, CONTROL))
-        return (link.round_trip_s() if link is not None else None) or 0.0
+        return min(link.round_trips_s(), default=0.0) if link is not None else 0.0
 
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Set what receives incoming frames."""
@@ -509,10 +509,10 @@ class TcpNet:
             yield Sample("argosy_transport_dropped_frames", counters.dropped.get(reason, 0), (reason,))
         yield Sample("argosy_transport_refused_links", sum(counters.refused.values()))
         for (machine, lane), peer in self._peers.items():
-            seconds = peer.link.round_trip_s() if peer.link is not None else None
-            if seconds is not None:
+            round_trips = peer.link.round_trips_s() if peer.link is not None else []
+            if round_trips:
                 labels = names.get(machine, machine), "bulk" if lane else "control"
-                yield Sample("argosy_transport_tcp_round_trip_seconds", seconds, labels)
+                yield Sample("argosy_transport_tcp_round_trip_seconds", round_trips[0], labels)
 
     def links_up(self) -> int:
         """Outgoing links that are ready."""

@@ -93,6 +93,11 @@ class Expiry:
         if held is not None:
             self._leases.arm(lease, held.ttl_ms, self._runtime.now())
 
+    def extend(self, leases: list[int], ttl_ms: int) -> None:
+        """Raise the TTL of leases, from their next renewal on.  Leader only."""
+        if leases:
+            self._runtime.start_task(self._propose(["lease_extend", leases, ttl_ms]))
+
     async def keep_alive(self, leases: list[int]) -> dict[str, int]:
         """Renew leases; their TTLs in milliseconds, 0 for one that has ended.  Leader only.
 

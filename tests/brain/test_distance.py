@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from kernel.sim import SimMachine
+from kernel.sim import SimMachine, World
 
 from .peers import Cluster
 
 
-def far_apart(cluster: Cluster, one_way_s: float) -> None:
+def far_apart(world: World, one_way_s: float) -> None:
     """Let every frame take so long, and up to a tenth longer."""
-    world = cluster.world
     world.faults.delay_s_max = 2 * one_way_s  # what hosts measure
 
     def carry(source: SimMachine, target: str, lane: int, frame: bytes) -> None:
@@ -28,7 +27,7 @@ def test_distance_elects_no_needless_leader(round_trip_ms: int) -> None:
     """Neither while nothing happens nor under writes; each write takes one round trip from the leader."""
     cluster = Cluster("abc")
     one_way_s = round_trip_ms / 2000
-    far_apart(cluster, one_way_s)
+    far_apart(cluster.world, one_way_s)
     with cluster.world as world:
         leader = cluster.leader()
         world.run(5.0)
@@ -47,7 +46,7 @@ def test_distance_elects_no_needless_leader(round_trip_ms: int) -> None:
 def test_the_election_timeout_follows_the_round_trip(round_trip_ms: int, keeps_leader: bool) -> None:
     """Over a long distance, 1.2 s of silence are a few retransmissions; in one data centre, the leader has failed."""
     cluster = Cluster("abc")
-    far_apart(cluster, round_trip_ms / 2000)
+    far_apart(cluster.world, round_trip_ms / 2000)
     with cluster.world as world:
         world.run(10.0)
         leader = cluster.leader()

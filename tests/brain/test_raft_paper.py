@@ -1373,3 +1373,10 @@ def test_a_cut_link_disturbs_nobody_who_hears_the_leader() -> None:
     drive(core)
     core.step(asked)
     assert not drive(core).messages
+
+
+def test_pre_votes_that_cross_do_not_split_the_vote() -> None:
+    """Two of three peers are left, and time out together."""
+    net = Network(raft("1"), raft("2"))
+    net.tick(ELECTION)
+    assert net.leaders == ["1"]

@@ -428,3 +428,11 @@ def test_an_unknown_command_is_refused(store: Store) -> None:
     """A newer peer's command on an older one: an error for the asker, the same everywhere."""
     error = refused(store, "frobnicate", 1, 2)
     assert (error.code, str(error)) == ("unknown_command", "no command is named 'frobnicate'")
+
+
+def test_the_ttl_of_a_lease_is_raised_and_never_lowered() -> None:
+    store = Store()
+    do(store, "lease_grant", 1, 4000)
+    do(store, "lease_grant", 2, 60_000)
+    do(store, "lease_extend", [1, 2, 3], 8000)
+    assert {lease: held.ttl_ms for lease, held in store.leases.items()} == {1: 8000, 2: 60_000}

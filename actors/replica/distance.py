@@ -1,0 +1,42 @@
+"""Timings that follow the round trip between voters.
+
+An election between distant voters takes longer.  The machines' leases must outlast it, even after a split vote, or
+the failure of a leader would stop exclusive units on healthy machines.
+"""
+
+from __future__ import annotations
+
+from brain.store import Item, Store, prefix_end
+from fleet.records import ALIVE, MACHINES
+from fleet.version import EXTENDS_LEASES, older_voters
+
+from ..local.lease import LEASE_S
+
+#: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
+ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5
+#: Round trips that are added to a machine's lease, and its limit in seconds.
+LEASE_ROUND_TRIPS, LEASE_S_MAX = 40, 16
+
+
+def election_s(round_trip_s: float) -> float:
+    """The election timeout that a distance requires."""
+    return min(ELECTION_ROUND_TRIPS * round_trip_s, ELECTION_S_MAX)
+
+
+def lease_ms(round_trip_s: float) -> int:
+    """The TTL of a machine's lease that a distance requires, in steps of a second."""
+    return min(int(LEASE_S + LEASE_ROUND_TRIPS * round_trip_s), LEASE_S_MAX) * 1000
+
+
+def leases_to_extend(store: Store, ttl_ms: int) -> list[int]:
+    """The leases of machines with a shorter TTL; none while a voter's version cannot extend them."""
+    if ttl_ms <= LEASE_S * 1000:
+        return []
+    short = [item.lease for item in _items(store, ALIVE) if item.lease and store.leases[item.lease].ttl_ms < ttl_ms]
+    if short and older_voters((item.value for item in _items(store, MACHINES)), EXTENDS_LEASES):
+        return []
+    return short
+
+
+def _items(store: Store, prefix: bytes) -> list[Item]:
+    return [item for _, item in store.range(prefix, prefix_end(prefix))]
