@@ -7,22 +7,27 @@ goes through the connection, never into a command line.
 from __future__ import annotations
 
 import shlex
+import socket
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from fleet.invitation import Command, Invitation, install_command
+from fleet.invitation import Command, Invitation, install_command, transport_address
 from transport import tls
 from transport.local import MACHINE_SOCKET
+
+from .context import Context
 
 #: Where the package lies on the machine while it is installed.
 _PACKAGE = "/run/argosy.deb"
 #: The context file that the first host writes.
 _CONTEXT = "/var/lib/argosy/context.toml"
+#: Seconds after which an address counts as unreachable.
+_CONNECT_S = 3.0
 #: Lines of the host's log that an error shows.
 _LOG_LINES = 5
 #: Fixed text for the machine's shell, which prints a line for its name, its address, and each thing that it has.
@@ -90,6 +95,11 @@ class Remote:
         self._sudo = () if "root" in found[2:] else ("sudo", "-n")
         return Facts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
 
+    def host_name(self) -> str:
+        """The name or address to which ssh connects, after its configuration is applied."""
+        settings = subprocess.check_output(["ssh", "-GT", "--", self.destination], text=True)
+        return next(line.split()[1] for line in settings.splitlines() if line.startswith("hostname "))
+
     def call(self, command: Command, data: bytes = b"") -> str:
         """Run a program as root, with its input; its output, or an :class:`AddError` with the end of it."""
         done = self._run(shlex.join((*self._sudo, *command)) + " 2>&1", data)
@@ -126,8 +136,8 @@ def start(remote: Remote, invitation: Invitation | None) -> None:
     if invitation is None:
         remote.call(("systemctl", "enable", "--now", "argosy"))
         return
-    if invitation.wireguard:
-        remote.call(("sh", "-c", "command -v wg-quick || apt-get install -y -q wireguard-tools"))
+    for command in invitation.prerequisites():
+        remote.call(command)
     for path, text in invitation.files().items():
         remote.write(path, text.encode())
     for service in invitation.services():
@@ -142,6 +152,19 @@ def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
     output = remote.call(("sed", "s/^/argosy: /", _CONTEXT))
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     tls.write_private(path, "".join(f"{line}\n" for line in _marked(output)).encode())
+    context, public = Context.load(path), transport_address(remote.host_name())
+    if not _is_reachable(context.endpoints[0]) and _is_reachable(public):  # the machine is behind NAT
+        replace(context, endpoints=(public,)).save()
+
+
+def _is_reachable(address: str) -> bool:
+    """Whether ``HOST:PORT`` accepts a connection from this machine."""
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), _CONNECT_S).close()
+    except OSError:
+        return False
+    return True
 
 
 def _marked(output: str) -> list[str]:

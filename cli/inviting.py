@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import click
@@ -29,8 +30,8 @@ def tunnel_of(path: Path | None) -> str:
     if path is None:
         return ""
     text = path.read_text(errors="replace")
-    if not all(word in text.lower() for word in ("[interface]", "address")):
-        die(f"--wireguard {path}: not a configuration for wg-quick, which has [Interface] with an Address", USAGE)
+    if not re.search(r"(?im)^\s*Address\s*=[^#\n]*\d+\.\d+\.\d+\.\d+", text):
+        die(f"--wireguard {path}: not a configuration for wg-quick with an IPv4 Address in [Interface]", USAGE)
     return text
 
 

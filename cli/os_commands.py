@@ -88,7 +88,7 @@ def os_build(
 @click.option("--name", default="", help="The machine's name; default: a random one.")
 @click.option("--system", type=_FILE, help="The .squashfs of `argosy os build`; default: the running system.")
 @_system_size_option
-@click.option("--wipe", is_flag=True, help="Erase the disk if it contains data.")
+@click.option("--wipe", is_flag=True, help="Overwrite a disk that contains data; this is not a secure erase.")
 @answers
 def os_install(
     device: Path,

@@ -32,6 +32,11 @@ class Invitation:
         tunnel = {f"/etc/wireguard/{TUNNEL}.conf": self.wireguard} if self.wireguard else {}
         return {SETTINGS: self.settings(), **tunnel}
 
+    def prerequisites(self) -> list[Command]:
+        """Commands that install what the services need."""
+        install = "apt-get update -q; apt-get install -y -q --no-install-recommends wireguard-tools"
+        return [("sh", "-c", f"command -v wg-quick || ({install})")] if self.wireguard else []
+
     def services(self) -> list[str]:
         """The services to start there, in order."""
         return [f"wg-quick@{TUNNEL}", "argosy"] if self.wireguard else ["argosy"]
@@ -44,10 +49,15 @@ class Invitation:
         else:
             lines.append("bootstrap = true")
         if host := TUNNEL if self.wireguard else self.address:
-            lines.append("transport = " + _quoted(f"[{host}]:7001" if ":" in host else f"{host}:7001"))
+            lines.append(f"transport = {_quoted(transport_address(host))}")
         if self.metadata:
             lines += ["", "[metadata]", *(f"{_quoted(key)} = {_quoted(self.metadata[key])}" for key in self.metadata)]
         return "".join(f"{line}\n" for line in lines)
+
+
+def transport_address(host: str) -> str:
+    """A name, an address or an interface with the default port."""
+    return f"[{host}]:7001" if ":" in host else f"{host}:7001"
 
 
 def _quoted(text: str) -> str:
@@ -92,5 +102,6 @@ def user_data(invitation: Invitation, install: list[Command], ssh_keys: Sequence
         lines += [f"- path: {path}", '  permissions: "0600"', "  content: |"]
         lines += [f"    {line.strip()}".rstrip() for line in text.splitlines()]
     start = [("systemctl", "enable", "--now", service) for service in invitation.services()]
-    lines += ["runcmd:", *(f"- [{', '.join(map(_quoted, command))}]" for command in (*install, *start))]
+    commands = (*install, *invitation.prerequisites(), *start)
+    lines += ["runcmd:", *(f"- [{', '.join(map(_quoted, command))}]" for command in commands)]
     return "".join(f"{line}\n" for line in lines)

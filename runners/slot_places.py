@@ -53,7 +53,7 @@ class Tree:
     def write(self, entries: list[Entry], fetch: Fetch) -> None:
         """Write and sync all files."""
         shutil.rmtree(self.root, ignore_errors=True)
-        needed = sum(len(entry.chunks) for entry in entries) * CHUNK_BYTES
+        needed = sum(-(-entry.size // CHUNK_BYTES) for entry in entries) * CHUNK_BYTES  # each file rounded up
         if shutil.disk_usage(self.root.parent).free < RESERVE_BYTES + needed:
             raise OSError(
                 errno.ENOSPC,

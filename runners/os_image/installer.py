@@ -83,6 +83,7 @@ def install(device: Path, system: Path, sizes: disk.Sizes, seed: Mapping[str, by
     """Write a system to a disk, and read it back.  A disk that contains data is refused unless ``wipe`` is set."""
     require(DISK_TOOLS)
     _check_disk(device, sizes, wipe)
+    _check_other_disks(device)
     tree = verity.read(system)
     run("veritysetup", "verify", f"--hash-offset={tree.offset}", system, system, tree.root)
     with tempfile.TemporaryDirectory(prefix="argosy-os-") as folder:
@@ -110,4 +111,20 @@ def _check_disk(device: Path, sizes: disk.Sizes, wipe: bool) -> None:
         raise ImageError(f"{device} has {size // MIB} MiB; at least {sizes.total // MIB} MiB are needed")
     found = sorted(set(run("wipefs", "--noheadings", "--output=TYPE", device).split()))
     if found and not wipe:
-        raise ImageError(f"{device} contains data ({', '.join(found)}); --wipe erases it")
+        raise ImageError(f"{device} contains data ({', '.join(found)}); --wipe overwrites it")
+
+
+def _check_other_disks(device: Path) -> None:
+    """The system finds its partitions by name, so no other disk may have these names."""
+    for other in run("lsblk", "--nodeps", "--noheadings", "--paths", "--output=NAME").split():
+        if other == str(device.resolve()):
+            continue
+        try:
+            names = run("partx", "--raw", "--noheadings", "--output=NAME", other).split()
+        except ImageError:  # it has no partition table
+            continue
+        if taken := sorted({loader.EFI, loader.DATA, *loader.SYSTEMS.values()}.intersection(names)):
+            raise ImageError(
+                f"{other} has partitions named {', '.join(taken)}, which the system would mistake for its own: "
+                "remove that disk, or rename them with 'sfdisk --part-label'"
+            )

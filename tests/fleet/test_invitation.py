@@ -57,4 +57,6 @@ def test_a_tunnel_is_started_before_the_host_that_uses_it() -> None:
     settings, tunnel = read["write_files"]
     assert tomllib.loads(settings["content"])["transport"] == "argosy:7001"
     assert list(tunnel.values()) == ["/etc/wireguard/argosy.conf", "0600", "[Interface]\nAddress = 10.0.0.2/24\n"]
-    assert [command[-1] for command in read["runcmd"]] == ["wg-quick@argosy", "argosy"]
+    install, *services = (command[-1] for command in read["runcmd"])
+    assert "wireguard-tools" in install
+    assert services == ["wg-quick@argosy", "argosy"]

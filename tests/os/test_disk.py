@@ -7,6 +7,7 @@ import json
 import os
 import random
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -84,12 +85,20 @@ def test_a_system_that_is_too_large_is_refused(small: Path, tmp_path: Path) -> N
     assert not list(tmp_path.iterdir())
 
 
+@contextmanager
+def attached(file: Path) -> Iterator[Path]:
+    name = run("losetup", "--find", "--show", file).strip()
+    try:
+        yield Path(name)
+    finally:
+        run("losetup", "--detach", name)
+
+
 @pytest.fixture
 def device(tmp_path: Path) -> Iterator[Path]:
     run("truncate", f"--size={SIZES.total}", tmp_path / "disk")
-    name = run("losetup", "--find", "--show", tmp_path / "disk").strip()
-    yield Path(name)
-    run("losetup", "--detach", name)
+    with attached(tmp_path / "disk") as made:
+        yield made
 
 
 @pytest.mark.boots
@@ -97,7 +106,7 @@ def test_an_installation_destroys_nothing_by_accident(small: Path, device: Path,
     run("mkfs.ext4", "-q", device)
     before, damaged = run("cksum", device), tmp_path / "damaged"
     damaged.write_bytes(small.read_bytes()[:5000] + b"changed" + small.read_bytes()[5007:])
-    with pytest.raises(ImageError, match=r"contains data \(ext4\); --wipe erases it"):
+    with pytest.raises(ImageError, match=r"contains data \(ext4\); --wipe overwrites it"):
         installer.install(device, small, SIZES, {}, wipe=False)
     with pytest.raises(ImageError, match="at least 4354 MiB are needed"):
         installer.install(device, small, disk.Sizes(), {}, wipe=True)
@@ -106,6 +115,8 @@ def test_an_installation_destroys_nothing_by_accident(small: Path, device: Path,
     with pytest.raises(ImageError, match="not a whole disk"):
         installer.install(damaged, small, SIZES, {}, wipe=True)
     with os.fdopen(os.open(device, os.O_RDONLY | os.O_EXCL)), pytest.raises(ImageError, match="is in use"):
+        installer.install(device, small, SIZES, {}, wipe=True)
+    with attached(write(tmp_path / "older.img", small)), pytest.raises(ImageError, match="named efi, system-a"):
         installer.install(device, small, SIZES, {}, wipe=True)
     assert run("cksum", device) == before
     installer.install(device, small, SIZES, {"user-data": b"hello"}, wipe=True)

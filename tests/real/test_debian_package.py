@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -181,7 +182,11 @@ def allow_ssh(client: DebianMachine, server: DebianMachine, shared: Path) -> Non
 def test_three_commands_lead_from_fresh_machines_to_a_service(
     machine: DebianMachine, shared: Path, network: Network, tmp_path: Path
 ) -> None:
-    """As in the README.  The first one can be repeated, and never replaces the context of another cluster."""
+    """As in the README.  The first one can be repeated, and never replaces the context of another cluster.
+
+    As in a cloud, the laptop reaches the first machine only through NAT.
+    """
+    public = machine.address.rpartition(".")[0] + ".200"
     with (
         running(tmp_path / "laptop", shared, network, "laptop") as laptop,
         running(tmp_path / "second", shared, network, "second") as second,
@@ -190,7 +195,13 @@ def test_three_commands_lead_from_fresh_machines_to_a_service(
         for name, fresh in (("first", machine), ("second", second)):
             fresh.ok("hostname", name)
             allow_ssh(laptop, fresh, shared)
-        add = ("argosy", "machine", "add", "--bootstrap", f"root@{machine.address}", f"root@{second.address}")
+        for rule in (
+            f"-t raw -A OUTPUT -d {machine.address} -j DROP",
+            f"-t nat -A OUTPUT -d {public} -j DNAT --to-destination {machine.address}",
+        ):
+            subprocess.run(network.command("laptop", "iptables", *rule.split()), check=True)
+        laptop.ok("sh", "-c", f"ssh-keyscan {public} >> /root/.ssh/known_hosts")
+        add = ("argosy", "machine", "add", "--bootstrap", f"root@{public}", f"root@{second.address}")
         refused = laptop.run("env", "ARGOSY_CONTEXT=/etc/passwd", *add, "--package", package_in(shared))
         assert "belongs to another cluster" in refused.stderr
         done = laptop.run(*add, "--package", package_in(shared), timeout=600)
