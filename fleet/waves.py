@@ -49,6 +49,7 @@ class Outcome:
 
     result: str = ""
     at: float = 0.0
+    name: str = ""  # of the machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,10 +79,10 @@ def verdict_of(
         known = status.results.get(target.manifest)
         if known is not None:
             is_seen = known.result == "failed" and machine in rollout.seen
-            outcomes[machine] = Outcome("seen" if is_seen else known.result, known.at)
+            outcomes[machine] = Outcome("seen" if is_seen else known.result, known.at, status.name)
         elif machine in alive or status.state in _AWAY:
             is_done = status.sequence >= target.sequence and status.state not in (State.TRIAL, State.SETTLING)
-            outcomes[machine] = Outcome("committed" if is_done else "")
+            outcomes[machine] = Outcome("committed" if is_done else "", name=status.name)
     return verdict(how, target.version, outcomes, now)
 
 
@@ -92,11 +93,12 @@ def order(machines: Mapping[str, Outcome] | list[str], version: str) -> list[str
 
 def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float) -> Verdict:
     """A wave begins when all machines of the waves before have finished, and have run for a while."""
-    failed = sorted(m for m, outcome in machines.items() if outcome.result == "failed")
+    failed = sorted(outcome.name or m for m, outcome in machines.items() if outcome.result == "failed")
     finished = [m for m, outcome in machines.items() if outcome.result]
     halted = ""
     if len(failed) >= how.failures_max:
-        halted = f"{len(failed)} machines failed ({', '.join(failed[:5])}): no other machine begins"
+        count = "1 machine" if len(failed) == 1 else f"{len(failed)} machines"
+        halted = f"{count} failed ({', '.join(failed[:5])}): no other machine begins"
     elif len(finished) >= SHARE_FROM and len(failed) * 100 > how.failure_percent * len(finished):
         share = f"{len(failed)} of {len(finished)} machines failed, which is more than {how.failure_percent} %"
         halted = f"{share}: no other machine begins"
@@ -110,7 +112,7 @@ def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float
         if bound <= begun:
             continue
         wave = ordered[begun:bound]
-        waiting = [m for m in wave if not machines[m].result]
+        waiting = [machines[m].name or m for m in wave if not machines[m].result]
         newest = max((machines[m].at for m in wave if machines[m].result), default=0.0)
         name = "canaries" if how.canaries and number == 0 else f"wave to {bound} of {len(ordered)}"
         if waiting:

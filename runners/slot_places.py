@@ -130,8 +130,9 @@ class Device:
             if room < entry.size:
                 raise OSError(errno.ENOSPC, f"an image of {entry.size} bytes does not fit into {room}", self.source)
             for chunk, offset, size in entry.extents():
-                if digest(os.pread(handle, size, offset)) != chunk:
-                    _write_all(handle, _fetched(fetch, chunk, entry), offset)
+                data = _fetched(fetch, chunk, entry)
+                if os.pread(handle, size, offset) != data:
+                    _write_all(handle, data, offset)
             os.fsync(handle)
             os.posix_fadvise(handle, 0, 0, os.POSIX_FADV_DONTNEED)  # what is read back comes from the device
         finally:
@@ -142,9 +143,10 @@ class Device:
         if not is_file_system(entries):
             return "a block device holds no tree of files"
         [entry] = entries
-        for number, extent in enumerate(entry.extents()):
-            if digest(self.piece(entry, extent)) != extent.chunk:
-                return f"piece {number} on {self.source} is not as it was signed"
+        with open(self.source, "rb") as device:  # once: each close drops what the kernel has read ahead
+            for number, extent in enumerate(entry.extents()):
+                if digest(device.read(extent.size)) != extent.chunk:
+                    return f"piece {number} on {self.source} is not as it was signed"
         return ""
 
     def piece(self, entry: Entry, extent: Extent) -> bytes:

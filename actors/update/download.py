@@ -64,6 +64,7 @@ class Download:
             if rate:
                 await self._turns.sleep(sum(map(len, chunks.values())) / rate)
                 return
+        self.progress = ""
 
     async def _ask(self, names: list[str], machines: list[str]) -> dict[str, bytes]:
         """Chunks from the first machine that has any of them."""
@@ -93,7 +94,7 @@ class Download:
             await self._in_slots(lambda: self._slots.write(image))
         finally:
             self.verifying = False
-        self.staged = image.manifest
+        self.staged, self.progress = image.manifest, ""
         await self._in_slots(lambda: self._slots.tidy(published))
 
     async def _in_slots(self, work: Callable[[], T]) -> T:

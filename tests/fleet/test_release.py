@@ -175,6 +175,12 @@ def test_r1_waves_by_a_stable_order_that_halt() -> None:
     assert "more than 10 %" in verdict(how, "2.0", five, NOW).halted
 
 
+def test_a_verdict_names_machines_instead_of_their_ids() -> None:
+    how = waves.plan({"failures_max": 1})
+    assert verdict(how, "2.0", {"2d3b": Outcome(name="m1")}, NOW).reason.endswith("waiting for m1")
+    assert verdict(how, "2.0", {"2d3b": Outcome("failed", NOW, "m1")}, NOW).halted.startswith("1 machine failed (m1)")
+
+
 def test_damaged_keys_are_not_replaced_by_a_guess() -> None:
     """The machine refuses everything, and says which file to remove."""
     rollout = ReleaseRollout(1, "2.0", {}, "running", "", 0.0)
