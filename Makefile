@@ -27,7 +27,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	container image lock clean debian-demo debian-test
+	container image lock clean test-images debian-demo debian-test debian-qemu
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -52,6 +52,10 @@ debian-test:
 	@deploy/debian-packages haproxy prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
 		systemd dbus curl e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
 		squashfs-tools cryptsetup-bin fdisk dosfstools mtools $(if $(CI),,|| true)
+
+debian-qemu: debian-test
+	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
+	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe
 
 demo: $(INSTALLED) debian-demo
 	$(BIN)/argosy demo --dir $(DEMO_DIR) $(if $(ONCE),--once) $(if $(ENGINE),--engine $(ENGINE)) $(if $(STORE),--store $(STORE))
@@ -106,11 +110,13 @@ test-all: debian-test $(INSTALLED_TEST)
 test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest -n $(LANES) --dist loadgroup -m 'not thorough'
 
-# The system image is built, and boots in QEMU.
-test-os: debian-test $(INSTALLED_TEST)
-	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make test-os" >&2; exit 1; }
-	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe
-	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os
+# The system image is built, and three machines in QEMU boot and update it.
+test-os: debian-qemu $(INSTALLED_TEST)
+	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os/test_fleet.py
+
+# The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.
+test-images: debian-qemu $(INSTALLED_TEST)
+	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os --ignore tests/os/test_fleet.py
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
 fuzz: $(INSTALLED_TEST)

@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ..real.cluster import argosy_command
 from ..waiting import T, wait_until
 from .machine import PATIENCE_S, Machine, Rack
@@ -61,7 +63,7 @@ class Fleet:
 
     def watch(self, what: str, condition: Callable[[], T | None]) -> T:
         """Wait, and leave the processors to the machines."""
-        return wait_until(what, condition, 2 * PATIENCE_S, look_s=3.0)
+        return wait_until(what, condition, 2 * PATIENCE_S, look_s=5.0)
 
     def start_picture(self) -> None:
         """Two load balancers on port 8080, in front of six API servers."""
@@ -138,7 +140,11 @@ class Fleet:
         return sent
 
     def updates(self) -> list[dict[str, Any]]:
-        return list(self.json("release", "status")["machines"])
+        """The state of each machine in a rollout that must not halt."""
+        status = self.json("release", "status")
+        if status.get("halted"):
+            pytest.fail(f"the rollout has halted: {status}")
+        return list(status["machines"])
 
     def hashes(self) -> list[str]:
         return [row["system"] for row in self.json("machine", "list")]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
+from runners import verity
 from runners.os_image import debian
 from runners.os_image.tools import run
 
@@ -32,6 +34,9 @@ def build(folder: Path) -> Path:
     units = folder / "files" / "etc" / "systemd" / "system"
     units.mkdir(parents=True)
     (units / "haproxy.service").touch()  # masks Debian's own
+    for name in ("docker.socket", "docker.service", "containerd.service"):  # they take a third of an emulated boot
+        (units / f"{name}.d").mkdir()
+        (units / f"{name}.d" / "test.conf").write_text("[Unit]\nConditionHost=!m[123]\n")
     argosy("os", "build", "--out", folder / "argosy.img", "--package", "haproxy", "--files", folder / "files")
     return folder / "argosy.img"
 
@@ -45,6 +50,8 @@ def make(out: Path, files: Mapping[str, bytes], base: Path | None = None) -> Pat
         (tree / name).chmod(0o755)
     if base is not None:
         shutil.copyfile(base, out)
+        os.truncate(out, verity.read(base).offset)
     run("mksquashfs", tree, out, "-quiet", "-no-progress", "-no-recovery", "-comp", "zstd")
     debian.add_hash_tree(out)
+    assert verity.read(out).end == out.stat().st_size
     return out

@@ -40,12 +40,6 @@ def test_machines_form_a_cluster_from_user_data(fleet: Fleet, system: Path) -> N
     assert int(machine.ssh("findmnt --bytes --noheadings --output=size /var")) > 2 * disk.Sizes().data
 
 
-def test_a_machine_runs_containers(fleet: Fleet) -> None:
-    machine = fleet.machines[1]
-    machine.ssh("tar -ch /bin/echo $(ldd /bin/echo | grep -o '/[^ ]*') | sudo docker import - echo")
-    assert machine.ssh("sudo docker run --rm echo /bin/echo hello") == "hello\n"
-
-
 def has_begun_to_write(machine: Machine) -> bool:
     with open(machine.disk, "rb") as file:
         return os.pread(file.fileno(), 4, SLOT_OFFSETS["B"]) == chunking.SQUASHFS
@@ -64,9 +58,8 @@ def test_a_new_version_rolls_over_all_machines_despite_a_power_cut(fleet: Fleet,
         fleet.watch("it is back", lambda: victim.ssh("systemctl is-active argosy"))
         fleet.await_units()
         fleet.insist("release", "policy", "--block-unit", "")
-        fleet.watch(
-            "the status names a machine that differs", lambda: " instead of " in fleet.argosy("cluster", "status")
-        )
+        fleet.watch("one is updated", lambda: any(row["version"] == "2" for row in fleet.updates()))
+        fleet.watch("the status names it", lambda: " instead of " in fleet.argosy("cluster", "status"))
         fleet.watch(
             "all are updated",
             lambda: [(row["version"], row["state"]) for row in fleet.updates()] == [("2", "idle")] * 3,

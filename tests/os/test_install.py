@@ -42,7 +42,7 @@ def test_the_iso_image_boots_to_a_shell_that_installs(rack: Rack, system: Path, 
 
 
 def test_a_machine_is_installed_over_the_network_unattended(rack: Rack, system: Path, tmp_path: Path) -> None:
-    """It creates a cluster on a WireGuard interface."""
+    """It creates a cluster on a WireGuard interface, and runs containers."""
     served, tunnel = tmp_path / "argosy.pxe", tmp_path / "tunnel.conf"
     argosy("os", "build", "--system", system, "--out", served)
     tunnel.write_text(f"[Interface]\nAddress = 10.80.0.1/24\nPrivateKey = {rack.run('wg', 'genkey')}")
@@ -62,3 +62,5 @@ def test_a_machine_is_installed_over_the_network_unattended(rack: Rack, system: 
     machine.expect("metal login:")
     (row,) = wait_until("its host", lambda: json.loads(machine.ssh("sudo argosy machine list --json")), PATIENCE_S)
     assert (row["name"], row["address"], row["system"]) == ("metal", "10.80.0.1:7001", verity.read(system).root)
+    machine.ssh("tar -ch /bin/echo $(ldd /bin/echo | grep -o '/[^ ]*') | sudo docker import - echo")
+    assert machine.ssh("sudo docker run --rm echo /bin/echo hello") == "hello\n"
