@@ -36,6 +36,7 @@ def test_machines_form_a_cluster_from_user_data(fleet: Fleet, system: Path) -> N
     assert fleet.hashes() == [verity.read(system).root] * 3
     assert fleet.json("cluster", "status")["drift"] == []
     machine = fleet.machines[0]
+    machine.ssh("cmp /etc/machine-id /var/machine-id")
     assert machine.ssh("systemctl --failed --no-legend") == ""
     assert int(machine.ssh("findmnt --bytes --noheadings --output=size /var")) > 2 * disk.Sizes().data
 
