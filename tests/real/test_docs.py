@@ -31,6 +31,10 @@ ELSEWHERE = {
     "argosy secret set restic-password": "needs a volume: tests/real/test_volumes.py",
     "argosy release": "needs a system image: tests/real/test_release_commands.py",
     "argosy os build": "needs Debian packages and some minutes: tests/os builds an image",
+    "argosy os install": "needs a disk: tests/os/test_install.py",
+    "argosy cluster user-data --bootstrap": "needs a machine that boots: tests/os/fleet.py",
+    "ssh debian@": "needs a machine that boots: tests/os/fleet.py",
+    "argosy machine add": "needs machines with sshd: tests/real/test_debian_package.py",
     ". .venv/bin/activate": "the commands here have it on their path",
     "/opt/argosy/bin/pip install": "tests/real/test_upgrade.py upgrades a cluster",
     "etcdctl role add argosy": "needs an etcd with users: tests/real/test_etcd_client.py",
@@ -40,17 +44,6 @@ ELSEWHERE = {
 }
 #: Pages that take a local cluster for granted.
 WITH_CLUSTER = {"compatibility.md", "locks.md", "scheduling.md"}
-# The Debian package, and machines with sshd.
-ELSEWHERE |= dict.fromkeys(
-    (
-        "apt install ./argosy",
-        "printf 'bootstrap = true",
-        "systemctl enable --now argosy",
-        "argosy machine add",
-        "argosy unit submit /usr/share/doc/argosy",
-    ),
-    "needs the Debian package, and machines with sshd",
-)
 READER = "reader"
 HOSTS = ("alpha", "bravo", "charlie", "delta", "echo")
 TOKEN = re.compile(r"[\w-]+\.[\w-]+\.[0-9a-f]{64}")
@@ -233,7 +226,9 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
     for command in commands(page):
-        if not elsewhere(command):
+        if command.text.startswith("argosy machine add --bootstrap"):  # the next commands need a cluster
+            machines.run(Command(command.line, READER, "argosy up --machines 3 --detach"))
+        elif not elsewhere(command):
             machines.run(command)
 
 
