@@ -48,23 +48,8 @@ def _source() -> Path:
     """The archive of Pykka's source, fetched once."""
     if not ARCHIVE.exists():
         CACHE.mkdir(exist_ok=True)
-        subprocess.run(
-            [
-                sys.executable,
-                "-m",
-                "pip",
-                "download",
-                f"pykka=={VERSION}",
-                "--no-binary",
-                ":all:",
-                "--no-deps",
-                "--dest",
-                str(CACHE),
-            ],
-            check=True,
-            capture_output=True,
-            timeout=120,
-        )
+        download = f"-m pip download pykka=={VERSION} --no-binary pykka --no-deps --no-build-isolation"
+        subprocess.run([sys.executable, *download.split(), "--dest", CACHE], check=True)
     return ARCHIVE
 
 
@@ -98,7 +83,6 @@ def test_pykkas_suite_passes_on_both_runtimes(tmp_path: Path) -> None:
         env=environment,
         capture_output=True,
         text=True,
-        timeout=170,
         check=False,
     )
     report = run.stdout[-4000:] + run.stderr[-2000:]

@@ -23,6 +23,9 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
     engine = EngineHere()
     with ExitStack() as stack:
         stack.callback(engine.end)
+        engine.start()
+        engine.make_image()  # now: the unit starts as soon as the host finds the engine
+        engine.stop()
         cluster = stack.enter_context(running(tmp_path, 1, engine=engine.url))
         path = cluster.write_unit(
             "box.container", f"[Container]\nImage={IMAGE}\nNetwork=host\nPull=never\nExec=sleep 1000\n"
@@ -34,7 +37,6 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         assert (shown["engine"], shown["cpus"] > 0, shown["memory"] > 0) == ("", True, True)
         assert platform.machine() != "x86_64" or shown["architecture"] == "x86-64"
         engine.start()
-        engine.make_image()
         wait_until("the container", lambda: cluster.row("box")["active"] == "active")
         client = engine.client()
         assert cluster.ask("machine.show", machine="m1")["engine"] == client.version()["Version"]

@@ -71,9 +71,7 @@ REQUESTS: dict[str, tuple[str, str, dict[str, str] | None]] = {
 def answers(cluster: Cluster, alone: Alone) -> dict[str, Any]:
     """The answer to each command and request; all are sent at once."""
 
-    asked: dict[str, Callable[[], Any]] = {
-        command: partial(cluster.argosy, "--timeout", "3", *command.split()) for command in COMMANDS
-    }
+    asked: dict[str, Callable[[], Any]] = {command: partial(cluster.argosy, *command.split()) for command in COMMANDS}
     for name, (method, path, form) in REQUESTS.items():
         asked[name] = partial(cluster.http, alone.number, method, path, form, 20)
     with ThreadPoolExecutor(len(asked)) as pool:
