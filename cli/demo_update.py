@@ -17,6 +17,8 @@ from .session import Session
 
 #: What an image of this program holds.
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "kernel", "metrics", "runners", "transport")
+#: The versions that are rolled out; they must differ from the installed one.
+NEW, BROKEN = "demo-1", "demo-2-broken"
 
 
 def run(folder: Path, offset: int, once: bool) -> int:
@@ -98,9 +100,9 @@ def _ports(session: Session) -> list[int]:
 
 
 def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
-    _publish(folder, "0.2.0", 1, broken=False)
-    stage.say("version 0.2.0 is built, signed and published; it is rolled out: a canary, then half, then all")
-    session.ask("release.rollout", version="0.2.0", plan={"canaries": 1, "waves": [50, 100], "soak": 1.0})
+    _publish(folder, NEW, 1, broken=False)
+    stage.say(f"version {NEW} is built, signed and published; it is rolled out: a canary, then half, then all")
+    session.ask("release.rollout", version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0})
     seen: dict[str, str] = {}
 
     def over() -> bool:
@@ -113,31 +115,27 @@ def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -
                 stage.say(f"  {name}: {told}")
         free = not session.try_ask("lock.status", 3.0)[0]["holders"]
         return (
-            free
-            and len(rows) == MACHINES
-            and all(r["version"] == "0.2.0" and r["state"] == "idle" for r in rows.values())
+            free and len(rows) == MACHINES and all(r["version"] == NEW and r["state"] == "idle" for r in rows.values())
         )
 
-    stage.await_("version 0.2.0 on every machine", over, 3 * STEP_S)
-    if {row["version"] for row in session.ask("machine.list")} != {"0.2.0"}:
+    stage.await_(f"version {NEW} on every machine", over, 3 * STEP_S)
+    if {row["version"] for row in session.ask("machine.list")} != {NEW}:
         raise DemoFailed("a machine says that it runs another version")
     _all_well(stage, session)
-    stage.say(f"all machines run 0.2.0; the client saw {client.good} pages, {client.failed} failures")
+    stage.say(f"all machines run {NEW}; the client saw {client.good} pages, {client.failed} failures")
 
 
 def _broken_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
-    _publish(folder, "0.3.0-broken", 2, broken=True)
+    _publish(folder, BROKEN, 2, broken=True)
     session.ask("release.policy", policy={"trial_limit": 3.0})
-    stage.say("version 0.3.0-broken, which fails its own check, is rolled out")
-    session.ask(
-        "release.rollout", version="0.3.0-broken", plan={"canaries": 1, "waves": [100], "soak": 1.0, "failures_max": 1}
-    )
+    stage.say(f"version {BROKEN}, which fails its own check, is rolled out")
+    session.ask("release.rollout", version=BROKEN, plan={"canaries": 1, "waves": [100], "soak": 1.0, "failures_max": 1})
 
     def halted() -> bool:
         client.ports = _ports(session) or client.ports
         answer = session.try_ask("release.status", 3.0)
         rows = {row["machine"]: row for row in answer["machines"]}
-        back = all(row["version"] == "0.2.0" and row["state"] in ("refused", "halted") for row in rows.values())
+        back = all(row["version"] == NEW and row["state"] in ("refused", "halted") for row in rows.values())
         return bool(answer.get("halted")) and back and not session.try_ask("lock.status", 3.0)[0]["holders"]
 
     stage.await_("the return of the canary, and the halt", halted, 2 * STEP_S)
