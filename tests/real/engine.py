@@ -1,6 +1,7 @@
 """A Docker engine of a test's own, started by hand and out of the way of the machine's.
 
-It makes no firewall rules and no bridge, so it changes nothing for another engine here.
+It makes no firewall rules and has a bridge of its own, so it changes nothing for another engine here.
+With ``--bridge=none`` it would delete ``docker0``.
 """
 
 from __future__ import annotations
@@ -55,6 +56,10 @@ def missing() -> str:
     return "" if os.geteuid() == 0 else "an engine is started by root only"
 
 
+def _ip(*words: str) -> None:
+    subprocess.run(["ip", *words], check=True, env={"PATH": SEARCH_PATH})
+
+
 class EngineHere:
     """One ``dockerd`` with directories of its own, and a runtime that outlives it as on a real machine."""
 
@@ -64,6 +69,9 @@ class EngineHere:
         self.process: subprocess.Popen[bytes] | None = None
         self.runtime: subprocess.Popen[bytes] | None = None
         (self.dir / "config.json").write_text("{}")
+        self._bridge = f"argosy{self.dir.name[-8:]}"
+        _ip("link", "add", self._bridge, "type", "bridge")
+        _ip("address", "add", f"198.18.{socket.if_nametoindex(self._bridge) % 256}.1/24", "dev", self._bridge)
 
     def start(self) -> None:
         """Up and answering."""
@@ -109,7 +117,7 @@ class EngineHere:
                     "--ip6tables=false",
                     "--ip-forward=false",
                     "--ip-masq=false",
-                    "--bridge=none",
+                    f"--bridge={self._bridge}",
                     "--shutdown-timeout",
                     "2",
                     "--containerd",
@@ -197,4 +205,5 @@ class EngineHere:
         if self.runtime is not None:
             self.runtime.terminate()
             self.runtime.wait(60)
+        _ip("link", "delete", self._bridge)
         shutil.rmtree(self.dir, ignore_errors=True)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import platform
+import subprocess
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -42,3 +44,10 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         assert cluster.ask("machine.show", machine="m1")["engine"] == client.version()["Version"]
         client.close()
         cluster.destroy_all()
+
+
+@pytest.mark.thorough
+def test_the_engine_of_the_tests_keeps_the_bridge_of_another_engine() -> None:
+    program = "from tests.real.engine import EngineHere; engine = EngineHere(); engine.start(); engine.end()"
+    script = 'ip link add docker0 type bridge; "$@"; ip link show docker0'
+    subprocess.run(["unshare", "--net", "sh", "-ec", script, "-", sys.executable, "-c", program], check=True)

@@ -81,7 +81,7 @@ def test_what_quadlets_users_wrote(cluster: Cluster) -> None:
     """A sleeper, a web server with few rights and a health of its own, and a job."""
     for path in _files("quadlet"):
         text = Path(path).read_text()
-        # the engine of the tests has no bridge
+        # the engine of the tests has no firewall rules for its bridge
         bridged = text if "Network=" in text else text.replace("[Container]\n", "[Container]\nNetwork=none\n")
         cluster.write_unit(Path(path).name, bridged)
         cluster.ok("unit", "submit", str(cluster.home / Path(path).name))
