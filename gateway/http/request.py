@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from mypy_extensions import mypyc_attr
+
 from .caller import Caller
 
 REASONS = {
@@ -35,6 +37,7 @@ REASONS = {
 _STATUS_LINES = {status: f"HTTP/1.1 {status} {text}\r\n".encode() for status, text in REASONS.items()}
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class HttpError(Exception):
     """A request that is refused, with this status."""
 
