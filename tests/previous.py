@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import io
 import os
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -25,6 +23,6 @@ def unpack_previous(folder: Path, commit: str = PREVIOUS) -> Path:
     if done.returncode:
         reason = f"the previous version needs the history (git fetch --unshallow): {done.stderr.decode().strip()}"
         pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=done.stdout, check=True)
     return folder

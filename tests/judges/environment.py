@@ -13,7 +13,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -137,8 +136,7 @@ def _unpack_tests(folder: Path, python: Path, target: Path) -> None:
         REQUIREMENTS_OF_V3[0],
     )
     (archive,) = (folder / "source").glob("*.tar.gz")
-    with tarfile.open(archive) as opened:
-        opened.extractall(folder / "source", filter="data")
+    subprocess.run(["tar", "-xf", archive, "--no-same-owner", "-C", folder / "source"], check=True)
     (tests,) = (folder / "source").glob("*/tests")
     shutil.move(tests, target)
 

@@ -6,7 +6,6 @@ import os
 import re
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -55,8 +54,7 @@ def _source() -> Path:
 
 def test_pykkas_suite_passes_on_both_runtimes(tmp_path: Path) -> None:
     """Every test of Pykka holds for our actor and, in the same run, for Pykka's own."""
-    with tarfile.open(_source()) as archive:
-        archive.extractall(tmp_path, filter="data")
+    subprocess.run(["tar", "-xf", _source(), "--no-same-owner", "-C", tmp_path], check=True)
     root = tmp_path / f"pykka-{VERSION}"
     conftest = root / "tests" / "conftest.py"
     original = conftest.read_text()
