@@ -100,7 +100,7 @@ test: debian-test $(INSTALLED_TEST)
 	$(PYTEST) -n $(LANES) --dist loadgroup -m 'not thorough'
 
 test-fast: $(INSTALLED_TEST)
-	$(PYTEST) -n auto --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
+	$(PYTEST) -n 4 --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
 		tests/test_tidy.py tests/test_fuzz.py
 
 test-all: debian-test $(INSTALLED_TEST)
