@@ -19,7 +19,7 @@ from .peers import EtcdCluster
 
 T = TypeVar("T")
 #: Debian packages of the programs that rows need.
-PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client", "wrk": "wrk"}
+PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client", "perf": "linux-perf", "wrk": "wrk"}
 
 
 class MissingError(Exception):
