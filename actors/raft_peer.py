@@ -111,7 +111,7 @@ class RaftPeer(Actor):
         self._ports = ports
         self._router = router
         self._raft_class = raft_class
-        self.replica = Replica(machine, settings or PeerSettings(), ports, self.now)
+        self.replica = Replica(machine, settings or PeerSettings(), ports, self.actor_inbox.dispatcher.clock)
         self.show(self.replica)
         self.snapshots = Snapshots(self.replica, self, self._restored)
         self.log_writer = LogWriter(self.replica, self, self._send, self.snapshots.log_is_idle)
@@ -337,7 +337,6 @@ class RaftPeer(Actor):
 
     @handles(Propose)
     def _on_propose(self, message: Propose) -> Promise:
-        self.replica.check_quarantine()
         return self.proposals.propose(message)
 
     @handles(Forward)
@@ -354,7 +353,6 @@ class RaftPeer(Actor):
 
     @handles(Query)
     def _on_query(self, message: Query) -> Any:
-        self.replica.check_quarantine()
         return self.reads.query(message)
 
     @handles(ReadIndex)

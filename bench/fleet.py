@@ -182,7 +182,7 @@ def _everywhere(world: World, fleet: Fleet, result: Result, patience_s: float) -
 def _lose(world: World, fleet: Fleet, result: Result, patience_s: float) -> None:
     """A tenth of the machines lose power at once."""
     victims = fleet.machines[VOTERS::10]
-    lost = sum(len(victim.place.shims) for victim in victims)  # type: ignore[attr-defined]
+    lost = sum(len(victim.place.shims) for victim in victims)
     for victim in victims:
         victim.crash()
     running = fleet.books.running

@@ -38,6 +38,8 @@ BUSY_SHARE = 0.9
 UNIT = "[Service]\nExecStart=/bin/serve\n"
 #: Units that one command of the operator starts.
 BATCH = 1_000
+#: Units whose supervisors fit into the memory of one computer; larger fleets use ``bench/bare_units.py``.
+SUPERVISED_MAX = 100_000
 #: Processes that the machines are divided among, at least one for so many machines.
 MACHINES_PER_PROCESS = 1_250
 #: Machines whose heartbeats one processor can serve beside the work; with more of them, all clocks run slower.
@@ -179,7 +181,7 @@ class HollowFleet(ArgosyCluster):
             store.apply(0, ["put", AGENTS + machine_id(number).encode(), record.dump()])
         path.write_bytes(snapshot.dump(meta, store))
 
-    def start_machines(self, say: Callable[[str], None], patience_s: float) -> None:
+    def start_machines(self, say: Callable[[str], None], patience_s: float, is_bare: bool) -> None:
         """Start the hollow machines, and wait until each has its lease."""
         processes = max(2, -(-self.hollow // MACHINES_PER_PROCESS))
         for part in range(processes):
@@ -190,7 +192,7 @@ class HollowFleet(ArgosyCluster):
             with (self.folder / f"machines{part}.log").open("ab") as log:
                 process = subprocess.Popen(
                     [*bound(), *command],
-                    env=environment(BENCH_SLOWER=str(self.slower)),
+                    env=environment(BENCH_SLOWER=str(self.slower), BENCH_BARE=str(int(is_bare))),
                     cwd=ROOT,
                     stdin=subprocess.PIPE,
                     stdout=log,
@@ -277,13 +279,16 @@ def measure(
 ) -> Result:
     """Start ``units`` on ``machines`` hollow machines, watch the idle fleet, lose a tenth of it."""
     result = Result(machines, units, slower=slower)
+    is_bare = units > SUPERVISED_MAX
+    if is_bare:
+        result.notes.append("the machines ran no supervisors")
     fleet = HollowFleet(folder, machines, slower)
     with ExitStack() as stack:
         stack.callback(fleet.stop)
         fleet.start()
         begun = time.monotonic()
         say(f"{machines:,} machines are starting")
-        fleet.start_machines(say, patience_s)
+        fleet.start_machines(say, patience_s, is_bare)
         result.joined_s = time.monotonic() - begun
         say(f"all are ready after {result.joined_s:.1f} s")
         _settle(fleet)

@@ -28,6 +28,7 @@ from typing import Any, cast
 
 import uvloop
 
+import actors.company
 import cli.host
 from actors.company import Environment, boot_agent
 from actors.machine import Identity
@@ -46,10 +47,14 @@ from transport import ca, tls
 from transport.handshake import AGENT
 from transport.tcp import TcpNet
 
+from .bare_units import BareMachine
+
 #: Names the files for profiles of a voter, which SIGUSR1 begins and SIGUSR2 ends; meanwhile it has half of its speed.
 PROFILE_VARIABLE = "BENCH_PROFILE"
 #: How many times slower than real the clocks of all hosts run, so that a busy machine can simulate a large fleet.
 SLOWER = float(os.environ.get("BENCH_SLOWER", "1"))
+#: Whether the machines have no supervisors.
+IS_BARE = os.environ.get("BENCH_BARE") == "1"
 #: Machines of a process that may be joining at a time: voters that are asked by all at once answer none in time.
 JOINING_MAX = 16
 #: Seconds between two writes of the journal.
@@ -213,6 +218,9 @@ class Machines:
         self._books = Journal(RealTime(self._loop), self._loop, journal)
         self._dispatcher, self._pool = slow_dispatcher(self._loop), PoolDispatcher("hollow")
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
+        if IS_BARE:
+            BareMachine.books = self._books
+            actors.company.Machine = BareMachine  # type: ignore[misc]  # boot_agent has no other way in
 
     async def start(self, first: int, end: int) -> None:
         """Start machines one after another, each when few others are without a lease."""
@@ -253,6 +261,8 @@ class Machines:
     def power_off(self, number: int) -> None:
         """The machine is gone without a word."""
         net, company, place = self._running.pop(number)
+        if IS_BARE:
+            company.machine.actor_inbox.actor.power_off()
         company.system.crash()
         place.machine.alive = False
         place.power_off()

@@ -23,7 +23,7 @@ from .lab import QUICK, Lab
 WORKS = {"put": ("put.lua", ""), "get": ("get.lua", ""), "quorum": ("get.lua", "?quorum=true")}
 LOAD_S = 4.0
 _COMPILED = re.compile(r"CPyDef_(\w+)")
-_SYSTEM_CALL = re.compile(r"__\w+_sys_(\w+)")
+_SYSTEM_CALL = re.compile(r"(?:__\w+_|k)sys_(\w+)")
 
 
 @contextmanager

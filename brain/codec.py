@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from kernel import cbor
 from kernel.cbor import DecodeError
@@ -10,7 +10,7 @@ from kernel.cbor import DecodeError
 __all__ = ["DEPTH_MAX", "DecodeError", "decode", "decode_own", "encode", "encode_own"]
 
 #: How deep a value may nest.
-DEPTH_MAX = 16
+DEPTH_MAX: Final = 16
 #: For values whose every part comes from a decoded entry: they are known to be plain.
 encode_own = cbor.encode
 #: For bytes that :func:`encode` of this cluster made and whose checksum was right: no checks, a

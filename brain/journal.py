@@ -7,7 +7,7 @@ not know Raft's rules; the order of calls is the order on disk.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from . import snapshot, wal
 from .raft import HardState
@@ -18,7 +18,7 @@ from .wal import DamagedLogError
 
 Done = Callable[[Any], None]
 #: End of the name of a file that is not complete; never read, and removed at the next start.
-PART = ".part"
+PART: Final = ".part"
 
 
 def part_name(index: int, received: bool = False) -> str:

@@ -13,7 +13,7 @@ import heapq
 import zlib
 from collections import deque
 from collections.abc import Iterator
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from mypy_extensions import mypyc_attr
 from sortedcontainers import SortedDict
@@ -25,21 +25,24 @@ from .records import Change, Event, Item, TreeNote
 __all__ = ["Change", "Event", "Item", "Keyspace", "StoreError", "TreeNote", "prefix_end"]
 
 #: Revisions kept for reads and watches that start in the past, unless the cluster was told otherwise.
-HISTORY_REVISIONS = 10_000
+HISTORY_REVISIONS: Final = 10_000
 #: Log time (ms) after which history is forgotten, and how many revisions are kept even so.
-HISTORY_AGE_MS = 3_600_000
-HISTORY_REVISIONS_MIN = 1_000
+HISTORY_AGE_MS: Final = 3_600_000
+HISTORY_REVISIONS_MIN: Final = 1_000
 #: Bytes of superseded versions that are kept, however few revisions that makes.
-HISTORY_BYTES = 256 * 1024 * 1024
+HISTORY_BYTES: Final = 256 * 1024 * 1024
 #: Superseded versions of a key that are kept in a list: nearly all keys have one or two, and a deque takes 600 bytes.
-LISTED_MAX = 32
+LISTED_MAX: Final = 32
 #: What a version costs beside its key and value, in bytes (measured; see docs/performance.md).
-VERSION_BYTES = 160
+VERSION_BYTES: Final = 160
 #: Longest key, in bytes, and most elements of a path in the v2 tree.
-TREE_KEY_BYTES_MAX = 4096
-TREE_DEPTH_MAX = 100
+TREE_KEY_BYTES_MAX: Final = 4096
+TREE_DEPTH_MAX: Final = 100
 #: Keys of Argosy itself; out of reach of the open doors.
-OWN_PREFIX = b"/_argosy/"
+OWN_PREFIX: Final = b"/_argosy/"
+#: Keys whose values contain a unit file, and how many recent values are remembered to share them.
+SHARING_PREFIXES: Final = (OWN_PREFIX + b"units/", OWN_PREFIX + b"place/")
+SHARED_MAX: Final = 256
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -52,9 +55,26 @@ def weight(key: bytes, item: Item) -> int:
     return len(key) + len(item.value) + VERSION_BYTES
 
 
+def _hashed(key: bytes, item: Item | None) -> bytes:
+    """What a change adds to the rolling hash."""
+    if item is None:
+        return b"%d %b" % (len(key), key)
+    value = item.value
+    return b"%d %b %d %d %d %d %d%b" % (
+        len(key),
+        key,
+        len(value),
+        item.create,
+        item.mod,
+        item.version,
+        item.lease,
+        value,
+    )
+
+
 def in_tree(key: bytes) -> bool:
     """Whether a key is short and shallow enough for the v2 tree; v3 may have others as well."""
-    return len(key) <= TREE_KEY_BYTES_MAX and key.count(b"/") <= TREE_DEPTH_MAX
+    return len(key) <= TREE_DEPTH_MAX or (len(key) <= TREE_KEY_BYTES_MAX and key.count(b"/") <= TREE_DEPTH_MAX)
 
 
 #: Superseded versions of a key, the oldest first, each with the revision that replaced it.
@@ -122,6 +142,7 @@ class Keyspace:
         self.expiries: list[tuple[int, str]] = []  # heap of (log time ms, path); lazily pruned
         self.images: list[Reading] = []
         self.book: tuple[bytes, Any] | None = None  # users and roles (brain/auth.py), as bytes and as read
+        self._shared: dict[bytes, bytes] = {}
         self._changes: list[Change] = []
         self.note: TreeNote | None = None
 
@@ -172,24 +193,19 @@ class Keyspace:
         if not changes and note is None:
             return self.revision
         self.revision += 1
-        digest = self.hash
-        for change in changes:
-            key, item = change.key, change.item
-            if item is None:
-                digest = zlib.crc32(b"%d %b" % (len(key), key), digest)
-            else:
-                numbers = (len(key), key, len(item.value), item.create, item.mod, item.version, item.lease)
-                digest = zlib.crc32(item.value, zlib.crc32(b"%d %b %d %d %d %d %d" % numbers, digest))
+        hashed = [_hashed(change.key, change.item) for change in changes]
         if note is not None and note.is_dir:
-            digest = zlib.crc32(f"{note.action} {note.path} {note.expires}".encode("utf-8", "replace"), digest)
-        self.hash = zlib.crc32(b"%d" % self.revision, digest)
+            hashed.append(f"{note.action} {note.path} {note.expires}".encode("utf-8", "replace"))
+        hashed.append(b"%d" % self.revision)
+        self.hash = zlib.crc32(b"".join(hashed), self.hash)
         self.events.append(Event(self.revision, changes, note, self.hash, self.log_time_ms))
         return self.revision
 
     def write(self, key: bytes, value: bytes, lease: int = 0, expires: int = 0, renew: bool = False) -> Item:
         """Write a key in the revision being built; ``renew`` gives it a new creation revision (v2 set)."""
         revision = self.revision + 1
-        prev = self.live.get(key)
+        value = self.shared(key, value)
+        prev: Item | None = self.live.get(key)
         if prev is None or renew:
             item = Item(value, revision, revision, 1, lease, expires)
         else:
@@ -211,6 +227,14 @@ class Keyspace:
             heapq.heappush(self.expiries, (expires, key.decode("utf-8")))
         self._changes.append(Change(key, item, prev))
         return item
+
+    def shared(self, key: bytes, value: bytes) -> bytes:
+        """One object for equal records of units: instances of a template and their placements share its text."""
+        if not key.startswith(OWN_PREFIX) or not key.startswith(SHARING_PREFIXES):
+            return value
+        if len(self._shared) >= SHARED_MAX:
+            self._shared.clear()
+        return self._shared.setdefault(value, value)
 
     def erase(self, key: bytes) -> Item:
         """Delete a key in the revision being built; the version that it had."""

@@ -5,26 +5,26 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from .keyspace import HISTORY_REVISIONS_MIN, OWN_PREFIX, Item, Keyspace, Lease, StoreError, prefix_end
 
 #: Operations, or comparisons, in one level of a transaction.
-TXN_OPERATIONS_MAX = 128
+TXN_OPERATIONS_MAX: Final = 128
 #: Lowest and highest time to live of a lease, in seconds.
-LEASE_TTL_S_MIN = 1
-LEASE_TTL_S_MAX = 9_000_000_000
+LEASE_TTL_S_MIN: Final = 1
+LEASE_TTL_S_MAX: Final = 9_000_000_000
 #: Operations and comparisons on all levels together.
-TXN_TOTAL_MAX = 512
+TXN_TOTAL_MAX: Final = 512
 #: How deep transactions may nest.
-TXN_DEPTH_MAX = 4
+TXN_DEPTH_MAX: Final = 4
 #: Keys of a range that are read without a pause.
 KEYS_AT_ONCE_MAX = 2_000
 #: Most revisions of history, and least age (ms), that a cluster may keep.
-HISTORY_REVISIONS_MAX = 1_000_000
-HISTORY_AGE_MS_MIN = 60_000
-OWN_END = prefix_end(OWN_PREFIX)
-SORT_TARGETS = ("key", "version", "create", "mod", "value")
+HISTORY_REVISIONS_MAX: Final = 1_000_000
+HISTORY_AGE_MS_MIN: Final = 60_000
+OWN_END: Final = prefix_end(OWN_PREFIX)
+SORT_TARGETS: Final = ("key", "version", "create", "mod", "value")
 
 Pair = tuple[bytes, Item]
 

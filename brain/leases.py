@@ -6,9 +6,10 @@ Keepalives stay in the leader's memory and never enter the log; only the end of 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 #: How much faster or slower than real time the log's time may pass, to meet the leader's wall clock.
-SLEW = 0.001
+SLEW: Final = 0.001
 
 
 class LeaseKeeper:

@@ -40,7 +40,7 @@ class Loader:
                     self._expiry(expires, path)
         elif kind == "keys":
             for row in record[1]:
-                self._key(row[0], Item(*row[1:]))
+                self._key(row[0], Item(store.shared(row[0], row[1]), *row[2:]))
         elif kind == "events":
             for row in record[1]:
                 self._part(*row)

@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
+from typing import Final
 
 from msgspec import Struct
 
 from .raftlog import Entry
 
 
-class Kind(IntEnum):
-    """Message kinds; the numbers go over the wire, so only ever append."""
+class Kind:
+    """Message kinds; the numbers go over the wire, so only ever append.
 
-    APPEND = 1
-    APPEND_REPLY = 2
-    HEARTBEAT = 3
-    HEARTBEAT_REPLY = 4
-    VOTE = 5
-    VOTE_REPLY = 6
-    PRE_VOTE = 7
-    PRE_VOTE_REPLY = 8
-    SNAPSHOT_DONE = 9
-    TIMEOUT_NOW = 10
-    RECEIVED = 11
+    Not an enumeration: its members are slower to look up and to encode.
+    """
+
+    APPEND: Final = 1
+    APPEND_REPLY: Final = 2
+    HEARTBEAT: Final = 3
+    HEARTBEAT_REPLY: Final = 4
+    VOTE: Final = 5
+    VOTE_REPLY: Final = 6
+    PRE_VOTE: Final = 7
+    PRE_VOTE_REPLY: Final = 8
+    SNAPSHOT_DONE: Final = 9
+    TIMEOUT_NOW: Final = 10
+    RECEIVED: Final = 11
+
+
+#: The kinds, as metrics name them.
+KIND_NAMES = {number: name.lower() for name, number in vars(Kind).items() if name.isupper()}
 
 
 class Message(Struct, frozen=True, gc=False):

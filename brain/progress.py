@@ -19,6 +19,7 @@ class Progress:
         "durable",
         "inflight",
         "inflight_at_heartbeat",
+        "is_idle",
         "match",
         "next",
         "probe_sent",
@@ -35,6 +36,7 @@ class Progress:
         self.durable = 0  # the index up to which it says to have entries on disk; no promise
         self.counted = (0, 0, 0)  # bytes of entries between two indexes, as last asked for
         self.commit_sent = 0  # the latest commit index that was sent to it
+        self.is_idle = False  # it serves no clients
         self.active = True  # it has answered since the last check of the quorum
 
     def probe(self, next_index: int) -> None:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
 
 from .messages import Kind, Message
 from .raftlog import Entry
 
 #: The id of a voter that is no host, but a store outside the cluster; see ``brain/external.py``.
-EXTERNAL = "etcd"
+EXTERNAL: Final = "etcd"
 
 
 class Role(IntEnum):
@@ -21,6 +21,24 @@ class Role(IntEnum):
     PRE_CANDIDATE = 1
     CANDIDATE = 2
     LEADER = 3
+
+
+def message_from_wire(fields: list[Any]) -> Message:
+    """A message of another peer; raises ``ValueError`` or ``TypeError`` if it is malformed."""
+    kind, frm, to, term, index, log_term, commit, entries, reject, hint, context = fields
+    numbers = [kind, term, index, log_term, commit, hint, context]
+    texts_fit = type(frm) is str and type(to) is str and type(reject) is bool
+    if not texts_fit or not all(type(n) is int and n >= 0 for n in numbers):
+        raise ValueError("a field has a wrong type")
+    whole: list[tuple[int, int, bytes]] = []
+    for entry in entries:
+        entry_term, entry_kind, data = entry
+        if type(entry_term) is not int or type(entry_kind) is not int or type(data) is not bytes:
+            raise ValueError("an entry has a wrong type")
+        if entry_term < 0 or not 0 <= entry_kind <= 255:
+            raise ValueError("an entry has a term or kind that no log can hold")
+        whole.append((entry_term, entry_kind, data))
+    return Message(kind, frm, to, term, index, log_term, commit, tuple(whole), reject, hint, context)
 
 
 def supersedes(later: Message, earlier: Message) -> bool:
@@ -41,6 +59,10 @@ class NotLeaderError(Exception):
 
 class ProposalDroppedError(Exception):
     """The proposal was not appended, so it will never be applied."""
+
+
+def _held_by_majority(voters: frozenset[str], match: dict[str, int]) -> int:
+    return sorted([match.get(voter, 0) for voter in voters])[(len(voters) - 1) // 2]
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +102,8 @@ class Config:
 
     def committed(self, match: dict[str, int]) -> int:
         """The highest index that a quorum has (both majorities, if joint)."""
-
-        def of(voters: frozenset[str]) -> int:
-            acked = sorted((match.get(v, 0) for v in voters), reverse=True)
-            return acked[len(voters) // 2]
-
-        point = of(self.voters)
-        return min(point, of(self.outgoing)) if self.outgoing else point
+        point = _held_by_majority(self.voters, match)
+        return min(point, _held_by_majority(self.outgoing, match)) if self.outgoing else point
 
     def dump(self) -> list[object]:
         """A plain form for entries and snapshots."""
@@ -149,20 +166,22 @@ class HardState(NamedTuple):
     vote: str
 
 
-@dataclass(slots=True)
 class Ready:
     """What the actor must do now; see the module docstring for the order."""
 
-    hard_state: HardState | None = None
-    first_index: int = 0
-    entries: list[Entry] = field(default_factory=list)
-    messages: list[Message] = field(default_factory=list)
-    after_sync: list[Message] = field(default_factory=list)
-    committed: list[tuple[int, Entry]] = field(default_factory=list)
-    #: contexts of reads that may be served once ``index`` is applied
-    reads: list[tuple[int, int]] = field(default_factory=list)
-    #: followers that need a snapshot
-    snapshots: list[str] = field(default_factory=list)
+    def __init__(
+        self, messages: list[Message], after_sync: list[Message], reads: list[tuple[int, int]], snapshots: list[str]
+    ) -> None:
+        self.hard_state: HardState | None = None
+        self.first_index = 0
+        self.entries: list[Entry] = []
+        self.messages = messages
+        self.after_sync = after_sync
+        self.committed: list[tuple[int, Entry]] = []
+        #: (context, index) of reads that may be served once the index is applied
+        self.reads = reads
+        #: followers that need a snapshot
+        self.snapshots = snapshots
 
     @property
     def must_sync(self) -> bool:

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from typing import Final
 
 from .codec import decode, encode
 from .messages import Kind, Message
@@ -42,7 +43,10 @@ __all__ = [
 
 
 #: ``Message.context`` of an append that is answered only if the logs differ.
-QUIET = 1
+QUIET: Final = 1
+#: ``Message.context`` of an acknowledgement by a follower that has served no client for ``IDLE_TICKS``.
+IDLE: Final = 1
+IDLE_TICKS: Final = 20
 
 
 class Raft:
@@ -91,6 +95,9 @@ class Raft:
         self._read_asked: frozenset[str] = frozenset()  # the only peers that were asked in this round; empty: all were
         self._reads_waiting: list[int] = []
         self._reads_done: list[tuple[int, int]] = []
+        self.is_batching = False  # see begin_batch
+        self._write_quick: list[str] = []  # followers that are a quorum together with this peer
+        self._idle_ticks = 0
         self.elections = 0
         #: set by the actor while its disk stalls
         self.lagging = False
@@ -101,6 +108,7 @@ class Raft:
 
     def tick(self) -> None:
         """Advance the time by one tick."""
+        self._idle_ticks += 1
         self._elapsed += 1
         if self.role is Role.LEADER:
             self._tick_leader()
@@ -151,6 +159,24 @@ class Raft:
         """
         return self._append([(self.term, EntryKind.COMMAND, data) for data in datas])
 
+    def begin_batch(self) -> None:
+        """Until :meth:`end_batch`, send followers without clients only what is needed to commit.
+
+        The quorum that answered first gets entries at once, and the commit index with the next entries.  This only
+        delays messages, which Raft tolerates in any case.
+        """
+        self.is_batching = True
+
+    def end_batch(self) -> None:
+        """Send everything that was held back."""
+        self.is_batching = False
+        self._broadcast_append()
+        self._announce_commit()
+
+    def note_client(self) -> None:
+        """A client uses this peer's store, so the leader must not hold back its entries."""
+        self._idle_ticks = 0
+
     def propose_config(self, config: Config) -> int:
         """Start a membership change to ``config``; returns the index of its entry.
 
@@ -196,6 +222,7 @@ class Raft:
             self._configs.append((index, Config.load(decode(data))))
         self.config = self._configs[-1][1]
         if self.role is Role.LEADER:
+            self._write_quick = []
             for peer in sorted(self.config.everyone - {self.id}):
                 if peer not in self.progress:
                     self.progress[peer] = Progress(self.log.last_index + 1)
@@ -284,20 +311,20 @@ class Raft:
             or self._snapshots
             or self._reads_done
             or self.log.has_unwritten
-            or (self.term, self.vote) != self._saved
+            or self._has_unsaved_state()
             or self.log.appliable > self._applied_handed
         )
 
+    def _has_unsaved_state(self) -> bool:
+        return self.term != self._saved.term or self.vote != self._saved.vote
+
     def ready(self) -> Ready:
         """Everything to be done since the last call; each item is returned once."""
-        out = Ready(
-            messages=self._messages, after_sync=self._after_sync, snapshots=self._snapshots, reads=self._reads_done
-        )
+        out = Ready(self._messages, self._after_sync, self._reads_done, self._snapshots)
         self._messages, self._after_sync = [], []
         self._snapshots, self._reads_done = [], []
-        state = HardState(self.term, self.vote)
-        if state != self._saved:
-            out.hard_state = self._saved = state
+        if self._has_unsaved_state():
+            out.hard_state = self._saved = HardState(self.term, self.vote)
         out.first_index, out.entries = self.log.take_unwritten()
         out.committed = self.log.slice_bounded(
             self._applied_handed + 1, self.log.appliable + 1, self.settings.apply_bytes_max
@@ -366,6 +393,7 @@ class Raft:
         self._reads_in_round = []
         self._reads_waiting = []
         self._read_acks = set()
+        self._write_quick = []
         self._read_asked = frozenset()
 
     def _become_follower(self, term: int, leader: str) -> None:
@@ -507,7 +535,8 @@ class Raft:
 
     def _acknowledge(self, leader: str, index: int) -> None:
         """Acknowledge entries once they are on disk; if the disk stalls, report at once that they were received."""
-        self._after_sync.append(Message(Kind.APPEND_REPLY, self.id, leader, self.term, index=index))
+        context = IDLE if self._idle_ticks >= IDLE_TICKS else 0
+        self._after_sync.append(Message(Kind.APPEND_REPLY, self.id, leader, self.term, index, context=context))
         if self.lagging and index > self.log.stable:
             self._messages.append(Message(Kind.RECEIVED, self.id, leader, self.term, index, commit=self.log.stable))
 
@@ -521,6 +550,7 @@ class Raft:
             return
         if m.index > self.log.last_index:
             raise AssertionError(f"{m.frm} acknowledged {m.index}, beyond the leader's log")
+        progress.is_idle = m.context == IDLE
         was_probing = progress.state != "replicate"
         moved = progress.acknowledge(m.index)
         if progress.state == "snapshot" and progress.match < self.log.snapshot_index:
@@ -528,7 +558,7 @@ class Raft:
         if was_probing and (moved or progress.state == "probe"):
             progress.replicate(progress.match + 1)
         if not (moved and self._advance_commit()) and progress.next <= self.log.last_index:
-            self._send_append(m.frm)
+            self._offer_append(m.frm, progress)
         if m.frm == self._transfer_to and progress.match == self.log.last_index:
             self._send(m.frm, Kind.TIMEOUT_NOW)
 
@@ -608,8 +638,22 @@ class Raft:
         return first
 
     def _broadcast_append(self) -> None:
-        for peer in self.progress:
-            self._send_append(peer)
+        for peer, progress in self.progress.items():
+            self._offer_append(peer, progress)
+
+    def _offer_append(self, to: str, progress: Progress) -> None:
+        if not (self.is_batching and progress.is_idle) or to in self._write_quick:
+            self._send_append(to)
+
+    def _choose_quick(self, committed: int) -> None:
+        """Keep the followers that get entries first, unless others have overtaken them."""
+        ahead = [peer for peer, progress in self.progress.items() if progress.match >= committed]
+        if self._write_quick and all(peer in ahead for peer in self._write_quick):
+            return
+        self._write_quick = []
+        for peer in ahead:
+            if peer in self._voting() and not self.config.has_quorum([self.id, *self._write_quick]):
+                self._write_quick.append(peer)
 
     def _announce_commit(self) -> None:
         """Send the commit index to followers that have not been sent it with entries; they need not answer.
@@ -618,7 +662,7 @@ class Raft:
         """
         commit, first = self.log.commit, self.log.snapshot_index
         for peer, progress in self.progress.items():
-            if progress.inflight and progress.inflight[-1] > commit:
+            if (self.is_batching and progress.is_idle) or (progress.inflight and progress.inflight[-1] > commit):
                 continue
             if progress.commit_sent < commit and progress.state == "replicate" and progress.next > first:
                 self._send_entries(peer, progress.next - 1, (), QUIET)
@@ -671,6 +715,7 @@ class Raft:
             return False
         self._uncommitted_bytes = max(0, self._uncommitted_bytes - self.log.bytes_between(self.log.commit, index))
         self.log.commit_to(index)
+        self._choose_quick(index)
         if self._reads_waiting:
             self._start_read_round()
         self._broadcast_append()
@@ -720,7 +765,7 @@ class Raft:
     def _send(
         self,
         to: str,
-        kind: Kind,
+        kind: int,
         *,
         index: int = 0,
         log_term: int = 0,

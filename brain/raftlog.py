@@ -8,19 +8,18 @@ so a peer may apply what its own disk does not hold yet; it says so to nobody.
 
 from __future__ import annotations
 
-from enum import IntEnum
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 #: (term, kind, data); the index is its place in the log
 Entry: TypeAlias = tuple[int, int, bytes]
 
 
-class EntryKind(IntEnum):
+class EntryKind:
     """What an entry's data is; on disk and on the wire, so only ever append."""
 
-    EMPTY = 0
-    COMMAND = 1
-    CONFIG = 2
+    EMPTY: Final = 0
+    COMMAND: Final = 1
+    CONFIG: Final = 2
 
 
 class RaftLog:

@@ -7,13 +7,14 @@ that it crosses, and the points that may have a key's ranges follow from the key
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from sortedcontainers import SortedList
 
 #: Above every number of a range.
-_LAST = float("inf")
+_LAST: Final = float("inf")
 #: Halvings of the 257 ways in which a key may go on after a prefix: it ends, or has one of 256 bytes.
-_LEVELS = 9
+_LEVELS: Final = 9
 
 
 def _center(low: bytes, high: bytes) -> bytes:

@@ -69,7 +69,7 @@ class Store(Keyspace):
             self.undo()
             return StoreError("fault", f"{name}: {type(fault).__name__}"), []
         count = self.revision - before  # every revision is one event
-        fresh = [self.events[at] for at in range(-count, 0)]
+        fresh = [self.events[-1]] if count == 1 else [self.events[at] for at in range(-count, 0)]
         if count:
             self.trim()
         return result, fresh

@@ -8,7 +8,7 @@ tree.  Commands answer in v2's terms; refusals carry etcd's error numbers.
 from __future__ import annotations
 
 import heapq
-from typing import Any
+from typing import Any, Final
 
 from .keyspace import TREE_DEPTH_MAX, Dir, Keyspace, StoreError
 from .records import Item, Node, Outcome, TreeNote
@@ -16,7 +16,7 @@ from .records import Item, Node, Outcome, TreeNote
 #: Keys of a directory that are listed without a pause.
 KEYS_AT_ONCE_MAX = 2_000
 #: etcd's messages by error number; the HTTP status goes with the door.
-MESSAGES = {
+MESSAGES: Final = {
     100: "Key not found",
     101: "Compare failed",
     102: "Not a file",

@@ -15,26 +15,26 @@ from __future__ import annotations
 import struct
 import zlib
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from .raft import HardState
 from .raftlog import Entry
 
-MAGIC = b"argosy-wal-1\n\0\0\0"
+MAGIC: Final = b"argosy-wal-1\n\0\0\0"
 #: A segment after an installed snapshot: what earlier segments hold is void.
-FRESH_MAGIC = b"argosy-wal-1f\n\0\0"
-HEADER = struct.Struct("<16sQQ")  # magic, sequence number of the segment, first index
-_RECORD = struct.Struct("<II")
-_ENTRY = struct.Struct("<BQQB")  # type, index, term, kind
-_STATE = struct.Struct("<BQ")  # type, term; then the vote
-_MARK = struct.Struct("<BQ")  # type, durable offset
+FRESH_MAGIC: Final = b"argosy-wal-1f\n\0\0"
+HEADER: Final = struct.Struct("<16sQQ")  # magic, sequence number of the segment, first index
+_RECORD: Final = struct.Struct("<II")
+_ENTRY: Final = struct.Struct("<BQQB")  # type, index, term, kind
+_STATE: Final = struct.Struct("<BQ")  # type, term; then the vote
+_MARK: Final = struct.Struct("<BQ")  # type, durable offset
 _T_ENTRY, _T_STATE, _T_MARK = 1, 2, 3
 
-SECTOR = 512
+SECTOR: Final = 512
 #: Size of a segment in bytes; a batch larger than what is left opens the next one.
-SEGMENT_BYTES = 16 * 1024 * 1024
+SEGMENT_BYTES: Final = 16 * 1024 * 1024
 #: Largest record a reader accepts, in bytes.
-RECORD_BYTES_MAX = 64 * 1024 * 1024
+RECORD_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 class DamagedLogError(Exception):
@@ -76,7 +76,7 @@ def header(sequence: int, first_index: int, fresh: bool = False) -> bytes:
     return body + struct.pack("<I", zlib.crc32(body))
 
 
-HEADER_BYTES = len(header(0, 0))
+HEADER_BYTES: Final = len(header(0, 0))
 
 
 def _record(body: bytes, offset: int) -> bytes:
@@ -85,17 +85,19 @@ def _record(body: bytes, offset: int) -> bytes:
 
 def batch(offset: int, durable: int, state: HardState | None, first_index: int, entries: list[Entry]) -> bytes:
     """The bytes of one batch that starts at ``offset`` of its segment."""
-    out = bytearray(_record(_MARK.pack(_T_MARK, durable), offset))
+    bodies = [_MARK.pack(_T_MARK, durable)]
     if state is not None:
-        body = _STATE.pack(_T_STATE, state.term) + state.vote.encode()
-        out += _record(body, offset + len(out))
+        bodies.append(_STATE.pack(_T_STATE, state.term) + state.vote.encode())
     for position, (term, kind, data) in enumerate(entries):
-        body = _ENTRY.pack(_T_ENTRY, first_index + position, term, kind) + data
-        out += _record(body, offset + len(out))
-    return bytes(out)
+        bodies.append(_ENTRY.pack(_T_ENTRY, first_index + position, term, kind) + data)
+    records = []
+    for body in bodies:
+        records.append(_record(body, offset))
+        offset += len(records[-1])
+    return b"".join(records)
 
 
-_ZEROS = bytes(64 * 1024)
+_ZEROS: Final = bytes(64 * 1024)
 
 
 class _Reader:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 from sys import intern
 
 #: Longest unit name, in characters (fleet's limit).
 NAME_CHARS_MAX = 256
 #: Names one range may expand to.
 RANGE_NAMES_MAX = 10_000
+#: Recent names that are kept parsed: a command and the scheduler ask for each name a dozen times.
+PARSED_MAX = 4_096
 SUFFIXES = (".service", ".timer")
 #: Kinds of units that systemd and podman have beside these.
 _FOREIGN = "socket path device mount automount swap slice scope target pod volume network kube build image"
@@ -47,6 +50,7 @@ class UnitName:
         return self.full[: -len(self.suffix)]
 
 
+@lru_cache(PARSED_MAX)
 def parse(name: str) -> UnitName:
     """Check and split a name; ``.service`` is added when there is no suffix, and is what a
     file ``NAME.container`` yields."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import math
 import re
 import signal
@@ -234,9 +233,7 @@ class UnitSpec(msgspec.Struct):
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""
-        spec = copy.copy(self)
-        spec.name = name
-        return spec
+        return msgspec.structs.replace(self, name=name)
 
     @property
     def announcement(self) -> str:

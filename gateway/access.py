@@ -15,6 +15,7 @@ import logging
 import os
 from collections import OrderedDict
 from collections.abc import Callable
+from typing import Final
 
 from brain import auth
 from brain.auth import Book
@@ -25,12 +26,12 @@ from .password_queue import PasswordQueue, Run
 logger = logging.getLogger("argosy.access")
 
 #: Seconds that a token is good for.
-TOKEN_S = 300
+TOKEN_S: Final = 300
 #: Verified credentials remembered.
-VERIFIED_MAX = 10_000
+VERIFIED_MAX: Final = 10_000
 #: Longest password, in bytes.
-PASSWORD_BYTES_MAX = 1024
-_SCRYPT = {"n": 2**14, "r": 8, "p": 1, "maxmem": 64 * 1024 * 1024}
+PASSWORD_BYTES_MAX: Final = 1024
+_SCRYPT: Final = {"n": 2**14, "r": 8, "p": 1, "maxmem": 64 * 1024 * 1024}
 
 
 def hash_password(password: str) -> str:

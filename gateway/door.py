@@ -40,7 +40,7 @@ from .members import number_of
 from .unit_tokens import UnitTokens
 from .v2 import convert
 from .v2.admin import AdminRequest
-from .v2.keys import COUNTERS, KeysRequest
+from .v2.keys import Keys
 from .v3.encoding import Form, lean
 from .v3.messages import STREAMS
 from .v3.request import V3Request
@@ -190,8 +190,6 @@ class Gateway(Doors):
         self._threads = ThreadPoolExecutor(PASSWORD_THREADS, "passwords")
         self._lister = ThreadPoolExecutor(1, "listings")
         self.cluster_id = cluster[:16]
-        fixed = {**self.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": self.cluster_id}
-        self._keys_head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
         self.secure = secure
         self.started_ms = int(time.time() * 1000)
         self.turns = Turns(self.after, loop.time)
@@ -204,7 +202,7 @@ class Gateway(Doors):
         self.stops = fleet_door.Stops(loop.time)
         self.access = Access(self.store, self._elsewhere, time.time)
         self.unit_tokens = UnitTokens(self.store)
-        self.operations = {name: [0, 0] for name in COUNTERS}  # [done, refused]
+        self.keys = Keys(self, raft_ref)
 
     def on_start(self) -> None:
         """Open the sockets."""
@@ -236,7 +234,7 @@ class Gateway(Doors):
         path = request.path
         self.requests[request.method] = self.requests.get(request.method, 0) + 1
         if path == "/v2/keys" or path.startswith("/v2/keys/"):
-            KeysRequest(self, request).run()
+            self.keys.answer(request)
         elif path in ("/v3", "/v3beta") or (path.startswith("/v3") and "//" in path):
             clean = "/".join(["", *filter(None, path.split("/"))]) if "//" in path else path + "/"
             request.answer(301, b"", "", {**self.cors, "Location": clean})
@@ -341,20 +339,11 @@ class Gateway(Doors):
 
     def store(self) -> Store:
         """This host's copy of the store: read only, and possibly behind the leader's."""
-        return self.replica().store
-
-    def readable_store(self) -> Store | None:
-        """That copy, if plain reads may be answered from it now; otherwise the Raft peer has to be asked."""
-        replica = self.replica()
-        return replica.store if replica.is_current and not replica.quarantine else None
+        return self._raft.view.store  # type: ignore[no-any-return]
 
     def quarantine(self) -> str:
         """Why that copy must not be shown; empty if it may."""
         return self.replica().quarantine
-
-    def count(self, name: str, done: bool) -> None:
-        """Count an operation of v2."""
-        self.operations[name][not done] += 1
 
     def list_elsewhere(self, work: Callable[[], Any], then: Callable[[Any], None]) -> None:
         """Run a large listing in its own thread, so that password checks do not wait for it."""
@@ -379,15 +368,6 @@ class Gateway(Doors):
         if raft is not None:
             out["X-Raft-Index"], out["X-Raft-Term"] = str(raft[0]), str(raft[1])
         return out
-
-    def keys_head(self, revision: int, index: int, term: int) -> bytes:
-        """All headers of such an answer, rendered."""
-        return b"%bX-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (
-            self._keys_head,
-            revision,
-            index,
-            term,
-        )
 
     def v3_header(self, revision: int | None, form: Form = lean) -> dict[str, Any]:
         """etcd v3's header of an answer; ``revision``: None for the store's current one."""

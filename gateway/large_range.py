@@ -119,7 +119,7 @@ class LargeListing:
                     return
         finally:
             view.close()
-        (applied, term), now_ms = door.raft_position(), door.log_time_ms()
+        head, now_ms = door.keys.head(store.revision), door.log_time_ms()
 
         def work() -> bytes:
             store.live.update(pairs)
@@ -129,7 +129,7 @@ class LargeListing:
             if body is None:
                 self.fail(RuntimeError("the thread has failed"))
             else:
-                self._asked.request.answer_with(200, door.keys_head(store.revision, applied, term), body)
+                self._asked.request.answer_with(200, head, body)
 
         door.list_elsewhere(work, done)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from mypy_extensions import mypyc_attr
 from pykka import ActorDeadError
 
 from .mailbox import Mailbox
+from .question import Back
 from .task import Asked
 
 
@@ -48,3 +50,15 @@ class Address:
             question.set_exception((ActorDeadError, ActorDeadError(f"{self} not found"), None))
         else:
             self._mailbox.push(question)
+
+    def ask_back(self, message: Any, then: Callable[[Any, BaseException | None], None]) -> None:
+        """Send, and have ``then(value, error)`` called once, on the thread of the actor that answers.
+
+        For callers on that very thread: it needs no future.
+        """
+        self.send(Back(message, then))
+
+    @property
+    def view(self) -> Any:
+        """What the actor shows to others on its thread (:meth:`Actor.show`); None until it does."""
+        return self._mailbox.view

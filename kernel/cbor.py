@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import cbor2
 
-_BUILT_IN_TAGS = (*range(6), 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 43000, 55799)
+_BUILT_IN_TAGS: Final = (*range(6), 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 43000, 55799)
 _SCALARS: Final = frozenset((str, bytes, int, bool, float, type(None)))
 
 
@@ -23,7 +23,7 @@ def _refuse_tag(*_: Any) -> Any:
     raise DecodeError("a tagged CBOR value is not accepted")
 
 
-_SEMANTIC = dict.fromkeys(_BUILT_IN_TAGS, _refuse_tag)
+_SEMANTIC: Final = dict.fromkeys(_BUILT_IN_TAGS, _refuse_tag)
 
 
 def encode(value: Any) -> bytes:

@@ -16,24 +16,24 @@ import time
 from collections import deque
 from collections.abc import Callable
 from threading import get_ident
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from .current import current
 
 logger = logging.getLogger("argosy.actor")
 
 #: Messages one mailbox may handle before others get their turn.
-MAILBOX_BUDGET = 64
+MAILBOX_BUDGET: Final = 64
 #: Runnable runs in one turn of the event loop before I/O gets its turn.
-RUNS_PER_TURN_MAX = 128
+RUNS_PER_TURN_MAX: Final = 128
 #: Seconds after which a turn begins no other run, so that busy actors do not delay I/O for longer.
-TURN_S_MAX = 0.001
+TURN_S_MAX: Final = 0.001
 #: Seconds by which a timer of the event loop may be early.
-LOOP_TIMER_S = 0.001
+LOOP_TIMER_S: Final = 0.001
 #: Cancelled deadlines that are kept in any case.
-DEADLINES_CANCELLED_MIN = 100
+DEADLINES_CANCELLED_MIN: Final = 100
 #: Threads one pool may grow to.
-POOL_THREADS_MAX = 64
+POOL_THREADS_MAX: Final = 64
 
 
 class Turn:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Coroutine
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from pykka import ActorDeadError, ActorRegistry
 from pykka._envelope import Envelope
@@ -24,7 +24,7 @@ from .task import Asked, Promise, Task
 logger = logging.getLogger("argosy.actor")
 
 #: Seconds between checks whether the children of a failed actor have ended.
-CHILDREN_S = 0.005
+CHILDREN_S: Final = 0.005
 
 #: Whether a type is one of coroutines; asking the abstract class each time costs more than many handlers.
 _coroutine_types: dict[type, bool] = {}

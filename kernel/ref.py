@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pykka
@@ -12,7 +11,6 @@ from pykka._envelope import Envelope
 from .address import Address
 from .future import Future
 from .mailbox import Killed, Mailbox
-from .question import Back
 from .registry import Stopped, urn
 
 
@@ -65,18 +63,6 @@ class Ref(Address, pykka.ActorRef[Any]):
         else:
             self._mailbox.push(Envelope(message, future))
         return future.get(timeout=timeout) if block else future
-
-    def ask_back(self, message: Any, then: Callable[[Any, BaseException | None], None]) -> None:
-        """Send, and have ``then(value, error)`` called once, on the thread of the actor that answers.
-
-        For callers on that very thread: it needs no future.
-        """
-        self.send(Back(message, then))
-
-    @property
-    def view(self) -> Any:
-        """What the actor shows to others on its thread (:meth:`Actor.show`); None until it does."""
-        return self._mailbox.view
 
     def kill(self) -> None:
         """Crash the actor as a bug would; its supervisor decides what follows."""

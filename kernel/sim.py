@@ -21,6 +21,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from mypy_extensions import mypyc_attr
+
 from .current import current
 from .dispatch import Turn
 from .mailbox import Mailbox
@@ -36,6 +38,7 @@ class Faults:
     loss: float = 0.0
     duplicate: float = 0.0
     reorder: float = 0.0
+    distance_s: float = 0.0  # of every frame, before its drawn delay
     delay_s_max: float = 0.002
     disk_s_max: float = 0.002
     disk_stall: float = 0.0
@@ -60,6 +63,7 @@ class SimTimer:
         self.cancelled = True
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class World:
     """Virtual time, the ready mailboxes, the network and the machines."""
 
@@ -189,7 +193,7 @@ class World:
             return
         copies = 2 if not self.healed and draw() < faults.duplicate else 1
         for _ in range(copies):
-            arrives = self.now + 0.0001 + draw() * faults.delay_s_max
+            arrives = self.now + 0.0001 + faults.distance_s + draw() * faults.delay_s_max
             key = (source.name, target, lane)
             if self.healed or draw() >= faults.reorder:
                 arrives = max(arrives, source.last_arrival.get(key, 0.0))
@@ -212,6 +216,7 @@ class World:
                 machine.net.on_frame(self.machines[source].sender if source in self.machines else source, frame)
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class SimMachine:
     """One machine: a disk that outlives crashes, and a life that does not."""
 
@@ -375,7 +380,8 @@ class SimNet(Net):
         self._peers = dict(addresses)
 
     def round_trip_s(self, machine: str) -> float:
-        return self._machine.world.faults.delay_s_max  # twice the mean delay
+        faults = self._machine.world.faults
+        return 2 * faults.distance_s + faults.delay_s_max  # twice the mean delay
 
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         self._on_frame = on_frame
@@ -405,6 +411,7 @@ class _File:
 Changes = list[tuple[str, str, _File | None]]
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class SimDisk(Disk):
     """The simulated disk: synced data survives a crash, other data may be lost."""
 

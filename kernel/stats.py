@@ -6,10 +6,16 @@ here, and the numbers become metrics when they are scraped.
 
 from __future__ import annotations
 
-from bisect import bisect_left
-
 #: Upper bounds in seconds of the handling and waiting histograms.
 BOUNDS_S: tuple[float, ...] = (0.00001, 0.00005, 0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0)
+
+
+def _bucket(bounds: tuple[float, ...], value: float) -> int:
+    """The position of the first bound that is not below a value; most values are in the first few buckets."""
+    at = 0
+    while at < len(bounds) and bounds[at] < value:
+        at += 1
+    return at
 
 
 class Histogram:
@@ -24,7 +30,7 @@ class Histogram:
 
     def observe(self, value: float, times: int = 1) -> None:
         """Count ``value`` seconds, ``times`` times."""
-        self.buckets[bisect_left(self.bounds, value)] += times
+        self.buckets[_bucket(self.bounds, value)] += times
         self.sum += value * times
 
     @property
@@ -92,9 +98,9 @@ class Stats:
         """
         self.handled += count
         handling, waiting = self.handling, self.waiting  # as Histogram.observe does, for each run of each actor
-        handling.buckets[bisect_left(BOUNDS_S, took / count)] += count
+        handling.buckets[_bucket(BOUNDS_S, took / count)] += count
         handling.sum += took
-        waiting.buckets[bisect_left(BOUNDS_S, waited)] += 1
+        waiting.buckets[_bucket(BOUNDS_S, waited)] += 1
         if waited > 0:
             waiting.sum += waited
         if self.whole is not None:

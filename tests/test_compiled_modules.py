@@ -40,3 +40,13 @@ def test_handlers_of_one_function_name_different_errors_differently(name: str) -
                 if isinstance(node, ast.ExceptHandler) and node.name and node.type:
                     kind = ast.unparse(node.type)
                     assert caught.setdefault(node.name, kind) == kind, f"{function.name}: {node.name}"
+
+
+@pytest.mark.parametrize("name", list(compiled()))
+def test_compiled_errors_have_no_class_attributes(name: str) -> None:
+    """They would be lost: an error with ``code = "not_allowed"`` would have the code of its base class."""
+    for node in ast.walk(ast.parse((ROOT / name[1:]).read_text())):
+        if isinstance(node, ast.ClassDef) and any(
+            ast.unparse(base).endswith(("Error", "Exception")) for base in node.bases
+        ):
+            assert not any(isinstance(part, ast.Assign) for part in node.body), node.name

@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import fields, is_dataclass
 from types import UnionType
-from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
 from msgspec import Struct, to_builtins
 from msgspec.structs import astuple
+from mypy_extensions import mypyc_attr
 
 from kernel import cbor
 
 #: How deep a message may nest.
-DEPTH_MAX = 24
+DEPTH_MAX: Final = 24
 
 T = TypeVar("T")
 #: The fields of a message as plain data, and the reverse.
@@ -25,6 +26,7 @@ ToWire: TypeAlias = Callable[[Any], Sequence[Any]]
 FromWire: TypeAlias = Callable[[list[Any]], Any]
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class FrameError(ValueError):
     """A peer sent bytes that are not a legal message; the link is closed."""
 

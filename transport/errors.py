@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from kernel.errors import CodedError
+from kernel.errors import ArgosyError, CodedError
 
 
 class RemoteError(CodedError):
     """The other host's actor refused; ``code`` is stable, the text is for people."""
+
+
+class LinkLostError(ArgosyError):
+    """The link went down before the answer; whether the request was handled is unknown."""
+
+    code = "link_lost"

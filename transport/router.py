@@ -10,38 +10,33 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
+from mypy_extensions import mypyc_attr
 from pykka import ActorDeadError
 
 from kernel.actor import AskTimeout
 from kernel.dispatch import Dispatcher
-from kernel.errors import ArgosyError, code_of
+from kernel.errors import code_of
 from kernel.future import Future
 from kernel.ports import Net
 from kernel.system import System
 from metrics.sample import Sample
 
 from .codec import FrameError, decode, encode, pack, unpack
-from .errors import RemoteError
+from .errors import LinkLostError, RemoteError
 from .frames import FRAME_BYTES_MAX
 from .handshake import AGENT, GUEST
 
 _TELL, _ASK, _REPLY = 0, 1, 2
 CONTROL, BULK = 0, 1
-_AGENT = AGENT + "-"
+_AGENT: Final = AGENT + "-"
 #: Actors that agents may reach: the desk, the relay of HTTP requests, and the source of releases.
-AGENTS_REACH = frozenset({"desk", "relay", "control"})
+AGENTS_REACH: Final = frozenset({"desk", "relay", "control"})
 #: Asks of one host that may wait for answers.
 ASKS_MAX = 100_000
 #: Seconds that an ask waits by default.
-ASK_S_DEFAULT = 10.0
-
-
-class LinkLostError(ArgosyError):
-    """The link went down before the answer; whether the request was handled is unknown."""
-
-    code = "link_lost"
+ASK_S_DEFAULT: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +84,7 @@ class RemoteRef:
         return future.get(timeout=timeout) if block else future
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Router:
     """Sends and receives the messages of a host."""
 

@@ -19,8 +19,8 @@ from brain.store import Change, Event, Item, StoreError
 from kernel.actor import Actor, handles
 from kernel.ports import Ports
 from metrics.sample import Sample
-from transport.errors import RemoteError
-from transport.router import LinkLostError, Router
+from transport.errors import LinkLostError, RemoteError
+from transport.router import Router
 
 from ..replica.membership import RemovedError
 from ..replica.messages import (
@@ -45,8 +45,8 @@ from ..replica.messages import (
     Watched,
     Watching,
 )
+from .errors import NotAllowed, UnknownAgent
 from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, unpacked
-from .rights import NotAllowed, UnknownAgent
 
 logger = logging.getLogger("argosy.agent")
 

@@ -23,10 +23,10 @@ from ..replica.state import Replica
 from ..secret_keys import Decrypt
 from ..store_client import StoreClient
 from . import rights
+from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
 from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, packed, unpacked
 from .renewals import Renewals
-from .rights import NotAllowed, UnknownAgent
 from .writes import SharedWrites, can_share
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.

@@ -16,8 +16,8 @@ from kernel.mailbox import Promise
 from ..replica.messages import OVERLOADED, ReplicaError, Watch
 from ..replica.watches import bytes_of
 from ..store_client import StoreClient
+from .errors import NotAllowed
 from .messages import AgentFollow, packed
-from .rights import NotAllowed
 
 #: Bytes of keys and values in one answer; an agent asks again for the rest.
 ANSWER_BYTES_MAX = 2 * 1024 * 1024

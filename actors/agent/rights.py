@@ -45,11 +45,11 @@ from fleet.records import (
     names_in,
 )
 from fleet.rollout import Phase
-from kernel.errors import ArgosyError
 from transport.handshake import AGENT
 
 from ..leader.inventory import orders
 from ..store_client import to_json
+from .errors import NotAllowed
 
 #: Ranges that every agent may read: leases of machines, releases, and the reboot lock.
 _SHARED = (ALIVE, RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES, UPDATE_POLICY, LOCKS, locks.SEMAPHORES)
@@ -61,18 +61,6 @@ AGENTS_MAX = 16_384
 LEASE_MS_MAX = 60_000
 #: Decisions on the reboot lock that a machine may ask for, for itself.
 _LOCK_VERBS = ("acquire", "release", "phase")
-
-
-class NotAllowed(ArgosyError):
-    """An agent asked for something that is not its own; the text says what."""
-
-    code = "not_allowed"
-
-
-class UnknownAgent(ArgosyError):
-    """The sender is not, or no longer, an agent of this cluster."""
-
-    code = "unknown_agent"
 
 
 @lru_cache(AGENTS_MAX)

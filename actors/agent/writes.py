@@ -17,6 +17,7 @@ from kernel.mailbox import Promise
 from ..replica.messages import TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
 from . import rights
+from .errors import NotAllowed
 
 #: Commands of one desk that may be under way at once: what comes meanwhile is collected.
 UNDER_WAY_MAX = 2
@@ -124,5 +125,5 @@ class SharedWrites:
 def _is_permitted(store: Store, write: _Write) -> bool:
     try:
         return rights.permitted(store, write.agent, write.command, write.granted) == write.command
-    except (rights.NotAllowed, StoreError):
+    except (NotAllowed, StoreError):
         return False

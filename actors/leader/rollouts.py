@@ -101,7 +101,7 @@ class Rollouts(LeaderActor):
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Look if a rollout is under way, or if a unit is destroyed."""
-        if self._under_way() or (item is None and key.startswith(UNITS)):
+        if (self.items(ROLLOUTS) and self._under_way()) or (item is None and key.startswith(UNITS)):
             self._arm()
 
     def _look_again(self) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet import dependencies, names, unitfile
 from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
@@ -15,6 +17,12 @@ from fleet.spec import UnitSpec
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join(dependencies.RELATIONS).encode())
+
+
+@lru_cache(SHARED_MAX)
+def _record(value: bytes) -> UnitRecord:
+    """A decoded record, which the instances of a template share."""
+    return UnitRecord.load(value)
 
 
 def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
@@ -59,7 +67,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def __getitem__(self, unit: str) -> StoredUnit:
         if unit not in self._read:
             item = self._items[unit]
-            self._read[unit] = StoredUnit(UnitRecord.load(item.value), item.mod)
+            self._read[unit] = StoredUnit(_record(item.value), item.mod)
         return self._read[unit]
 
     def __contains__(self, unit: object) -> bool:
@@ -105,7 +113,10 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def source(self, unit: str) -> str:
         """The unit itself, or the template of an instance; empty if neither is stored."""
-        return next((name for name in (unit, names.parse(unit).template) if name in self._items), "")
+        if unit in self._items:
+            return unit
+        template = names.parse(unit).template
+        return template if template in self._items else ""
 
     def spec(self, unit: str) -> UnitSpec | None:
         """The parsed file of a service, or of an instance that its template could make; None if it cannot be read."""

@@ -18,7 +18,7 @@ from kernel.ports import Ports
 from transport.router import FromAgent, FromClient, Router
 
 from ..agent.desk import is_known
-from ..agent.rights import UnknownAgent
+from ..agent.errors import UnknownAgent
 from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
 from ..store_client import StoreClient

@@ -95,8 +95,9 @@ class FleetMirror:
             self._stored = None
         self._plan_check()
 
-    def _on_change(self, prefix: bytes, key: bytes, item: Item | None, _: Item | None) -> None:
-        self._index(prefix, key, item is not None)
+    def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
+        if item is None or before is None:
+            self._index(prefix, key, item is not None)
         if prefix == UNITS and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
             self._stored = None
         self._plan_check()

@@ -442,7 +442,7 @@ def _joined(first: Message | SnapshotChunk, second: Message | SnapshotChunk) -> 
     return replace(first, entries=entries) if follows and fits else None
 
 
-def _answer(kind: Kind, to: Message, index: int, context: int = 0) -> Message:
+def _answer(kind: int, to: Message, index: int, context: int = 0) -> Message:
     return Message(kind, EXTERNAL, to.frm, to.term, index, context=context)
 
 

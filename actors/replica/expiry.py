@@ -6,7 +6,7 @@ Only the leader ends anything, by entries in the log.
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from brain.leases import LeaseKeeper
 from brain.store import StoreError
@@ -17,11 +17,11 @@ from .reads import Reads
 from .state import Replica, Runtime
 
 #: A gap between ticks longer than this is a pause of the process, not the passing of leases.
-PAUSE_S = 0.5
+PAUSE_S: Final = 0.5
 #: Seconds that a quorum has to confirm the leader before leases are kept alive.
-KEEP_ALIVE_S = 2.0
+KEEP_ALIVE_S: Final = 2.0
 #: Seconds that an entry of the leader's own may take.
-OWN_S = 5.0
+OWN_S: Final = 5.0
 #: Seconds between two requests for the log's time; for a peer that does not know it yet; and for an answer.
 LOG_TIME_S, LOG_TIME_FIRST_S, LOG_TIME_ANSWER_S = 60.0, 0.25, 0.25
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 
 from brain.raft import HardState, Message, Ready, supersedes
 from brain.raftlog import Entry
@@ -27,12 +28,13 @@ class LogWriter:
         self._send = send
         self._on_idle = on_idle
         self._queue: deque[Ready] = deque()
-        self._is_writing = False
+        self._writing: list[Ready] = []
+        self._on_written = runtime.in_turn(self._written)
         self._begun = 0.0
 
     def stalled_for(self, now: float) -> float:
         """Seconds since the current write began; 0 if there is none."""
-        return now - self._begun if self._is_writing else 0.0
+        return now - self._begun if self._writing else 0.0
 
     def add(self, ready: Ready) -> None:
         """Write a Ready, then send its ``after_sync``.
@@ -51,18 +53,18 @@ class LogWriter:
 
     def flush(self) -> None:
         """Write everything in the queue as one batch."""
-        while self._queue and not self._is_writing:
+        while self._queue and not self._writing:
             if self._queue[0].must_sync:
                 batch = list(self._queue)
                 self._queue.clear()
-                self._runtime.start_task(self._write(batch))
+                self._write(batch)
             else:
                 for message in self._queue.popleft().after_sync:
                     self._send(message)
-        if not self._is_writing:
+        if not self._writing:
             self._on_idle()
 
-    async def _write(self, batch: list[Ready]) -> None:
+    def _write(self, batch: list[Ready]) -> None:
         state: HardState | None = None
         first = 0
         entries: list[Entry] = []
@@ -74,17 +76,18 @@ class LogWriter:
                 if not entries:
                     first = ready.first_index
                 entries += ready.entries
-        self._is_writing = True
-        self._begun = self._runtime.now()
-        try:
-            await self._runtime.on_disk(lambda done: self._replica.journal.write(state, first, entries, done))
-        except DiskError as error:  # after a failed sync any of the data may be missing: stop the host
+        self._writing = batch
+        self._begun = self._replica.now()
+        last, last_term = (first + len(entries) - 1, entries[-1][0]) if entries else (0, 0)
+        self._replica.journal.write(state, first, entries, partial(self._on_written, state, last, last_term))
+
+    def _written(self, state: HardState | None, last: int, last_term: int, error: DiskError | None) -> None:
+        if error is not None:  # after a failed sync any of the data may be missing: stop the host
             self._runtime.system.fatal(error)
             return
-        self._replica.counters.sync_seconds.observe(self._runtime.now() - self._begun)
-        self._is_writing = False
-        last = first + len(entries) - 1 if entries else 0
-        self._replica.raft.persisted(state, last, entries[-1][0] if entries else 0)
+        self._replica.counters.sync_seconds.observe(self._replica.now() - self._begun)
+        batch, self._writing = self._writing, []
+        self._replica.raft.persisted(state, last, last_term)
         for ready in batch:
             for message in ready.after_sync:
                 self._send(message)

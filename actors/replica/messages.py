@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 
 from brain.messages import Message
+from brain.protocol import message_from_wire
 from brain.store import Event
 from fleet.records import Record
 from kernel.errors import CodedError
@@ -279,21 +280,4 @@ class LeaderChanged:
     leading: bool
 
 
-def _message_from_wire(fields: list[Any]) -> Message:
-    kind, frm, to, term, index, log_term, commit, entries, reject, hint, context = fields
-    numbers = (kind, term, index, log_term, commit, hint, context)
-    texts_fit = type(frm) is str and type(to) is str and type(reject) is bool
-    if not texts_fit or not all(type(n) is int and n >= 0 for n in numbers):
-        raise ValueError("a field has a wrong type")
-    whole: list[tuple[int, int, bytes]] = []
-    for entry in entries:
-        entry_term, entry_kind, data = entry
-        if type(entry_term) is not int or type(entry_kind) is not int or type(data) is not bytes:
-            raise ValueError("an entry has a wrong type")
-        if entry_term < 0 or not 0 <= entry_kind <= 255:
-            raise ValueError("an entry has a term or kind that no log can hold")
-        whole.append((entry_term, entry_kind, data))
-    return Message(kind, frm, to, term, index, log_term, commit, tuple(whole), reject, hint, context)
-
-
-register_type(10, Message, None, _message_from_wire)
+register_type(10, Message, None, message_from_wire)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brain.messages import Kind
+from brain.messages import KIND_NAMES
 from metrics.sample import Sample
 
 from .state import Replica
@@ -35,8 +35,8 @@ def _raft(replica: Replica, pending: int) -> Iterator[Sample]:
     yield Sample("argosy_raft_proposals", counters.proposals_failed, ("failed",))
     yield Sample("argosy_raft_proposals", counters.proposals_applied, ("applied",))
     yield Sample("argosy_raft_proposals_pending", pending)
-    for kind in Kind:
-        yield Sample("argosy_raft_sent_messages", counters.messages_sent.get(kind, 0), (kind.name.lower(),))
+    for kind, name in KIND_NAMES.items():
+        yield Sample("argosy_raft_sent_messages", counters.messages_sent.get(kind, 0), (name,))
     yield Sample("argosy_raft_sync_seconds", counters.sync_seconds)
     yield Sample("argosy_raft_append_seconds", counters.append_seconds)
     yield Sample("argosy_raft_commit_seconds", counters.commit_seconds)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from hashlib import blake2b
-from typing import Any
+from typing import Any, Final
 
 from brain import auth
 from brain.codec import decode, encode
@@ -21,15 +21,19 @@ from .messages import NO_LEADER, NO_SPACE, OVERLOADED, TIMED_OUT, TOO_LARGE, For
 from .state import Replica, Runtime
 
 #: Begins each command's log entry: the log time in milliseconds.
-STAMP = struct.Struct("<Q")
+STAMP: Final = struct.Struct("<Q")
 #: Largest command, in bytes.
-COMMAND_BYTES_MAX = 8 * 1024 * 1024
+COMMAND_BYTES_MAX: Final = 8 * 1024 * 1024
 #: Forwarded commands that a leader remembers, to recognise duplicates.
-TAKEN_MAX = 20_000
+TAKEN_MAX: Final = 20_000
 #: Commands that may wait for their results on one peer.
-PENDING_MAX = 50_000
+PENDING_MAX: Final = 50_000
 #: Seconds that the leader has to accept forwarded commands.
-FORWARD_S = 2.0
+FORWARD_S: Final = 2.0
+#: Seconds for which the leader holds back entries in a stream of writes.
+BATCH_S: Final = 0.005
+#: Seconds over which the rate of writes is measured.
+RATE_S: Final = 0.1
 
 
 class _Pending:
@@ -46,6 +50,23 @@ class _Pending:
         self.only_term = only_term
 
 
+class _Rate:
+    """Writes per second in the last period of ``RATE_S``."""
+
+    def __init__(self) -> None:
+        self._period = 0
+        self._current = self._previous = 0
+
+    def count(self, writes: int, now: float) -> float:
+        """Count writes; returns the rate."""
+        period = int(now / RATE_S)
+        if period != self._period:
+            self._previous = self._current if period == self._period + 1 else 0
+            self._period, self._current = period, 0
+        self._current += writes
+        return self._previous / RATE_S
+
+
 class Proposals:
     """See the module docstring."""
 
@@ -56,6 +77,7 @@ class Proposals:
         self._next_seq = 1
         self._pending: dict[int, _Pending] = {}
         self._unsent: deque[int] = deque()
+        self._rate = _Rate()
         self._forwarding = False
         self._round = 0  # number of the latest batch that was forwarded; answers to earlier ones are ignored
         self._forwarded: deque[tuple[int, bytes]] = deque()  # (term it was accepted in, command)
@@ -66,6 +88,7 @@ class Proposals:
 
     def propose(self, message: Propose) -> Promise:
         """Accept a command, or refuse it at once."""
+        self._replica.check_quarantine()
         promise = Promise()
         seq = self._next_seq
         self._next_seq += 1
@@ -78,10 +101,11 @@ class Proposals:
         if refusal is not None:
             promise.fail(refusal)
             return promise
-        now = self._runtime.now()
+        now = self._replica.now()
         self._pending[seq] = _Pending(promise, command, now, now + message.timeout, message.term)
+        if not self._unsent:  # otherwise the loop is due, or the commands wait for something that runs it
+            self._runtime.kick()
         self._unsent.append(seq)
-        self._runtime.kick()
         return promise
 
     def _refusal(self, message: Propose, size: int) -> ReplicaError | StoreError | None:
@@ -111,7 +135,7 @@ class Proposals:
             return
         counters = self._replica.counters
         counters.proposals_committed += 1
-        counters.commit_seconds.observe(self._runtime.now() - pending.begun)
+        counters.commit_seconds.observe(self._replica.now() - pending.begun)
         if isinstance(result, StoreError):
             pending.promise.fail(result)
         else:
@@ -126,6 +150,8 @@ class Proposals:
 
     def _append(self) -> None:
         raft = self._replica.raft
+        if not self._unsent and not self._forwarded:
+            return
         if raft.handing_over:
             return  # the next leader gets them, or the transfer fails soon
         stamp = STAMP.pack(self._replica.log_time_ms())
@@ -145,6 +171,7 @@ class Proposals:
         batch += [stamp + command for command in taken]
         if not batch:
             return
+        self._batch_stream(len(batch))
         try:
             raft.propose(batch)
         except ProposalDroppedError as error:
@@ -152,8 +179,21 @@ class Proposals:
             for seq in appended:
                 self._fail(seq, ReplicaError(OVERLOADED, str(error)))
 
+    def _batch_stream(self, writes: int) -> None:
+        """Begin a batch if writes have been frequent for a while."""
+        raft = self._replica.raft
+        per_s = self._rate.count(writes, self._replica.now())
+        if not raft.is_batching and per_s >= self._replica.settings.batch_from_per_s:
+            raft.begin_batch()
+            self._runtime.after(BATCH_S, self._end_batch)
+
+    def _end_batch(self) -> None:
+        self._replica.raft.end_batch()
+        self._runtime.kick()
+
     def _forward(self) -> None:
         raft = self._replica.raft
+        raft.note_client()
         commands: list[bytes] = []
         size = 0
         while self._unsent and size < self._replica.settings.raft.append_bytes_max:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import insort
 from collections import deque
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from brain.store import Store
 from kernel.mailbox import Promise
@@ -21,9 +21,9 @@ from .state import Replica, Runtime
 #: Seconds that the leader has to name a read point, and until it is asked again after an error.
 ASK_S, AGAIN_S = 1.0, 0.02
 #: Seconds that a restarted peer waits for its first read point before it asks again.
-CATCH_UP_S = 60.0
+CATCH_UP_S: Final = 60.0
 #: Seconds for which reads are answered before other messages have their turn.
-TURN_S = 0.005
+TURN_S: Final = 0.005
 #: Reads that may wait for their point, or for their turn.
 READS_MAX = 50_000
 
@@ -63,6 +63,8 @@ class Reads:
 
     def query(self, message: Query) -> Any:
         """The result of the message's function, or a promise of it."""
+        self._replica.check_quarantine()
+        self._replica.raft.note_client()
         if not message.linearizable and self._replica.is_current:
             return message.function(self._replica.store)
         if len(self._reads) + len(self._ready) >= READS_MAX:
@@ -79,14 +81,14 @@ class Reads:
 
     def _answer(self) -> None:
         """Answer for a few milliseconds; other messages have their turn in between."""
-        until = self._runtime.now() + TURN_S
+        until = self._replica.now() + TURN_S
         while self._ready:
             function, promise = self._ready.popleft()
             try:
                 promise.reply(function(self._replica.store))
             except Exception as error:  # the asker's fault: it must not end this peer
                 promise.fail(error)
-            if self._runtime.now() >= until:
+            if self._replica.now() >= until:
                 break
         if self._ready:
             self._runtime.after(0, self._answer)
@@ -101,9 +103,10 @@ class Reads:
         """Call ``serve`` with a read point once it is applied here, or ``fail``."""
         read = self._next
         self._next += 1
-        self._reads[read] = _Read(serve, fail, self._runtime.now() + timeout)
+        self._reads[read] = _Read(serve, fail, self._replica.now() + timeout)
+        if not self._waiting:  # otherwise the loop is due, or the reads wait for something that runs it
+            self._runtime.kick()
         self._waiting.append(read)
-        self._runtime.kick()
 
     def send(self) -> None:
         """Begin a round for the reads that wait, unless one is under way."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from brain.journal import Journal
 from brain.leases import LogClock
@@ -28,7 +28,7 @@ from .messages import CORRUPT, MemberInfo, ReplicaError, ReplicaStatus
 #: Called when a batch of disk operations has ended.
 DiskDone: TypeAlias = Callable[[DiskError | None], None]
 #: Seconds of a Raft tick.
-TICK_S = 0.05
+TICK_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +37,8 @@ class PeerSettings:
 
     raft: Settings = field(default_factory=Settings)
     tick_s: float = TICK_S
+    #: writes per second from which on the leader sends batches to followers without clients
+    batch_from_per_s: float = 300.0
     #: entries applied, or bytes of log written, since the last snapshot before the next is made
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 64 * 1024 * 1024
@@ -125,7 +127,7 @@ class Replica:
         self.machine = machine
         self.settings = settings
         self._ports = ports
-        self._now = now
+        self.now = now
         self.is_up = False  # until the disk has been read, ``raft`` and ``store`` are empty
         self.is_current = False  # whether the store has been up to date since this peer started
         self.raft = Raft(machine, Config(frozenset()), RaftLog(), HardState(0, ""), lambda n: 0, settings.raft)
@@ -144,7 +146,7 @@ class Replica:
     @property
     def leader_seconds(self) -> float:
         """How long the last leader has been known."""
-        return max(0.0, self._now() - self.leader_since)
+        return max(0.0, self.now() - self.leader_since)
 
     @property
     def disk_full(self) -> str:
@@ -159,8 +161,13 @@ class Replica:
         """The log's time as this peer believes: TTLs are measured against it."""
         floor_ms, wall_ms = self.store.log_time_ms, int(self._ports.clock.wall() * 1000)
         if self.leads and not self.log_clock.is_known:
-            self.log_clock.learn(max(floor_ms, wall_ms), self._now())
-        return self.log_clock.now_ms(floor_ms, wall_ms, self._now())
+            self.log_clock.learn(max(floor_ms, wall_ms), self.now())
+        return self.log_clock.now_ms(floor_ms, wall_ms, self.now())
+
+    def readable_store(self) -> Store | None:
+        """The store, if a client's plain read may be answered from it now; otherwise the peer has to be asked."""
+        self.raft.note_client()
+        return self.store if self.is_current and not self.quarantine else None
 
     def check_quarantine(self) -> None:
         """Raise :class:`ReplicaError` if this peer must not serve."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from brain.store import Event, StoreError
 from brain.watch import WatchHub, part_of
 
@@ -9,7 +11,7 @@ from .messages import Watch, Watched, Watching
 from .state import Replica
 
 #: Bytes that an event takes beside its keys and values.
-EVENT_BYTES = 200
+EVENT_BYTES: Final = 200
 
 
 def bytes_of(event: Event) -> int:
@@ -73,6 +75,7 @@ class Watches:
             self._deliver(watch, matched)
 
     def _deliver(self, watch: int, events: list[Event]) -> None:
+        self._replica.raft.note_client()
         wanted = self._open[watch]
         seen = [event for event in events if event.revision >= wanted.start]
         if seen and not wanted.subscriber.offer(Watched(watch, seen)):

@@ -13,7 +13,7 @@ import json
 import logging
 import re
 from collections import Counter
-from typing import Any
+from typing import Any, Final
 from urllib.parse import quote
 
 import httptools
@@ -37,16 +37,16 @@ logger = logging.getLogger("argosy.grpc")
 #: Bytes of one request, as etcd has it, and of what is read at all before it is refused.
 REQUEST_BYTES_MAX, RECEIVE_BYTES_MAX = 1536 * 1024, 2 * 1024 * 1024
 #: Codes as metrics of gRPC servers write them.
-CODE_NAMES = ("OK", *(code.name.title().replace("_", "") for code in Grpc if code))
+CODE_NAMES: Final = ("OK", *(code.name.title().replace("_", "") for code in Grpc if code))
 #: gRPC codes of answers that name none, by their HTTP status.
-_CODES_OF_STATUS = {
+_CODES_OF_STATUS: Final = {
     403: Grpc.PERMISSION_DENIED,
     404: Grpc.UNIMPLEMENTED,
     413: Grpc.RESOURCE_EXHAUSTED,
     503: Grpc.UNAVAILABLE,
 }
-_UNITS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
-_TIMEOUT = re.compile(r"(\d{1,8})([HMSmun])")
+_UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
+_TIMEOUT: Final = re.compile(r"(\d{1,8})([HMSmun])")
 _HEAD: Headers = [(b":status", b"200"), (b"content-type", b"application/grpc")]
 _OK: Headers = [(b"grpc-status", b"0")]
 _METHODS: dict[bytes, tuple[str, str, Method]] = {
@@ -54,7 +54,7 @@ _METHODS: dict[bytes, tuple[str, str, Method]] = {
     for service, methods in SERVICES.items()
     for name, method in methods.items()
 }
-_HEALTH = Method("/health", "HealthCheckRequest", "HealthCheckResponse")
+_HEALTH: Final = Method("/health", "HealthCheckRequest", "HealthCheckResponse")
 _METHODS[b"/grpc.health.v1.Health/Check"] = ("grpc.health.v1.Health", "Check", _HEALTH)
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import count
-from typing import Any
+from typing import Any, Final
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import Message
@@ -16,7 +16,7 @@ from ..v3.encoding import JSON_DEPTH_MAX, BadMessage, b64, bounded, read_given
 from ..v3.messages import MESSAGES, UNIONS, Enum, Many, Small, Unsigned
 
 _Field = descriptor_pb2.FieldDescriptorProto
-_TYPES = {
+_TYPES: Final = {
     bytes: _Field.TYPE_BYTES,
     str: _Field.TYPE_STRING,
     bool: _Field.TYPE_BOOL,
@@ -24,7 +24,7 @@ _TYPES = {
     Unsigned: _Field.TYPE_UINT64,
     Small: _Field.TYPE_UINT32,
 }
-_PACKAGE = "argosy.v3"
+_PACKAGE: Final = "argosy.v3"
 
 
 def _build() -> dict[str, type[Message]]:
@@ -78,11 +78,11 @@ def _spell(value: Any, entries: Iterator[int]) -> Any:
 
 
 #: Message -> its fields that are no messages and no lists, and the others with their kinds.
-_PLAIN = {
+_PLAIN: Final = {
     name: tuple(field for field, (_, kind) in fields.items() if not isinstance(kind, (str, Many)))
     for name, fields in MESSAGES.items()
 }
-_NESTED = {
+_NESTED: Final = {
     name: tuple((field, kind) for field, (_, kind) in fields.items() if isinstance(kind, (str, Many)))
     for name, fields in MESSAGES.items()
 }

@@ -5,19 +5,19 @@ Everything here costs the same however many connections are open.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from collections.abc import Iterator
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
 
 #: Bytes of requests and unread answers that one door keeps for all of its clients.
 DOOR_BYTES_MAX = 256 * 1024 * 1024
 #: Bytes that a client may always have here, whatever the others keep.
-SMALL_BYTES = 16 * 1024
+SMALL_BYTES: Final = 16 * 1024
 #: How many times what is left the clients of one address may have: alone they get 94 % of everything, and one that
 #: takes all it can get leaves the rest to others (dynamic thresholds, Choudhury and Hahne 1998).
-SHARE = 16
+SHARE: Final = 16
 
 
 class Shares:
@@ -25,14 +25,16 @@ class Shares:
 
     def __init__(self) -> None:
         self.kept = 0
-        self._of: Counter[str] = Counter()
+        self._of: dict[str, int] = {}
 
     def add(self, client: str, size: int) -> None:
         """An address has so much more, or less."""
         self.kept += size
-        self._of[client] += size
-        if not self._of[client]:
-            del self._of[client]
+        own = self._of.get(client, 0) + size
+        if own:
+            self._of[client] = own
+        else:
+            self._of.pop(client, None)
 
     def has_share(self, client: str, most: int) -> bool:
         """Whether an address may not have more, when there is ``most`` for all."""

@@ -14,12 +14,12 @@ import struct
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from ipaddress import IPv6Address, ip_address
-from typing import Any
+from typing import Any, Final
 
 #: Longest ``Host``, in characters: a name of DNS and a port.
-HOST_CHARS_MAX = 260
+HOST_CHARS_MAX: Final = 260
 #: ``struct ucred``: process, user and group.
-_CREDENTIALS = struct.Struct("iII")
+_CREDENTIALS: Final = struct.Struct("iII")
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ import logging
 import resource
 from collections.abc import Callable
 from itertools import islice
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
@@ -21,17 +21,17 @@ logger = logging.getLogger("argosy.http")
 #: log, the transport and the units.
 CONNECTIONS_MAX, DESCRIPTORS_PART = 20_000, 0.55
 #: Seconds in which the head of a request that has begun must be whole.
-HEAD_S_MAX = 10.0
+HEAD_S_MAX: Final = 10.0
 #: Seconds in which so many further bytes of a body, or its end, must come.
 BODY_S_MAX, BODY_BYTES_LEAST = 60.0, 16 * 1024
 #: Seconds that a connection may be open without a request; clients in use close theirs after 90 s or less.
-IDLE_S_MAX = 300.0
+IDLE_S_MAX: Final = 300.0
 #: Seconds between two looks at whether a client that is not read has hung up.
-LOOK_S = 5.0
+LOOK_S: Final = 5.0
 #: Seconds in which a client must read some of what is left when its connection is to be closed.
-LEAVE_S_MAX = 30.0
+LEAVE_S_MAX: Final = 30.0
 #: Connections that are looked at to find one that can be closed for another of the same address.
-LOOKS_MAX = 100
+LOOKS_MAX: Final = 100
 
 
 class Client(Protocol):
@@ -116,10 +116,10 @@ class Clients:
             500, b"the request could not be answered; the host's log says why\n", "text/plain; charset=utf-8"
         )
 
-    def flush_soon(self, connection: Http1Client) -> None:
+    def flush_soon(self, connection: Http1Client, loop: asyncio.AbstractEventLoop) -> None:
         """Send all answers of a turn together: each write wakes a client, which may take the processor."""
         if not self._unflushed:
-            asyncio.get_running_loop().call_soon(self._flush)
+            loop.call_soon(self._flush)
         self._unflushed.append(connection)
 
     def _flush(self) -> None:

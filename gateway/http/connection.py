@@ -9,7 +9,7 @@ import asyncio
 import logging
 import select
 from collections import deque
-from typing import Any
+from typing import Any, Final
 
 import httptools
 
@@ -23,22 +23,23 @@ from .request import HttpError, Request
 logger = logging.getLogger("argosy.http")
 
 #: Largest request body, in bytes (etcd's limit for forms).
-BODY_BYTES_MAX = 10 * 1024 * 1024
+BODY_BYTES_MAX: Final = 10 * 1024 * 1024
 #: Bytes of headers and URL of one request, where each header counts as so many more (as in HTTP/2).
-HEAD_BYTES_MAX, HEADER_BYTES = 64 * 1024, 32
+HEAD_BYTES_MAX: Final = 64 * 1024
+HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
-READ_BYTES_PER_TURN = 16 * 1024
+READ_BYTES_PER_TURN: Final = 16 * 1024
 #: Requests that may wait on one connection.
-PIPELINE_MAX = 64
+PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before it is told to wait, and before it is cut off.
-STREAM_BYTES_FULL = 1024 * 1024
-STREAM_BYTES_MAX = 64 * 1024 * 1024
+STREAM_BYTES_FULL: Final = 1024 * 1024
+STREAM_BYTES_MAX: Final = 64 * 1024 * 1024
 #: Bytes of an open body that may wait until whoever answers takes them.
-UNREAD_BYTES_MAX = 1024 * 1024
+UNREAD_BYTES_MAX: Final = 1024 * 1024
 #: Seconds in which a client may read the answer to a request that it is still sending.
-LINGER_S_MAX = 2.0
+LINGER_S_MAX: Final = 2.0
 #: What a client reads whose connection is one too many.
-_NO_ROOM = (
+_NO_ROOM: Final = (
     b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"
     b"Content-Type: text/plain; charset=utf-8\r\n\r\n"
     b"connections_max: this door serves as many connections as it can\n"
@@ -59,7 +60,7 @@ class Connection(asyncio.Protocol):
         self._silent = 0  # bytes of a header or a trailer that the parser keeps until its end
         self._has_head = False  # the request that is being read
         self._is_whole = True  # likewise
-        self._body = bytearray()
+        self._body = bytearray()  # after its first piece, which is in the request
         self._body_bytes = 0
         self._waiting: deque[Request] = deque()
         self._active: Request | None = None
@@ -317,7 +318,6 @@ class Connection(asyncio.Protocol):
         self._url = b""
         self._head_bytes = self._headers = 0
         self._has_head = self._is_whole = False
-        self._body = bytearray()
         self._body_bytes = 0
 
     def on_url(self, url: bytes) -> None:
@@ -352,6 +352,10 @@ class Connection(asyncio.Protocol):
         request.path, _, request.query = self._url.decode("latin-1").partition("?")
         request.method = self._parser.get_method().decode()
         request.keep_alive = self._parser.should_keep_alive()
+        if b"transfer-encoding" in request._headers or b"expect" in request._headers:
+            self._prepare_body(request)
+
+    def _prepare_body(self, request: Request) -> None:
         encoding = request.header("transfer-encoding").lower()
         if encoding and self._parser.get_http_version() == "1.0":
             raise HttpError(400, "HTTP/1.0 has no Transfer-Encoding")
@@ -378,15 +382,19 @@ class Connection(asyncio.Protocol):
         if self._body_bytes > BODY_BYTES_MAX:
             raise HttpError(413, f"body_bytes_max: {BODY_BYTES_MAX} bytes in a request")
         self._held += len(body)
-        self._body += body
+        if request is not None and not request.body:  # most bodies arrive in one piece
+            request.body = body
+        else:
+            self._body += body
 
     def on_message_complete(self) -> None:
         request = self._request
         assert request is not None
         self._is_whole = True
         if request.unread is None:
-            request.body = bytes(self._body)
-            self._body = bytearray()
+            if self._body_bytes > len(request.body):
+                request.body += bytes(self._body)
+                self._body = bytearray()
             self._queue(request)
             return
         request.open = False
@@ -455,7 +463,7 @@ class Connection(asyncio.Protocol):
             self._send(data)
         else:
             self._unsent += data
-            self._clients.flush_soon(self)
+            self._clients.flush_soon(self, self._loop)
         self._active = None
         self._held -= min(self._held, request.head_bytes + len(request.body))
         request.release()

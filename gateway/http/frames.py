@@ -40,8 +40,8 @@ WINDOW_MAX: Final = 2**31 - 1
 #: Payloads with this size only.
 _SIZES: Final = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 #: The size and the type share four bytes.
-_HEAD = struct.Struct(">IBI")
-_SETTING = struct.Struct(">HI")
+_HEAD: Final = struct.Struct(">IBI")
+_SETTING: Final = struct.Struct(">HI")
 
 
 class Code(IntEnum):

@@ -27,10 +27,10 @@ _KNOWN_MAX: Final = 8
 _KNOWN_BYTES_MAX: Final = 32
 _TABLE_BYTES_MAX: Final = HeaderTable.DEFAULT_SIZE
 #: The name of a field, with a colon before it if it is a pseudo-header, and its value.
-_NAME = re.compile(rb":?[!-9;-@\[-~]+")
-_VALUE = re.compile(rb"(?:[^\0\n\r\t ](?:[^\0\n\r]*[^\0\n\r\t ])?)?")
-_OF_CONNECTION = frozenset({b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade"})
-_PSEUDO = frozenset({b":method", b":scheme", b":path", b":authority"})
+_NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
+_VALUE: Final = re.compile(rb"(?:[^\0\n\r\t ](?:[^\0\n\r]*[^\0\n\r\t ])?)?")
+_OF_CONNECTION: Final = frozenset({b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade"})
+_PSEUDO: Final = frozenset({b":method", b":scheme", b":path", b":authority"})
 
 
 class Head(NamedTuple):

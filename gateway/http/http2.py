@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from . import frames
 from .budget import Bytes, Deadlines
@@ -20,11 +20,11 @@ from .headers import HEADERS_BYTES_MAX, HeaderDecoder, Headers, encode
 from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream
 
 #: Streams that a client may have open on one connection.
-STREAMS_MAX = 10_000
+STREAMS_MAX: Final = 10_000
 #: Headers of one request: each takes some 200 bytes besides its own.
-HEADERS_MAX = 200
+HEADERS_MAX: Final = 200
 #: Bytes that a client may send on all streams before they are taken.
-CONNECTION_WINDOW = 16 * 1024 * 1024
+CONNECTION_WINDOW: Final = 16 * 1024 * 1024
 #: Bytes that were taken before the client is told: a part of the window, so that there is always room for a message.
 STREAM_TAKEN, CONNECTION_TAKEN = STREAM_WINDOW // 4, CONNECTION_WINDOW // 4
 #: Seconds in which a client may read the last bytes of a connection that is closed, and why it is when it broke a rule.
@@ -33,14 +33,14 @@ LEAVE_S_MAX, LINGER_S_MAX = 10.0, 2.0
 #: bytes that are sent.  Beyond it the connection is closed with ENHANCE_YOUR_CALM.
 CREDIT_MAX, CREDIT_PER_S, CREDIT_PER_MESSAGE, MESSAGE_BYTES = 4000.0, 400.0, 4.0, 1024
 #: What a stream costs that the client takes back: 1000 at once, and 100 a second (CVE-2023-44487).
-RESET_COST = 4.0
+RESET_COST: Final = 4.0
 #: What SETTINGS cost for each open stream, whose window they may change.
-SETTINGS_COST_PER_STREAM = 0.1
+SETTINGS_COST_PER_STREAM: Final = 0.1
 #: Frames that are read in one turn of the loop, where so many bytes of headers count as one more.
 FRAMES_PER_TURN, HEADER_BYTES_PER_FRAME = 100, 64
 #: The shortest gRPC message: DATA that carry less are not worth a frame.
-_DATA_BYTES_MIN = 5
-_SETTINGS = {
+_DATA_BYTES_MIN: Final = 5
+_SETTINGS: Final = {
     frames.MAX_CONCURRENT_STREAMS: STREAMS_MAX,
     frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW,
     frames.MAX_HEADER_LIST_SIZE: HEADERS_BYTES_MAX,

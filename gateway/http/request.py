@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from mypy_extensions import mypyc_attr
 
 from .caller import Caller
 
-REASONS = {
+REASONS: Final = {
     200: "OK",
     201: "Created",
     204: "No Content",
@@ -34,7 +34,7 @@ REASONS = {
     503: "Service Unavailable",
     504: "Gateway Timeout",
 }
-_STATUS_LINES = {status: f"HTTP/1.1 {status} {text}\r\n".encode() for status, text in REASONS.items()}
+_STATUS_LINES: Final = {status: f"HTTP/1.1 {status} {text}\r\n".encode() for status, text in REASONS.items()}
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -147,8 +147,9 @@ class Request:
             return
         self._answered = True
         close = b"" if self.keep_alive and not self.open else b"Connection: close\r\n"
-        data = b"%b%b%bContent-Length: %d\r\n\r\n" % (_STATUS_LINES[status], head, close, len(body))
-        self._connection.finish(self, data if self.method == "HEAD" else data + body)
+        sent = b"" if self.method == "HEAD" else body
+        data = b"%b%b%bContent-Length: %d\r\n\r\n%b" % (_STATUS_LINES[status], head, close, len(body), sent)
+        self._connection.finish(self, data)
 
     def answer(
         self,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
+from typing import Final
 
 from transport.local import bind
 
@@ -15,7 +16,7 @@ from .request import Request
 #: Connections that wait to be accepted: a part of the descriptors as well, for they are accepted all at once.
 BACKLOG_MAX, BACKLOG_PART = 1024, 0.1
 #: Seconds between two looks at who is late.
-TICK_S = 1.0
+TICK_S: Final = 1.0
 
 
 class HttpServer(Clients):

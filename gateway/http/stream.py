@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import Protocol
+from typing import Final, Protocol
 
 from .budget import Bytes
 from .caller import Caller
@@ -14,7 +14,7 @@ from .headers import Headers
 #: Bytes that each stream takes here, and bytes of a request that these include.
 STREAM_BYTES, SMALL_BYTES = 8 * 1024, 2 * 1024
 #: Bytes that a client may send on one stream before they are taken.
-STREAM_WINDOW = 1024 * 1024
+STREAM_WINDOW: Final = 1024 * 1024
 #: Bytes that wait for a slow client before streams are told, and before it is cut off.
 WAITING_BYTES_FULL, WAITING_BYTES_MAX = 1024 * 1024, 64 * 1024 * 1024
 #: Bytes of requests that are not whole yet, of all streams of a connection.

@@ -105,7 +105,7 @@ def stats(call: AdminCall, rest: list[str]) -> None:
 
 
 def _store_stats(call: AdminCall) -> dict[str, int]:
-    counts = call.door.operations
+    counts = call.door.keys.operations
     out = {}
     for name in COUNTERS:
         out[f"{name}Success"], out[f"{name}Fail"] = counts[name]

@@ -11,7 +11,7 @@ import math
 import re
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
@@ -19,7 +19,7 @@ import msgspec
 from brain.records import Change, Event, Node, Outcome
 from brain.tree import MESSAGES, clean, hidden
 
-MESSAGES_FORM = {
+MESSAGES_FORM: Final = {
     201: "PrevValue is Required in POST form",
     202: "The given TTL in POST form is not a number",
     203: "The given index in POST form is not a number",
@@ -31,15 +31,17 @@ MESSAGES_FORM = {
     401: "The event in requested index is outdated and cleared",
     110: "The request requires user authentication",
 }
-HTTP_STATUS = {100: 404, 101: 412, 102: 403, 105: 412, 108: 403, 110: 401, 300: 503, 301: 503}
-_BROKEN_ESCAPE = re.compile(r"%(?![0-9a-fA-F]{2})")
+HTTP_STATUS: Final = {100: 404, 101: 412, 102: 403, 105: 412, 108: 403, 110: 401, 300: 503, 301: 503}
+_BROKEN_ESCAPE: Final = re.compile(r"%(?![0-9a-fA-F]{2})")
 _quoted = msgspec.json.encode
-_TRUE = ("1", "t", "T", "TRUE", "true", "True")
-_FALSE = ("0", "f", "F", "FALSE", "false", "False")
+#: A translation that changes exactly the bytes that JSON may need to escape.
+_PLAIN: Final = bytes(byte if 32 <= byte < 127 and byte not in b'"\\<>&' else ord("?") for byte in range(256))
+_TRUE: Final = ("1", "t", "T", "TRUE", "true", "True")
+_FALSE: Final = ("0", "f", "F", "FALSE", "false", "False")
 #: Fields of a query or a form (Go's limit).
-FIELDS_MAX = 10_000
+FIELDS_MAX: Final = 10_000
 #: Highest TTL, in seconds: beyond it the year has five digits.
-TTL_S_MAX = 200_000_000_000
+TTL_S_MAX: Final = 200_000_000_000
 
 
 class FormError(Exception):
@@ -76,8 +78,11 @@ class Form:
                 raise ValueError(f'invalid URL escape "{text[broken.start() : broken.start() + 3]}"')
             pairs = parse_qsl(text, True, errors="surrogateescape")
         else:  # nothing is quoted: most forms are so
-            parts = [pair.partition("=") for pair in text.split("&") if pair]
-            pairs = [(name, value) for name, _, value in parts]
+            pairs = []
+            for pair in text.split("&") if "&" in text else [text]:
+                if pair:
+                    name, _, value = pair.partition("=")
+                    pairs.append((name, value))
         for name, value in pairs:
             self._values.setdefault(name, value)
 
@@ -266,17 +271,15 @@ def outcome_body(outcome: Outcome, log_time_ms: Callable[[], int], no_value: boo
     plain = node.value is not None and not node.expires and (prev is None or not prev.expires)
     if no_value or not plain or (prev is not None and prev.value is None):
         return dumps(outcome_json(outcome, log_time_ms(), no_value))
-    text = f'{{"action":"{outcome.action}","node":{_file_text(node)}'
-    if prev is not None:
-        text += f',"prevNode":{_file_text(prev)}'
-    return _escaped(text + "}")
+    before = b"" if prev is None else b',"prevNode":' + _file_json(prev)
+    return b'{"action":"%b","node":%b%b}\n' % (outcome.action.encode(), _file_json(node), before)
 
 
 def get_body(node: Node, log_time_ms: Callable[[], int]) -> bytes:
     """The answer to a GET."""
     if node.value is None or node.expires or node.path == "/":
         return dumps({"action": "get", "node": node_json(node, log_time_ms())})
-    return _escaped(f'{{"action":"get","node":{_file_text(node)}}}')
+    return b'{"action":"get","node":%b}\n' % _file_json(node)
 
 
 def large_body(node: Node, now_ms: int) -> bytes:
@@ -285,12 +288,16 @@ def large_body(node: Node, now_ms: int) -> bytes:
     return _escaped("".join(encoder.iterencode({"action": "get", "node": node_json(node, now_ms)})))
 
 
-def _file_text(node: Node) -> str:
-    value = node.value.decode("utf-8", "replace") if node.value else ""
-    return (
-        f'{{"key":{_quoted(node.path).decode()},"value":{_quoted(value).decode()},"modifiedIndex":{node.modified},'
-        f'"createdIndex":{node.created}}}'
-    )
+def _file_json(node: Node) -> bytes:
+    key, value = _string(node.path.encode()), _string(node.value or b"")
+    return b'{"key":"%b","value":"%b","modifiedIndex":%d,"createdIndex":%d}' % (key, value, node.modified, node.created)
+
+
+def _string(text: bytes) -> bytes:
+    """What is between the quotes of a JSON string."""
+    if text.translate(_PLAIN) == text:
+        return text
+    return _escaped(_quoted(text.decode("utf-8", "replace")).decode())[1:-2]
 
 
 def outcome_status(outcome: Outcome) -> int:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from actors.replica.messages import Propose, Query, ReplicaError
+from actors.replica.state import Replica
 from brain import tree
 from brain.auth import READ, WRITE
 from brain.keyspace import TREE_DEPTH_MAX, TREE_KEY_BYTES_MAX, in_tree
@@ -15,9 +16,10 @@ from brain.locks import SEMAPHORES
 from brain.records import Node
 from brain.store import OWN_PREFIX, Event, Store, StoreError, prefix_end
 from brain.tree import TreeError
+from kernel.address import Address
 from kernel.errors import code_of
 
-from ..access import basic
+from ..access import Access, basic
 from ..feed import Batch, Feed
 from ..http.request import Request
 from ..large_range import LargeListing
@@ -28,21 +30,21 @@ from .convert import Form, FormError
 logger = logging.getLogger("argosy.door")
 
 #: Seconds a write or a quorum read may take before it is answered with an error.
-REQUEST_S_MAX = 5.0
-REFUSED = "Insufficient credentials"
+REQUEST_S_MAX: Final = 5.0
+REFUSED: Final = "Insufficient credentials"
 #: Told to whoever may not change locksmith's record of the reboot lock.
-LOCKSMITH = "locksmith's record can be changed where the host's configuration has locksmith-clients = true"
+LOCKSMITH: Final = "locksmith's record can be changed where the host's configuration has locksmith-clients = true"
 #: Told to whoever needs the token of a unit to touch a key.
-CLOSED = (
+CLOSED: Final = (
     "keys are closed here (open-keys = false): a unit may use those of Keys= in its file, with $ARGOSY_TOKEN "
     "as Authorization: Bearer TOKEN"
 )
-TOO_MANY_PASSWORDS = (
+TOO_MANY_PASSWORDS: Final = (
     f"checks_per_client_max: {CHECKS_PER_CLIENT_MAX} passwords of this client wait to be checked; try again"
 )
 #: v2's counters of operations, in etcd's order.
-COUNTERS = ("gets", "sets", "delete", "update", "create", "compareAndSwap", "compareAndDelete")
-_COUNTED = {
+COUNTERS: Final = ("gets", "sets", "delete", "update", "create", "compareAndSwap", "compareAndDelete")
+_COUNTED: Final = {
     "v2_set": "sets",
     "v2_create": "create",
     "v2_update": "update",
@@ -74,33 +76,64 @@ def identify(door: Any, request: Request, then: Callable[[bool, str | None], Non
     door.access.verify(request.client, name, password, verified)
 
 
+class Keys:
+    """What all requests to ``/v2/keys`` share."""
+
+    def __init__(self, door: Any, peer: Address) -> None:
+        self.door = door
+        self.peer = peer
+        self.operations = {name: [0, 0] for name in COUNTERS}  # [done, refused]
+        self._access: Access = door.access
+        self._needs_tokens: bool = door.fleet is not None and not door.fleet.open_keys
+        fixed = {**door.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": door.cluster_id}
+        self._head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
+
+    def answer(self, request: Request) -> None:
+        """Read a request; answer it, or watch."""
+        method = request.method
+        if method == "OPTIONS":
+            request.answer(200, b"", "", self.door.cors)
+        elif method not in ("GET", "HEAD", "PUT", "POST", "DELETE"):
+            self.door.plain(request, 405, "Method Not Allowed")
+        elif self._needs_tokens or self._access.book().enabled:
+            identify(self.door, request, KeysRequest(self, request, is_open=False).run)
+        else:
+            KeysRequest(self, request, is_open=True).run(True, None)
+
+    def replica(self) -> Replica:
+        """The state of this host's replica: read only."""
+        return self.peer.view  # type: ignore[no-any-return]
+
+    def count(self, name: str, error: BaseException | None) -> None:
+        """Count an operation."""
+        self.operations[name][0 if error is None else 1] += 1
+
+    def head(self, revision: int) -> bytes:
+        """The headers of an answer, rendered."""
+        raft = self.replica().raft
+        position = b"X-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (raft.log.applied, raft.term)
+        return b"%bX-Etcd-Index: %d\r\n%b" % (self._head, revision, position)
+
+
 class KeysRequest:
     """One request to ``/v2/keys``."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
+    def __init__(self, keys: Keys, request: Request, is_open: bool) -> None:
+        """``is_open``: whether keys may be used without a password or a token."""
+        self.keys = keys
+        self.door = keys.door
+        self._is_open = is_open
         self.request = request
         self.path = ""
         self.form: Form = None  # type: ignore[assignment]
 
-    def run(self) -> None:
-        """Read the request; answer it, or watch."""
-        request = self.request
-        method = request.method
-        if method == "OPTIONS":
-            request.answer(200, b"", "", self.door.cors)
-            return
-        if method not in ("GET", "HEAD", "PUT", "POST", "DELETE"):
-            self.door.plain(request, 405, "Method Not Allowed")
-            return
-        identify(self.door, request, self._identified)
-
-    def _identified(self, known: bool, user: str | None) -> None:
+    def run(self, known: bool, user: str | None) -> None:
+        """Answer the request; the arguments are the result of :func:`identify`."""
         request = self.request
         try:
             self.path = convert.path_of(request.path)
             body = request.body if request.method in ("PUT", "POST") else b""
-            self.form = Form(request.query, body, request.header("content-type"))
+            self.form = Form(request.query, body, request.header("content-type") if body else "")
             key = self.path.encode("utf-8")  # a key of the tree is text
             if request.method in ("PUT", "POST") and not in_tree(key):
                 limits = f"{TREE_KEY_BYTES_MAX} bytes and {TREE_DEPTH_MAX} elements"
@@ -109,14 +142,14 @@ class KeysRequest:
                 raise FormError(110, "keys below /_argosy are Argosy's own")
             convert.check(request.method, self.form)
             reads = request.method in ("GET", "HEAD")
-            if not known or not self._allowed(user, READ if reads else WRITE, key):
+            if not known or not (self._is_open or self._allowed(user, READ if reads else WRITE, key)):
                 raise FormError(110, CLOSED if known and self.door.needs_token(request, user) else REFUSED)
             if not reads and self._is_locksmiths(key):
                 raise FormError(110, LOCKSMITH)
             if reads:
                 self._get()
             else:
-                self._write(convert.command_of(request.method, self.path, self.form))
+                self._write(key, convert.command_of(request.method, self.path, self.form))
         except FormError as error:
             self.refuse(error.number, error.cause, 0)
         except UnicodeEncodeError:
@@ -156,24 +189,22 @@ class KeysRequest:
 
     # -- writing -------------------------------------------------------------------------
 
-    def _write(self, command: list[Any]) -> None:
+    def _write(self, key: bytes, command: list[Any]) -> None:
         no_value = self.form.flag("noValueOnSuccess") and self.request.method != "DELETE"
         counted = _COUNTED[command[0]]
 
         def done(outcome: Any, error: BaseException | None) -> None:
-            self.door.count(counted, error is None)
+            self.keys.count(counted, error)
             if error is not None:
                 self.fail(error)
                 return
-            index, term = self.door.raft_position()
             body = convert.outcome_body(outcome, self.door.log_time_ms, no_value)
-            head = self.door.keys_head(outcome.index, index, term)
-            self.request.answer_with(convert.outcome_status(outcome), head, body)
+            self.request.answer_with(convert.outcome_status(outcome), self.keys.head(outcome.index), body)
 
         grows = command[0] not in ("v2_delete", "v2_cad")
-        if self.door.decides_lock(self.path.encode()):
+        if key.startswith(SEMAPHORES) and self.door.decides_lock(key):
             command = ["locksmith", command]
-        self.door.ask_peer(Propose(command, REQUEST_S_MAX, bounded=grows), done)
+        self.keys.peer.ask_back(Propose(command, REQUEST_S_MAX, bounded=grows), done)
 
     # -- reading -------------------------------------------------------------------------
 
@@ -185,9 +216,9 @@ class KeysRequest:
         if wait and not quorum:  # with both, etcd answers at once
             _WatchRequest(self, recursive, stream, index).start()
             return
-        store = None if quorum else self.door.readable_store()
+        store = None if quorum else self.keys.replica().readable_store()
         if store is None:
-            self.door.ask_peer(Query(partial(self._read, recursive, sort), quorum, REQUEST_S_MAX), self._show)
+            self.keys.peer.ask_back(Query(partial(self._read, recursive, sort), quorum, REQUEST_S_MAX), self._show)
             return
         try:
             found = self._read(recursive, sort, store)
@@ -203,16 +234,15 @@ class KeysRequest:
         return store.revision, tree.get(store, self.path, recursive, sort)
 
     def _show(self, found: tuple[int, Node] | None, error: BaseException | None) -> None:
-        self.door.count("gets", error is None)
+        self.keys.count("gets", error)
         if error is not None:
             self.fail(error)
         elif found is None:
             self.door.large_ranges.add(LargeListing(self, self.path))
         else:
             revision, node = found
-            applied, term = self.door.raft_position()
             body = convert.get_body(node, self.door.log_time_ms)
-            self.request.answer_with(200, self.door.keys_head(revision, applied, term), body)
+            self.request.answer_with(200, self.keys.head(revision), body)
 
 
 class _WatchRequest:

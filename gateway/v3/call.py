@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from actors.replica.messages import Propose, Query
 from brain import auth
@@ -24,7 +24,7 @@ from .encoding import Form, body, lean, line
 logger = logging.getLogger("argosy.door")
 
 #: Seconds a request may take before it is answered with an error.
-REQUEST_S_MAX = 5.0
+REQUEST_S_MAX: Final = 5.0
 
 Message = dict[str, Any]
 Then = Callable[[Any], None]

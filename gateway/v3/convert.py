@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from brain import auth
 from brain.kv import Found, Options, Pair
@@ -14,11 +14,11 @@ from .encoding import Form, b64, lean
 from .messages import COMPARED, PERMISSION, RESULT, TARGET
 
 #: Largest request, in bytes of its JSON body (etcd's default is 1.5 MiB of protobuf).
-REQUEST_BYTES_MAX = 3 * 1024 * 1024
+REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
 #: Seconds that a lease lives at least, and at most.
 LEASE_TTL_S_MIN, LEASE_TTL_S_MAX = 2, 9_000_000_000
 #: How etcd words the refusals that it has, too.
-SENTENCES = {
+SENTENCES: Final = {
     "key_not_found": "etcdserver: key not found",
     "lease_not_found": "etcdserver: requested lease not found",
     "lease_exists": "etcdserver: lease already exists",
@@ -58,7 +58,7 @@ STATUS: dict[int, int] = {
     Grpc.DATA_LOSS: 500,
     Grpc.UNAUTHENTICATED: 401,
 }
-_AUTH_CODES = {
+_AUTH_CODES: Final = {
     "user name is empty": Grpc.INVALID_ARGUMENT,
     "role name is empty": Grpc.INVALID_ARGUMENT,
     "invalid auth management": Grpc.INVALID_ARGUMENT,

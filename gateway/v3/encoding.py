@@ -13,27 +13,27 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import count
-from typing import Any
+from typing import Any, Final
 
 from ..v2.convert import dumps
 from .messages import CHOICES, MESSAGES, Enum, Many, Small, Unsigned
 
 #: How deep a request may nest.
-JSON_DEPTH_MAX = 32
+JSON_DEPTH_MAX: Final = 32
 #: Entries of all lists in a request: a transaction has far fewer operations.
 ENTRIES_MAX = 2_000
 #: Documents of one body that is read whole.
-DOCUMENTS_MAX = 10_000
+DOCUMENTS_MAX: Final = 10_000
 
 
 class BadMessage(ValueError):
     """The body is not the message that this path takes."""
 
 
-_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})")
-_ZERO = {bytes: b"", int: 0, Unsigned: 0, Small: 0, bool: False, str: ""}
+_NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]{0,19})")
+_ZERO: Final = {bytes: b"", int: 0, Unsigned: 0, Small: 0, bool: False, str: ""}
 #: Numbers by kind: the least, and the first that is too large.
-_BOUNDS = {int: (-(2**63), 2**63), Unsigned: (0, 2**64), Small: (0, 2**32)}
+_BOUNDS: Final = {int: (-(2**63), 2**63), Unsigned: (0, 2**64), Small: (0, 2**32)}
 
 
 def _camel(name: str) -> str:
@@ -45,7 +45,7 @@ _NAMES: dict[str, dict[str, str]] = {
     message: {spelling: field for field in fields for spelling in (field, _camel(field))}
     for message, fields in MESSAGES.items()
 }
-_KINDS = {message: {field: kind for field, (_, kind) in fields.items()} for message, fields in MESSAGES.items()}
+_KINDS: Final = {message: {field: kind for field, (_, kind) in fields.items()} for message, fields in MESSAGES.items()}
 
 
 def documents(body: bytes, several: bool) -> list[Any]:
@@ -118,8 +118,8 @@ def _zero(kind: Any) -> Any:
 
 
 #: What a message has whose fields were not given, and those of its fields that are lists.
-_ZEROS = {message: {name: _zero(kind) for name, kind in kinds.items()} for message, kinds in _KINDS.items()}
-_LISTS = {
+_ZEROS: Final = {message: {name: _zero(kind) for name, kind in kinds.items()} for message, kinds in _KINDS.items()}
+_LISTS: Final = {
     message: [name for name, kind in kinds.items() if isinstance(kind, Many)] for message, kinds in _KINDS.items()
 }
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable
 from enum import Enum
-from typing import Any
+from typing import Any, Final
 
 from actors.replica.messages import TimeToLive
 from brain import auth, kv
@@ -39,7 +39,7 @@ class Right(Enum):
 
 
 #: Methods with these rights that change nothing.
-_SHOW = ("/list", "/get", "/snapshot")
+_SHOW: Final = ("/list", "/get", "/snapshot")
 
 
 class V3Request(Call):
@@ -385,9 +385,9 @@ PATHS: dict[str, tuple[Any, Right]] = {
     "/auth/role/revoke": (users.role_revoke, Right.USERS),
 }
 #: Older spellings that etcd 3.4 still takes.
-ALIASES = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
+ALIASES: Final = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
 PATHS |= {alias: PATHS[path] for alias, path in ALIASES.items()}
 #: Paths that are about keys; members, status and alarms stay open where keys are closed.
-_OF_KEYS = ("/kv/", "/watch", "/lease/", "/lock/", "/election/")
+_OF_KEYS: Final = ("/kv/", "/watch", "/lease/", "/lock/", "/election/")
 #: Paths that need no name while authentication is on.
-NAMELESS = frozenset({"/auth/authenticate", "/auth/status"})
+NAMELESS: Final = frozenset({"/auth/authenticate", "/auth/status"})

@@ -49,7 +49,7 @@ class Done:
         self.snapshots: list[str] = []
         self.readies: list[Ready] = []
 
-    def kinds(self, kind: Kind) -> list[Message]:
+    def kinds(self, kind: int) -> list[Message]:
         """The messages of one kind."""
         return [m for m in self.messages if m.kind == kind]
 

@@ -4,22 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from kernel.sim import SimMachine, World
+from kernel.sim import World
 
 from .peers import Cluster
 
 
 def far_apart(world: World, one_way_s: float) -> None:
     """Let every frame take so long, and up to a tenth longer."""
-    world.faults.delay_s_max = 2 * one_way_s  # what hosts measure
-
-    def carry(source: SimMachine, target: str, lane: int, frame: bytes) -> None:
-        key = source.name, target, lane
-        arrives = world.now + one_way_s * (1 + 0.1 * world.random.random())
-        source.last_arrival[key] = arrives = max(arrives, source.last_arrival.get(key, 0.0))
-        world.call_later(arrives - world.now, lambda: world._arrive(source.name, target, frame))
-
-    world.carry = carry  # type: ignore[method-assign]
+    world.faults.distance_s, world.faults.delay_s_max = one_way_s, 0.1 * one_way_s
 
 
 @pytest.mark.parametrize("round_trip_ms", [50, 100, 300, 600])

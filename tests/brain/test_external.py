@@ -18,7 +18,7 @@ def append(before: int, before_term: int, *terms: int) -> Message:
     return Message(Kind.APPEND, "a", EXTERNAL, max(terms, default=1), before, before_term, 0, entries(*terms))
 
 
-def request(kind: Kind, term: int, last: int, last_term: int, context: int = 0) -> Message:
+def request(kind: int, term: int, last: int, last_term: int, context: int = 0) -> Message:
     return Message(kind, "a", EXTERNAL, term, last, last_term, context=context)
 
 

@@ -1,28 +1,32 @@
-"""What one write costs between peers, when nothing else happens."""
+"""The messages between peers that a write costs: alone, and in a stream."""
 
 from __future__ import annotations
 
-from typing import Any
+import pytest
 
-from brain.raft import Kind
+from actors.replica.messages import Range
+from actors.replica.proposals import BATCH_S
+from brain.raft import Kind, Message
+from transport.codec import decode, unpack
 
 from .peers import Cluster
 
 
-def _raft_messages(cluster: Cluster) -> list[tuple[str, str, Kind]]:
+def _raft_messages(cluster: Cluster) -> list[tuple[str, str, int]]:
     """Records the messages between peers from now on, without heartbeats."""
-    seen: list[tuple[str, str, Kind]] = []
+    seen: list[tuple[str, str, int]] = []
 
     def observe(name: str) -> None:
-        router: Any = cluster.peer(name)._router
-        tell = router.tell
+        receive = cluster.peer(name)._router.receive
 
-        def told(machine: str, lane: int, path: str, message: Any) -> None:
-            if message.kind not in (Kind.HEARTBEAT, Kind.HEARTBEAT_REPLY):
-                seen.append((name, machine, Kind(message.kind)))
-            tell(machine, lane, path, message)
+        def received(sender: str, frame: bytes) -> None:
+            _, target, packed, *_ = decode(frame)
+            message = unpack(packed) if target == "raft" else None
+            if isinstance(message, Message) and message.kind not in (Kind.HEARTBEAT, Kind.HEARTBEAT_REPLY):
+                seen.append((sender, name, message.kind))
+            receive(sender, frame)
 
-        router.tell = told
+        cluster.machines[name].net.listen(received)  # type: ignore[union-attr]
 
     for name in "abc":
         observe(name)
@@ -69,3 +73,52 @@ def test_in_a_stream_of_writes_followers_learn_of_commits_with_the_next_entries(
             seen.count((follower, leader, Kind.APPEND_REPLY)),
         )
         assert appends <= 1.2 * acknowledged
+
+
+def _streaming() -> tuple[Cluster, str, list[str]]:
+    """A fast cluster whose leader has taken one write after another for a while, the leader, and its followers."""
+    cluster = Cluster("abc")
+    cluster.world.faults.delay_s_max = cluster.world.faults.disk_s_max = 0.0001
+    leader = cluster.leader()
+    cluster.world.run(2.0)
+    for _ in range(800):
+        _write(cluster, leader, b"")
+    return cluster, leader, sorted(set("abc") - {leader})
+
+
+def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches() -> None:
+    cluster, leader, followers = _streaming()
+    seen = _raft_messages(cluster)
+    for number in range(200):
+        _write(cluster, leader, b"%d" % number)
+    assert len(seen) < 2.5 * 200
+    cluster.world.run(BATCH_S + 0.001)
+    assert all(cluster.value(name) == [b"199"] for name in followers)
+
+
+@pytest.mark.parametrize("use", ["read", "query", "write"])
+def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
+    cluster, leader, followers = _streaming()
+    for name in followers:
+        if use == "read":
+            cluster.replica(name).readable_store()
+        elif use == "query":
+            cluster.ref(name).ask(Range(b"k"), block=False)
+        else:
+            _write(cluster, name, b"")
+    _write(cluster, leader, b"")
+    cluster.world.run(2 * BATCH_S)
+    for number in range(50):
+        _write(cluster, leader, b"%d" % number)
+        cluster.world.run(0.0005)
+        assert all(cluster.value(name) == [b"%d" % number] for name in followers)
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
+    cluster, leader, followers = _streaming()
+    cluster.cut_off(followers[lost])
+    began = cluster.world.now
+    for _ in range(20):
+        _write(cluster, leader, b"")
+    assert cluster.world.now - began < BATCH_S + 20 * 0.0005

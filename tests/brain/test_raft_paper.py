@@ -205,7 +205,7 @@ def test_5_2_a_server_votes_once_in_a_term(vote: str, asker: str, granted: bool)
 
 @pytest.mark.parametrize("kind", [Kind.APPEND, Kind.HEARTBEAT])
 @pytest.mark.parametrize("ahead", [0, 1])
-def test_5_2_a_candidate_recognises_a_legitimate_leader(kind: Kind, ahead: int) -> None:
+def test_5_2_a_candidate_recognises_a_legitimate_leader(kind: int, ahead: int) -> None:
     """If the leader's term is at least as large as the candidate's current term, then the candidate
     recognizes the leader as legitimate and returns to follower state.
     """
@@ -1042,7 +1042,7 @@ def test_9_6_a_pre_vote_changes_nothing_at_those_that_grant_it() -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.VOTE, Kind.PRE_VOTE])
-def test_9_6_whoever_hears_a_leader_grants_nothing(kind: Kind) -> None:
+def test_9_6_whoever_hears_a_leader_grants_nothing(kind: int) -> None:
     """Servers do not grant their votes ... if they have received a heartbeat from a valid leader:
     until an election time has passed; the term in the request does not count either.
     """

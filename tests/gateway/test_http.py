@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from ipaddress import ip_address
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
@@ -23,7 +24,7 @@ WAIT = b"GET /wait HTTP/1.1\r\nHost: a\r\n\r\n"
 @pytest.fixture
 def addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each loopback address counts as a client of its own."""
-    monkeypatch.setattr("gateway.http.connection.client_of", lambda transport: transport.get_extra_info("peername")[0])
+    monkeypatch.setattr("gateway.http.caller.ip_address", lambda text: ip_address(text.replace("127.", "10.", 1)))
 
 
 @with_door

@@ -129,9 +129,8 @@ def test_a_large_listing_has_the_same_answer(writes: list[tuple[str, list[str]]]
     if path != "/" and (path.encode() in store.live or not tree.is_dir(store, path)):
         return
     wanted = get_body(tree.get(store, path, True, True), lambda: 100)
-    door.raft_position = lambda: (1, 1)
     door.log_time_ms = lambda: 100
-    door.keys_head = lambda revision, *_: revision
+    door.keys = SimpleNamespace(head=lambda revision: revision)
     door.list_elsewhere = lambda work, then: then(work())
     answers: list[Any] = []
     request = SimpleNamespace(on_close=None, answer_with=lambda *answer: answers.append(answer))

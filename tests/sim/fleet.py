@@ -79,6 +79,17 @@ class MemoryFile:
         self.data = data
 
 
+class FleetMachine(SimMachine):
+    """A machine with workloads, and with a keyring if it may vote."""
+
+    def __init__(self, world: World, name: str, boot: Callable[[Any], Any], books: Books, is_agent: bool) -> None:
+        super().__init__(world, name, boot)
+        self.sender = agent_sender(name) if is_agent else name
+        self.place = Workloads(self, books)
+        self.on_power_off = self.place.power_off
+        self.keyring = None if is_agent else MemoryFile()
+
+
 class Fleet:
     """``size`` machines with all their actors and ``units`` simulated workloads."""
 
@@ -109,20 +120,15 @@ class Fleet:
         self.members = {f"m{n}": (f"m{n}", f"m{n}", "") for n in range(1, size + 1)}
         self.founders = frozenset(list(self.members)[: size - standbys])
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
-        self.machines: list[SimMachine] = []
+        self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
         self.wanted: set[str] = set()
         #: whether some of its units run on without a lease
         self.keep = False
         for name in (*self.members, *self.agents):
             is_agent = name in self.agents
-            machine = SimMachine(world, name, self._boot_agent if is_agent else self._boot)
-            machine.sender = agent_sender(name) if is_agent else name
-            place = Workloads(machine, self.books)
-            machine.on_power_off = place.power_off
-            machine.place = place  # type: ignore[attr-defined]
-            machine.keyring = None if is_agent else MemoryFile()  # type: ignore[attr-defined]
-            self.machines.append(machine)
+            boot_host = self._boot_agent if is_agent else self._boot
+            self.machines.append(FleetMachine(world, name, boot_host, self.books, is_agent))
         world.on_step = self._check
 
     def start(self) -> None:
@@ -152,10 +158,10 @@ class Fleet:
         )
 
     def _ports(self, machine: SimMachine) -> tuple[Ports, Identity, Callable[[BaseException], None]]:
-        processes = SimProcesses(machine, machine.place)  # type: ignore[attr-defined]
+        processes = SimProcesses(machine, machine.place)
         slots = self.slots_of(machine) if self.slots_of is not None else None
         volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}))
-        containers = SimContainers(machine, machine.place) if self.has_engines else None  # type: ignore[attr-defined]
+        containers = SimContainers(machine, machine.place) if self.has_engines else None
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
         )  # type: ignore
@@ -363,10 +369,10 @@ def _disturb(fleet: Fleet) -> None:
             world.call_later(at, lambda verb=verb: fleet.command(verb, units=[unit], no_block=True))  # type: ignore[misc]
             at += draw.random() * 0.1
     elif kind in ("workload", "shim", "link") and machine.alive:
-        shims = sorted(machine.place.shims)  # type: ignore[attr-defined]
+        shims = sorted(machine.place.shims)
         if shims:
             unit = draw.choice(shims)
-            shim = machine.place.shims[unit]  # type: ignore[attr-defined]
+            shim = machine.place.shims[unit]
             world.note(f"{kind} of {unit} on {machine.name}")
             if kind == "shim":
                 shim.die()

@@ -101,6 +101,7 @@ def draw(seed: int, size: int) -> Options:
         snapshot_entries=rng.choice([5, 10, 30, 100]),
         trailing_entries=rng.choice([0, 0, 5, 25]),
         segment_bytes=rng.choice([1_024, 4_096, 16_384]),
+        batch_from_per_s=0.0 if seed % 2 else 300.0,
     )
     work = {kind: weight for kind, weight in WORK.items() if rng.random() < 0.85}
     work.setdefault("put", WORK["put"])

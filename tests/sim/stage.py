@@ -126,7 +126,7 @@ class Stage:
     def end(self, unit: str, number: int = 0) -> None:
         """The workload ends by itself, with status 1, or by a signal."""
         for machine in self.fleet.machines:
-            shim = machine.place.shims.get(f"{unit}.service")  # type: ignore[attr-defined]
+            shim = machine.place.shims.get(f"{unit}.service")
             if shim is not None and shim.main is not None:
                 shim.end(number)
 

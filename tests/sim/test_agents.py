@@ -10,8 +10,9 @@ import pytest
 
 from actors.agent import agent, desk
 from actors.agent import rights as agent_rights
+from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentFollow
-from actors.agent.rights import NotAllowed, check_command, check_range, permitted
+from actors.agent.rights import check_command, check_range, permitted
 from actors.operator.command import Command
 from actors.replica.messages import KeepAlive, Propose, Range, TimeToLive
 from actors.store_client import to_json
@@ -66,7 +67,7 @@ def test_a_voter_falls_silent_and_no_unit_of_its_agents_is_touched(how: str) -> 
             elif how == "crash":
                 silent.crash()
             else:
-                world.cut = frozenset({("a1", silent.name), (silent.name, "a1")})
+                world.cut = set({("a1", silent.name), (silent.name, "a1")})
             world.run(12)
             assert _asked(fleet).asked != silent.name
             assert fleet.books.starts == starts and fleet.books.running["u.service"], "its unit was stopped"
@@ -533,7 +534,7 @@ def test_a_voter_that_is_cut_off_from_the_others_does_not_keep_news_from_its_age
         world.run(3)
         silent = _asked(fleet).asked
         voters = [name for name in fleet.members if name != silent]
-        world.cut = frozenset(pair for other in voters for pair in ((silent, other), (other, silent)))
+        world.cut = {pair for other in voters for pair in ((silent, other), (other, silent))}
         world.run(5)
         fleet.machines.sort(key=lambda machine: machine.name == silent)
         fleet.do("unit.start", units=["u.service"], within=8.0, seconds=9.0)

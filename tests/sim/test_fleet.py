@@ -63,17 +63,18 @@ def _long_fence(patch: pytest.MonkeyPatch) -> None:
 
 
 def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
-    original = scheduler.View.__init__
+    original = scheduler.View
 
     class Nobody(dict[str, set[str]]):
         def get(self, *_: Any) -> Any:
             return set()
 
-    def blind(self: Any, *arguments: Any) -> None:
-        original(self, *arguments)
-        self.holders = Nobody()
+    def blind(*arguments: Any) -> scheduler.View:
+        view = original(*arguments)
+        view.holders = Nobody()
+        return view
 
-    patch.setattr(scheduler.View, "__init__", blind)
+    patch.setattr(scheduler, "View", blind)
 
 
 @pytest.mark.thorough

@@ -215,9 +215,7 @@ def test_35_a_store_that_cannot_be_reached_for_longer_than_a_lease_costs_nothing
     before = {n: (r["desired"], r["machine"], r["sub"]) for n, r in _rows(stage).items()}
     starts = stage.fleet.books.starts
     everybody = [m.name for m in stage.fleet.machines]
-    stage.world.cut = frozenset(
-        (a, b) for a in everybody for b in everybody if a != b
-    )  # no two of them hear each other
+    stage.world.cut = {(a, b) for a in everybody for b in everybody if a != b}  # no two of them hear each other
     stage.world.run(20)
     assert stage.running() == {"single", "everywhere"}
     stage.world.heal()

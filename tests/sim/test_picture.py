@@ -118,12 +118,13 @@ def test_under_all_that_an_operator_does(compared: Compared) -> None:
 
 def test_a_picture_that_forgets_a_state_is_noticed(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """The comparison fails when one kind of change is passed over."""
-    original = View.update
+    original = Scheduler.on_change
 
-    def forgetful(self: View, key: bytes) -> Any:
-        return set() if key.startswith(STATES) else original(self, key)
+    def forgetful(self: Scheduler, key: bytes, *items: Any) -> None:
+        if not key.startswith(STATES):
+            original(self, key, *items)
 
-    monkeypatch.setattr(View, "update", forgetful)
+    monkeypatch.setattr(Scheduler, "on_change", forgetful)
     try:
         play(1, rounds=4)
     except FleetFailure:

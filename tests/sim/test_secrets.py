@@ -86,7 +86,7 @@ def test_a_voter_that_joins_gets_the_keys() -> None:
         fleet.do("secret.set", name="db", value=VALUE)
         fleet.join("m4")
         joined = fleet.machines[3]
-        assert world.run_until(lambda: bool(joined.keyring.data), 30)  # type: ignore[attr-defined]
+        assert world.run_until(lambda: bool(joined.keyring.data), 30)
         assert _read(world, joined) == {"db": VALUE}
 
 
@@ -102,7 +102,7 @@ def test_a_voter_that_was_away_during_a_rotation_gets_the_new_key() -> None:
         assert (rotated["secrets"], rotated["unreadable"]) == (1, [])
         assert _stored(world, fleet.machines[0])["db"] != before
         away.start()
-        assert world.run_until(lambda: rotated["key"].encode() in away.keyring.data, 30)  # type: ignore[attr-defined]
+        assert world.run_until(lambda: rotated["key"].encode() in away.keyring.data, 30)
         assert _read(world, away) == {"db": VALUE}
 
 
@@ -116,7 +116,7 @@ def test_a_new_key_is_used_only_when_most_voters_hold_it() -> None:
             raise OSError(28, "No space left on device")
 
         for machine in fleet.machines[1:]:
-            machine.keyring.write = refuse  # type: ignore[attr-defined]
+            machine.keyring.write = refuse
         refused = _answer(world, fleet.machines[0].host.control, SET)
         assert "only 1 of 3 voters could take the new key" in str(refused)
         assert _stored(world, fleet.machines[0]) == {}
@@ -144,7 +144,7 @@ def test_a_unit_that_waits_for_a_secret_can_be_stopped() -> None:
         recovery_key = fleet.do("secret.recovery-key")
         for machine in fleet.machines:
             machine.crash()
-            machine.keyring.data = b""  # type: ignore[attr-defined]
+            machine.keyring.data = b""
         for machine in fleet.machines:
             machine.start()
         fleet.do("unit.submit", files=[{"name": "u.service", "content": UNIT + "Secret=db\n"}])
@@ -208,7 +208,7 @@ def test_a_recovery_key_brings_secrets_back(kept: bool) -> None:
         recovery_key = fleet.do("secret.recovery-key")
         for machine in fleet.machines:
             machine.crash()
-            machine.keyring.data = b""  # type: ignore[attr-defined]
+            machine.keyring.data = b""
         for machine in fleet.machines:
             machine.start()
         fleet.do("secret.list")

@@ -588,7 +588,7 @@ def test_l15_users_and_metrics_block_one_machine_and_the_others_go_on(
     stage.wait(lambda: set(states(stage).values()) == {"wait-blocker"}, 60)
     world.run(10)
     assert not stage.fleet.do("lock.status")[0]["history"]
-    where = stage.fleet.machines[1].place  # type: ignore[attr-defined]
+    where = stage.fleet.machines[1].place
     where.users.append("alice on tty1")
     stage.fleet.do("release.policy", policy={"block_queries": ["http://prometheus:9090 good"], "block_users": True})
     stage.wait(lambda: sorted(publisher.versions().values()) == ["2.0", "2.0", "factory"], 300)

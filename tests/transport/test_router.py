@@ -18,8 +18,8 @@ from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from transport import router as router_module
 from transport.codec import FrameError, encode, pack
-from transport.errors import RemoteError
-from transport.router import FromClient, LinkLostError, Router
+from transport.errors import LinkLostError, RemoteError
+from transport.router import FromClient, Router
 
 
 class Host:

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
-import threading
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -16,7 +15,7 @@ from transport import tcp, tls
 from transport.codec import FrameError, decode, encode, unpack
 from transport.handshake import AGENT, CLIENT, GUEST, MACHINE, Hello
 
-from .nets import GUEST_HELLO, LOOPBACK, PATIENCE_S, Cluster, Loopback, scenario, until
+from .nets import GUEST_HELLO, LOOPBACK, Cluster, Loopback, scenario, until
 
 
 @scenario
@@ -102,41 +101,29 @@ async def test_a_peer_that_hangs_up_at_once_is_tried_again(loopback: Loopback, s
 
 
 @scenario
-async def test_a_link_that_is_lost_before_its_opening_is_noticed_is_opened_again(
-    loopback: Loopback, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_link_that_is_lost_before_its_opening_is_noticed_is_opened_again(loopback: Loopback) -> None:
     """On a busy loop the end of a connection may be handled before the task that opened it goes on."""
-    door = socket.create_server((LOOPBACK, 0))
-    port = door.getsockname()[1]
-    made, dropped = threading.Semaphore(0), threading.Semaphore(0)
+    loop, lost = asyncio.get_running_loop(), []
 
-    def drop() -> None:
-        for _ in tcp.LANES:
-            made.acquire(timeout=PATIENCE_S)
-            caller, _ = door.accept()
-            caller.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            caller.close()
-            dropped.release()
+    class BusyLoop:
+        """Loses the first connection of each lane before it reports it."""
 
-    class Slow(tcp._Link):
-        """A link whose loop is so busy that the peer has hung up before anything else happens."""
+        def __getattr__(self, name: str) -> Any:
+            return getattr(loop, name)
 
-        def connection_made(self, transport: Any) -> None:
-            """Go on only when the peer has hung up."""
-            super().connection_made(transport)
-            if self.outgoing_to is not None and thread.is_alive():
-                made.release()
-                dropped.acquire(timeout=0.5)
+        async def create_connection(self, *arguments: Any, **options: Any) -> None:
+            transport, link = await loop.create_connection(*arguments, **options)
+            if link.lane not in lost:
+                transport.abort()
+                await until(lambda: link.closed, "the end of the connection")
+                lost.append(link.lane)
 
-    monkeypatch.setattr(tcp, "_Link", Slow)
-    thread = threading.Thread(target=drop, daemon=True)
-    thread.start()
     one, two = loopback.plain("m1"), loopback.plain("m2")
-    with closing(door):
-        one.net.set_peers({"m2": f"{LOOPBACK}:{port}"})
-        await until(lambda: not thread.is_alive(), "the drops")
-    await two.serve(port)
-    await one.linked(seconds=2)
+    await two.serve()
+    one.net.loop = BusyLoop()  # type: ignore[assignment]
+    one.net.set_peers({"m2": f"{LOOPBACK}:{two.net.port}"})
+    await until(lambda: len(lost) == len(tcp.LANES), "the losses")
+    await one.linked()
 
 
 @scenario

@@ -1,0 +1,27 @@
+"""Answers of ``/v2/keys`` that are rendered by hand equal those of the JSON encoder."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from brain.records import Node, Outcome
+from gateway.v2 import convert
+
+
+def _check(name: str, value: bytes) -> None:
+    node = Node(f"/a{name}", value, 1, 2, 0)
+    assert convert.get_body(node, int) == convert.dumps({"action": "get", "node": convert.node_json(node, 0)})
+    for outcome in (Outcome("set", node, None, 2), Outcome("update", node, node, 2)):
+        assert convert.outcome_body(outcome, int, False) == convert.dumps(convert.outcome_json(outcome, 0, False))
+
+
+def test_every_byte() -> None:
+    for byte in range(256):
+        _check(chr(byte), bytes([byte]))
+    _check("\u2028", "\u2029".encode())
+
+
+@given(st.text(), st.binary())
+def test_any_key_and_value(name: str, value: bytes) -> None:
+    _check(name, value)
