@@ -13,6 +13,8 @@ LANES ?= 6
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
 SEEDS ?= 500
 INPUTS ?= 100000
+# Options of `python -m bench`, such as --goals or --quick.
+BENCH ?=
 ONCE ?=
 ENGINE ?=
 STORE ?=
@@ -133,7 +135,7 @@ soak: compiled
 
 bench: compiled debian-test
 	@deploy/debian-packages wrk
-	cd $(COMPILED) && .venv/bin/python -m bench
+	cd $(COMPILED) && .venv/bin/python -m bench $(BENCH)
 
 bench-fleet: compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m bench.fleet --keep

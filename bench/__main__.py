@@ -77,8 +77,10 @@ WORKS: dict[str, Work] = {
     "crowd": crowd.crowd,
     "hollow": hollow_rows.fleets,
 }
+#: The rows of the table of goals in docs/performance.md.
+GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "pysyncobj", "hollow"]
 #: Seconds after which the whole command gives up, whatever hangs.
-_LIMIT_S = {True: 900, False: 5400}
+_LIMIT_S = {True: 900, False: 7200}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
 
@@ -95,8 +97,9 @@ def _arguments() -> argparse.Namespace:
         default=[],
         type=hollow.size,
         metavar="MACHINESxUNITS",
-        help="measure a hollow fleet of this size, too; repeatable",
+        help="measure a hollow fleet of this size instead of the usual ones; repeatable",
     )
+    parser.add_argument("--goals", action="store_true", help="the table of goals in docs/performance.md")
     parser.add_argument("--list", action="store_true", help="name the rows and end")
     parser.add_argument("--no-write", action="store_true", help="keep nothing in bench/results")
     return parser.parse_args()
@@ -131,7 +134,7 @@ def _measure(name: str, work: Work, lab: Lab) -> list[Row]:
 def main() -> int:
     """Measure, show, keep."""
     arguments = _arguments()
-    works = _chosen(arguments.only)
+    works = _chosen(arguments.only + (GOALS if arguments.goals else []))
     if arguments.list:
         for name, work in works.items():
             print(f"{name:10} {(work.__doc__ or '').splitlines()[0]}")
@@ -146,7 +149,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, _ended)
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     effort = QUICK if arguments.quick else FULL
-    effort = replace(effort, hollow=(*effort.hollow, *arguments.hollow))
+    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow)
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 from .doors import PEER, leaders
-from .lab import FULL, Lab, in_turns, median
+from .lab import Lab, in_turns, median
 from .table import Row
 
 #: What etcdctl calls 500 clients that try 8,000 writes a second, and how long it takes.
@@ -38,7 +38,7 @@ def _check(url: str) -> tuple[float, float]:
 def puts(lab: Lab) -> list[Row]:
     """Writes over gRPC at the leader."""
     lab.need("etcd", "etcdctl")
-    rounds = lab.effort.rounds if lab.effort is FULL else 1
+    rounds = lab.effort.checks
     lab.say(f"etcdctl check perf, {2 * rounds} minutes")
     checks = in_turns(rounds, ("argosy", PEER), lambda name: _check(leaders(lab)[name]))
     ours, theirs = checks["argosy"], checks[PEER]

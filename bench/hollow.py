@@ -45,7 +45,7 @@ MACHINES_PER_PROCESS = 1_250
 #: Machines whose heartbeats one processor can serve beside the work; with more of them, all clocks run slower.
 MACHINES_PER_PROCESSOR = 1_000
 #: Seconds after which a size is given up, with what it reached.
-PATIENCE_S = 900.0
+PATIENCE_S = 1800.0
 #: Seconds between two lines that say how many machines are ready.
 PROGRESS_S = 15.0
 #: Seconds during which an idle fleet is watched, and between two looks at what runs.
@@ -297,7 +297,8 @@ def measure(
             idle = _idle(fleet)
         with fleet.profile():
             _start_units(fleet, result, leader, idle, patience_s)
-        say(f"{result.running:,} of {units:,} units run: {result.per_s:.0f}/s, {result.leader_us:.0f} us of the leader")
+        each = f"{result.leader_us:.0f} us and {result.leader_bytes:,.0f} bytes of the leader"
+        say(f"{result.running:,} of {units:,} units run: {result.per_s:.0f}/s, {each}")
         if result.running == units:
             _idle_with_units(fleet, result, leader)
             _lose(fleet, result, patience_s)

@@ -112,7 +112,7 @@ class ArgosyCluster:
 
     def metric(self, machine: int, name: str) -> float:
         """One plain sample of a host's metrics page."""
-        with urllib.request.urlopen(self.url(machine) + "/metrics", timeout=5) as answer:
+        with urllib.request.urlopen(self.url(machine) + "/metrics", timeout=60) as answer:
             for line in answer.read().decode().splitlines():
                 if line.startswith(f"{name} "):
                     return float(line.rpartition(" ")[2])

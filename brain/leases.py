@@ -5,6 +5,7 @@ Keepalives stay in the leader's memory and never enter the log; only the end of 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from typing import Final
 
@@ -17,6 +18,7 @@ class LeaseKeeper:
 
     def __init__(self) -> None:
         self._deadlines: dict[int, float] = {}
+        self._earliest = math.inf  # no deadline is before it
         self._ending: set[int] = set()
 
     def lead(self, leases: Iterable[tuple[int, int]], now: float) -> None:
@@ -33,6 +35,7 @@ class LeaseKeeper:
     def arm(self, lease: int, ttl_ms: int, now: float) -> None:
         """Note that a lease was granted or renewed."""
         self._deadlines[lease] = now + ttl_ms / 1000
+        self._earliest = min(self._earliest, self._deadlines[lease])
 
     def left_ms(self, lease: int, now: float) -> int:
         """Milliseconds until a lease expires; 0 if it is overdue."""
@@ -49,6 +52,9 @@ class LeaseKeeper:
 
     def due(self, now: float) -> list[int]:
         """Leases to end now; each is returned once until :meth:`settled`."""
+        if now < self._earliest:
+            return []
+        self._earliest = min(self._deadlines.values(), default=math.inf)
         found = [lease for lease, deadline in self._deadlines.items() if deadline <= now and lease not in self._ending]
         self._ending.update(found)
         return sorted(found)

@@ -50,3 +50,11 @@ def test_compiled_errors_have_no_class_attributes(name: str) -> None:
             ast.unparse(base).endswith(("Error", "Exception")) for base in node.bases
         ):
             assert not any(isinstance(part, ast.Assign) for part in node.body), node.name
+
+
+@pytest.mark.parametrize("name", list(compiled()))
+def test_compiled_coroutines_do_not_wait_while_they_handle_an_error(name: str) -> None:
+    """The error would stay the thread's current one, and become the context of every later error."""
+    for node in ast.walk(ast.parse((ROOT / name[1:]).read_text())):
+        if isinstance(node, ast.ExceptHandler):
+            assert not any(isinstance(part, ast.Await | ast.Yield) for part in ast.walk(node)), node.lineno

@@ -17,7 +17,7 @@ import ssl
 import struct
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
 from metrics.sample import Sample
 
@@ -31,11 +31,11 @@ logger = logging.getLogger("argosy.transport")
 
 #: Lanes: separate links, so that snapshots and relayed HTTP requests never delay a heartbeat.
 CONTROL, BULK = 0, 1
-LANES: Final = (CONTROL, BULK)
+LANES = (CONTROL, BULK)
 #: Bytes that may wait on one link; beyond it frames are dropped and counted.
 SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
 #: Frames that may wait for an agent's first bulk link to a voter.
-EARLY_FRAMES_MAX: Final = 100
+EARLY_FRAMES_MAX = 100
 #: Links that others may open to this host, and the share of this process's file descriptors that they may use.
 INBOUND_LINKS_MAX, DESCRIPTORS_PART = 16_384, 0.3
 #: Links whose TLS or hello is not complete, and links of guests, who have no certificate.
@@ -45,12 +45,12 @@ GUEST_FRAME_BYTES_MAX, GUEST_FRAMES_MAX, GUEST_S_MAX = 16 * 1024, 100, 60.0
 #: Connections that wait to be accepted, and seconds to wait when there are no free file descriptors.
 BACKLOG_MAX, ACCEPT_AGAIN_S = 128, 0.1
 #: Longest reason for refusing a link, in characters: the peer may have chosen some of them.
-REASON_CHARS_MAX: Final = 300
+REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
 RECONNECT_S_FIRST, RECONNECT_S_LAST = 0.05, 1.0
 
 #: The smoothed and the shortest recent round trip (microseconds) in ``struct tcp_info``.
-_TCP_ROUND_TRIPS: Final = struct.Struct("@68xI76xI")
+_TCP_ROUND_TRIPS = struct.Struct("@68xI76xI")
 
 
 class Counters:

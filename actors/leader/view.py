@@ -331,8 +331,9 @@ class View:
     def changed_before(self, unit: str, machine: str) -> Iterator[str]:
         """Units on a machine whose records are older than this unit's: they were there first."""
         mine = self.stored[unit].revision, unit
-        here = self.placements.on.get(machine, ())
-        return (other for other in here if other in self.stored and (self.stored[other].revision, other) < mine)
+        for other in self.placements.on.get(machine, ()):
+            if other in self.stored and (self.stored[other].revision, other) < mine:
+                yield other
 
     # -- units --------------------------------------------------------------------------------------
 

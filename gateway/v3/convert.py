@@ -76,10 +76,9 @@ _CODE_NAMES: dict[int, str] = {
 class V3Error(ArgosyError):
     """A refusal at the v3 and gRPC doors: gRPC's code, and a sentence that is etcd's own where it has one."""
 
-    code = "etcd"
-
     def __init__(self, grpc: int, text: str) -> None:
         super().__init__(text)
+        self.code = "etcd"
         self.grpc = grpc
 
     @property
