@@ -337,6 +337,7 @@ class RaftPeer(Actor):
 
     @handles(Propose)
     def _on_propose(self, message: Propose) -> Promise:
+        self.replica.check_quarantine()
         return self.proposals.propose(message)
 
     @handles(Forward)
@@ -353,6 +354,7 @@ class RaftPeer(Actor):
 
     @handles(Query)
     def _on_query(self, message: Query) -> Any:
+        self.replica.check_quarantine()
         return self.reads.query(message)
 
     @handles(ReadIndex)

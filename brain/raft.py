@@ -96,7 +96,7 @@ class Raft:
         self._reads_waiting: list[int] = []
         self._reads_done: list[tuple[int, int]] = []
         self.is_batching = False  # see begin_batch
-        self._write_quick: list[str] = []  # followers that are a quorum together with this peer
+        self._write_quick: list[str] = []  # followers that the last commit needed
         self._idle_ticks = 0
         self.elections = 0
         #: set by the actor while its disk stalls
@@ -646,13 +646,14 @@ class Raft:
             self._send_append(to)
 
     def _choose_quick(self, committed: int) -> None:
-        """Keep the followers that get entries first, unless others have overtaken them."""
+        """The followers that were needed for this commit get the next entries at once."""
         ahead = [peer for peer, progress in self.progress.items() if progress.match >= committed]
-        if self._write_quick and all(peer in ahead for peer in self._write_quick):
+        if ahead == self._write_quick:
             return
+        own = [self.id] if self.log.stable >= committed else []  # a slow disk here takes another follower
         self._write_quick = []
         for peer in ahead:
-            if peer in self._voting() and not self.config.has_quorum([self.id, *self._write_quick]):
+            if peer in self._voting() and not self.config.has_quorum(own + self._write_quick):
                 self._write_quick.append(peer)
 
     def _announce_commit(self) -> None:

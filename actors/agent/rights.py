@@ -70,7 +70,7 @@ def _own(agent: str) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
     return (MACHINES + me, ALIVE + me, UPDATES + me, ORDERS + me), (STATES + me + b"/",)
 
 
-def check_range(agent: str, key: bytes, end: bytes | None) -> None:
+def check_range(agent: str, key: Any, end: Any) -> None:
     """Raise :class:`NotAllowed` unless an agent may read these keys."""
     if type(key) is not bytes or (end is not None and type(end) is not bytes):
         raise NotAllowed("a range is two keys")
@@ -293,9 +293,9 @@ def _record(kind: type[Record], value: Any) -> Record:
     return msgspec.convert(fields, kind)
 
 
-def _number(text: str) -> float:
+def _number(text: str) -> Any:
     """A number in JSON; raises ``ValueError`` for one that is too large."""
-    number = int(text) if text.lstrip("-").isdigit() else float(text)
+    number = json.loads(text)  # not declared as float: compiled code would convert an integer
     if abs(number) >= NUMBERS_MAX:
         raise ValueError("the number is too large")
     return number

@@ -88,7 +88,6 @@ class Proposals:
 
     def propose(self, message: Propose) -> Promise:
         """Accept a command, or refuse it at once."""
-        self._replica.check_quarantine()
         promise = Promise()
         seq = self._next_seq
         self._next_seq += 1

@@ -63,7 +63,6 @@ class Reads:
 
     def query(self, message: Query) -> Any:
         """The result of the message's function, or a promise of it."""
-        self._replica.check_quarantine()
         self._replica.raft.note_client()
         if not message.linearizable and self._replica.is_current:
             return message.function(self._replica.store)

@@ -9,7 +9,7 @@ from actors.replica.proposals import BATCH_S
 from brain.raft import Kind, Message
 from transport.codec import decode, unpack
 
-from .peers import Cluster
+from .peers import Cluster, HeldDisk
 
 
 def _raft_messages(cluster: Cluster) -> list[tuple[str, str, int]]:
@@ -118,6 +118,15 @@ def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
 def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
     cluster, leader, followers = _streaming()
     cluster.cut_off(followers[lost])
+    began = cluster.world.now
+    for _ in range(20):
+        _write(cluster, leader, b"")
+    assert cluster.world.now - began < BATCH_S + 20 * 0.0005
+
+
+def test_a_slow_disk_of_the_leader_delays_a_stream_by_one_batch() -> None:
+    cluster, leader, _ = _streaming()
+    HeldDisk(cluster, leader)
     began = cluster.world.now
     for _ in range(20):
         _write(cluster, leader, b"")

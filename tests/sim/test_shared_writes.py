@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
+from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentPropose
+from actors.agent.rights import check_command
 from actors.replica.messages import KeepAlive, Propose
 from actors.replica.proposals import COMMAND_BYTES_MAX
-from fleet.records import ALIVE, STATES, key_of
+from fleet.records import ALIVE, STATES, StateRecord, key_of
 from kernel.sim import Faults, World
 from transport.router import FromAgent
 
@@ -104,3 +108,16 @@ def test_a_leader_does_not_keep_the_commands_that_it_was_sent() -> None:
         taken = leader._mailbox.actor.proposals._taken
         assert len(taken) >= 2
         assert sum(map(len, taken)) < 10_000
+
+
+def test_text_that_looks_like_a_large_number_does_not_make_a_state_invalid() -> None:
+    """Such a state is checked number by number, and its integers must stay integers."""
+    state = StateRecord(
+        "u.service", "loaded", "failed", "failed", "exit-code", "none", 0, "", 0, 1, 0, {}, 0.0, problem="pull: EOF"
+    )
+    check_command("a1", "a1", ["put", key_of(STATES, "a1", "u.service"), state.dump()])
+
+
+def test_a_comparison_of_something_that_is_no_key_is_not_allowed() -> None:
+    with pytest.raises(NotAllowed):
+        check_command("a1", "a1", ["txn", [["a", 1, 1, 1]], [], []])
