@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from pathlib import Path
 
 from brain import snapshot
@@ -38,6 +39,8 @@ BUSY_SHARE = 0.9
 UNIT = "[Service]\nExecStart=/bin/serve\n"
 #: Units that one command of the operator starts.
 BATCH = 1_000
+#: Seconds for which such a command is tried.
+START_S = 180.0
 #: Units whose supervisors fit into the memory of one computer; larger fleets use ``bench/bare_units.py``.
 SUPERVISED_MAX = 100_000
 #: Processes that the machines are divided among, at least one for so many machines.
@@ -341,16 +344,19 @@ def _start_units(
     entries, size = (fleet.metric(leader, name) for name in ("argosy_raft_commit_index", "argosy_store_bytes"))
     before = fleet.use()
     fleet.submit("u@.service", UNIT)
-    for first in range(0, units, BATCH):
-        fleet.ask("unit.start", leader, 120.0, units=[f"u@{{{first}..{min(first + BATCH, units) - 1}}}"], no_block=True)
 
     def all_run() -> bool:
         journals.read()
         return len(journals.first_runs) >= units
 
     try:
+        for first in range(0, units, BATCH):
+            names = [f"u@{{{first}..{min(first + BATCH, units) - 1}}}"]
+            start = partial(fleet.ask, "unit.start", leader, 120.0, units=names, no_block=True)
+            until(f"the start of {names[0]}", start, START_S, 1.0)  # repeated after a timeout, as an operator would
         until("all units", all_run, patience_s, LOOK_S)
     except OverdueError as error:
+        journals.read()
         result.notes.append(str(error))
     during = fleet.use()
     _settle(fleet)

@@ -39,7 +39,7 @@ from kernel.actor import Ref
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.ports import Ports
 from kernel.sim import SimMachine, SimTimer, World
-from runners import descriptors
+from runners import collector, descriptors
 from runners.real import RealClock, RealRng
 from runners.simulated import Books, SimProcesses, Workloads
 from runners.simulated_volumes import SimVolumes
@@ -282,6 +282,7 @@ async def machines(folder: Path, journal: str, first: int, end: int) -> None:
     await share.start(first, end)
     gc.collect()
     gc.freeze()
+    gc.callbacks.append(collector.Freezer())
     asyncio.get_running_loop().add_reader(0, share.read_orders)
     await asyncio.Event().wait()
 

@@ -7,7 +7,6 @@ What it is made of lies beside it: :mod:`cli.config`, :mod:`cli.membership`, :mo
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
 import os
 import signal
@@ -36,7 +35,7 @@ from kernel.ports import DiskError, Ports
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from metrics.sample import Sample
-from runners import descriptors, priority, verity
+from runners import collector, descriptors, priority, verity
 from runners.abilities import architecture, systemd_version
 from runners.boot import REBOOT, SLOTS
 from runners.containers import Containers
@@ -428,9 +427,7 @@ def serve(config: HostConfig, folder: Path, membership: Membership, store_only: 
         loop.add_signal_handler(signal.SIGINT, host.end)
         await host.start()
         tls.write_private(folder / "host.pid", f"{os.getpid()}\n".encode())
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(50_000, 20, 20)
+        collector.tune()
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, ", ".join(config.client))
         error = await host.ended
         await host.stop()

@@ -1,0 +1,40 @@
+"""Keeps the pauses of Python's garbage collector well below the election timeout.
+
+A full collection visits every object, which takes seconds on the leader of a large fleet.  So objects that survive a
+slow collection are frozen: later ones skip them.  They are still freed with their last reference, unless they are part
+of a cycle.
+"""
+
+from __future__ import annotations
+
+import gc
+import time
+from collections.abc import Callable, Mapping
+
+#: Seconds of CPU time from which on a collection is slow.
+SLOW_S = 0.1
+#: New objects until the youngest generation is collected, and its collections until each older one is.
+THRESHOLDS = (50_000, 20, 20)
+
+
+class Freezer:
+    """A callback for ``gc.callbacks``."""
+
+    def __init__(self, clock: Callable[[], float] = time.thread_time) -> None:
+        self._clock = clock
+        self._began = 0.0
+
+    def __call__(self, phase: str, _: Mapping[str, int]) -> None:
+        """A collection starts or stops."""
+        if phase == "start":
+            self._began = self._clock()
+        elif self._clock() - self._began >= SLOW_S:
+            gc.freeze()
+
+
+def tune() -> None:
+    """To be called once the host has started."""
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(*THRESHOLDS)
+    gc.callbacks.append(Freezer())
