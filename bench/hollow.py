@@ -306,9 +306,11 @@ def measure(
             _idle_with_units(fleet, result, leader)
             _lose(fleet, result, patience_s)
             say(f"{result.lost_units:,} units of {result.lost_machines:,} lost machines after {result.again_s:.1f} s")
-        result.doubled = fleet.journals.doubled()
         if fleet.leader() != leader:
             result.notes.append("the leader changed")
+        elif result.running == units:
+            _pause_leader(fleet, result, leader)
+        result.doubled = fleet.journals.doubled()
     return result
 
 
@@ -419,6 +421,32 @@ def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     except OverdueError as error:
         result.notes.append(f"{len(lost)} units: {error}")
     result.again_s = time.monotonic() - begun
+
+
+def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
+    """Stop the leader until another is elected; the time until that one has placed a new unit."""
+    other, begun = (leader + 1) % VOTERS, time.monotonic()
+    term = fleet.metric(other, "argosy_raft_term")
+
+    def runs() -> bool:
+        fleet.journals.read()
+        return "u@new.service" in fleet.journals.home
+
+    fleet.voters[leader].send_signal(signal.SIGSTOP)
+    try:
+        until("an election", lambda: fleet.metric(other, "argosy_raft_term") > term, look_s=0.5)
+        fleet.voters[leader].send_signal(signal.SIGCONT)
+        until(
+            "the start of a unit", partial(fleet.ask, "unit.start", other, units=["u@new"], no_block=True), look_s=1.0
+        )
+        until("a new unit", runs, look_s=LOOK_S)
+    except OverdueError as error:
+        result.notes.append(f"after a change of leaders, {error}")
+        return
+    elections = fleet.metric(other, "argosy_raft_term") - term
+    result.notes.append(
+        f"a new leader ran a new unit after {time.monotonic() - begun:.1f} s (elections: {elections:g})"
+    )
 
 
 COLUMNS = (

@@ -67,6 +67,8 @@ REFUSED_LOGGED_MAX = 10
 RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 #: Units that one pass looks at; the next one takes the others, after the host has served whoever waits.
 PASS_UNITS_MAX = 500
+#: Keys that a new leader reads at a time: all of a large fleet would take longer than the election timeout.
+READ_KEYS_MAX = 5_000
 #: One pass tries units again that found no machine: so many times machines, within these bounds.
 RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
 
@@ -92,6 +94,7 @@ class Scheduler(LeaderActor):
         super().__init__(ports, raft_ref)
         self._armed = False
         self._view: View | None = None
+        self._is_view_new = False  # no pass has used it
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # by unit: the hash of its file, and the parsed file
         self._losses = Losses()
         self._due = Backlog()
@@ -182,7 +185,8 @@ class Scheduler(LeaderActor):
     async def _pass(self) -> None:
         """Decide and write; soon after a loss, only once it is known which other machines are silent."""
         silent: set[int] = set()
-        if self.may_decide:
+        was_ready = self._is_ready()
+        if was_ready:
             self._note_losses(self._look())
             if self._losses.are_recent:
                 try:
@@ -192,8 +196,19 @@ class Scheduler(LeaderActor):
                     self._arm()
                     return
         self._armed = False
-        if self.may_decide:
+        if was_ready and self._is_ready():
             await self._write(self._decide(silent))
+        elif self.may_decide:
+            self._arm()
+
+    def _is_ready(self) -> bool:
+        """Whether decisions can be made now; otherwise it builds more of the view, if it can."""
+        if not self.may_decide:
+            return False
+        if self._view is None:
+            is_large = len(self.items(UNITS)) + len(self.items(PLACES)) > READ_KEYS_MAX
+            self._view, self._is_view_new = View(self.items, self._spec, self._ports.clock.wall(), is_large), True
+        return self._view.read_more(READ_KEYS_MAX)
 
     def _decide(self, silent: set[int]) -> Pass:
         view = self._look()
@@ -220,8 +235,9 @@ class Scheduler(LeaderActor):
     def _look(self) -> View:
         """The view of what is stored now."""
         now = self._ports.clock.wall()
-        if self._view is None:
-            self._view = View(self.items, self._spec, now)
+        assert self._view is not None
+        if self._is_view_new:
+            self._is_view_new = False
             self._specs = {unit: known for unit, known in self._specs.items() if unit in self._view.units}
             self._due = Backlog()
             self._due.add([*self._view.units, *self._view.placed, *self._view.remembered()])

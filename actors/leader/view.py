@@ -6,7 +6,7 @@ Nothing here outlives the store's content, so the next leader decides as this on
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -57,8 +57,15 @@ class View:
     reverts to what is stored.
     """
 
-    def __init__(self, items: Items, spec_of: Callable[[str, UnitRecord], UnitSpec | None], now: float) -> None:
+    def __init__(
+        self, items: Items, spec_of: Callable[[str, UnitRecord], UnitSpec | None], now: float, gradually: bool = False
+    ) -> None:
+        """``gradually``: units, places and states are left to :meth:`read_more`, unless a unit has an alias."""
         self._items = items
+        self._unread: list[bytes] = []  # the last one first
+        if gradually and not any(b"Alias=" in value for value in {item.value for item in items(UNITS).values()}):
+            self._unread = [*items(STATES), *items(PLACES), *items(UNITS)]
+            items = self._items_of_machines
         self._spec_of = spec_of
         self.now = now  # seconds since 1970
         self.stored = StoredUnits(items(UNITS))
@@ -74,7 +81,7 @@ class View:
         #: units that are placed on a machine, or still ending there, whether it is alive or not
         self.by_machine: Members = {}
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
-        self._index_places()
+        self._index_places(items)
         self._moves: dict[str, tuple[list[Move], list[Any]]] = {}  # of this pass, with the steps that store them
         #: (machine, unit) of places and states that changed, or were assumed to, since they were last taken over
         self._stale: dict[tuple[str, str], None] = {}
@@ -95,13 +102,26 @@ class View:
         self._draw_graph()
         self._looked_for_avoided = now
 
-    def _index_places(self) -> None:
-        for key, item in self._items(PLACES).items():
+    def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
+        return {} if prefix in (UNITS, PLACES, STATES) else self._items(prefix)
+
+    def read_more(self, keys: int) -> bool:
+        """Take over some of the keys that were left out; whether the view is complete."""
+        if self._unread:
+            for _ in range(min(keys, len(self._unread))):
+                self.update(self._unread.pop())
+            self._settle_stale()
+            if not self._unread:
+                self._draw_graph()
+        return not self._unread
+
+    def _index_places(self, items: Items) -> None:
+        for key, item in items(PLACES).items():
             machine, unit = names_in(PLACES, key)
             self.places[machine, unit] = item
             keep(self.placed, unit, machine, True)
             keep(self.by_machine, machine, unit, True)
-        for key in self._items(STATES):
+        for key in items(STATES):
             machine, unit = names_in(STATES, key)
             keep(self.by_machine, machine, unit, True)
             if (machine, unit) not in self.places:
@@ -159,7 +179,7 @@ class View:
         touched = {unit, *self._note_target(unit)}
         if before is not spec:
             self.placements.set_spec(unit, spec)
-            if any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
+            if not self._unread and any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
                 self._draw_graph()
             if spec is not None and before is not None:
                 self._settle_stale()

@@ -116,6 +116,24 @@ def test_under_all_that_an_operator_does(compared: Compared) -> None:
     assert compared.count > 40 and not compared.differences
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_a_picture_that_is_read_in_slices_is_the_same(
+    compared: Compared, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    """As the new leader of a large fleet reads it, while the store changes."""
+    monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
+    original, waits = Scheduler._is_ready, []
+
+    def is_ready(self: Scheduler) -> bool:
+        ready = original(self)
+        waits.append(self.may_decide and not ready)
+        return ready
+
+    monkeypatch.setattr(Scheduler, "_is_ready", is_ready)
+    play(seed)
+    assert any(waits) and not compared.differences
+
+
 def test_a_picture_that_forgets_a_state_is_noticed(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """The comparison fails when one kind of change is passed over."""
     original = Scheduler.on_change
