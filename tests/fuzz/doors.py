@@ -37,6 +37,9 @@ from gateway.http.connection import Connection
 from gateway.http.frames import PREFACE
 from gateway.http.request import Request
 from gateway.v3.request import PATHS
+from kernel.actor import Actor
+from kernel.address import Address
+from kernel.mailbox import Mailbox
 from metrics.exporter import Exporter
 
 NOW_MS = 1_000
@@ -105,12 +108,14 @@ class Alarm:
         self.is_cancelled = True
 
 
-class Brain:
+class Brain(Address):
     """The peer of a host that has a quorum by itself, and answers at once."""
 
     def __init__(self) -> None:
         ports: Any = SimpleNamespace(disk=None, clock=SimpleNamespace(wall=lambda: NOW_MS / 1000))
-        self.view = Replica("m1", PeerSettings(), ports, lambda: 0.0)
+        mailbox = Mailbox(Actor, 0)
+        mailbox.view = Replica("m1", PeerSettings(), ports, lambda: 0.0)
+        super().__init__(mailbox)
 
     @property
     def store(self) -> Store:
@@ -318,18 +323,14 @@ def request_head(path: str) -> bytes:
 
 
 class Client:
-    """What a request, or a gRPC stream, has for its connection."""
+    """What a request has for its connection."""
 
     client, full = "127.0.0.1", False
 
-    def __init__(self, headers: dict[bytes, bytes], is_administrator: bool = False) -> None:
+    def __init__(self, is_administrator: bool) -> None:
         self.caller = Caller(is_administrator)
-        self.headers = headers
         self.link = self
-        self.handler: Any = None
-        self.stays_open = False
 
-    # of a request
     def write(self, request: Any, data: bytes = b"") -> bool:
         return True
 
@@ -338,25 +339,13 @@ class Client:
     def hold(self, request: Any, waits: bool) -> None:
         request.held = waits
 
-    # of a stream
-    def begin(self, headers: Any, end: bool = False) -> None: ...
-
-    def end(self, trailers: Any) -> None: ...
-
-    def answer(self, headers: Any, data: bytes, trailers: Any) -> None: ...
-
-    def taken(self, size: int) -> None: ...
-
-    def keep(self, size: int) -> bool:
-        return True
-
 
 def ask(method: str, path: str, query: str, body: bytes, content_type: bytes, is_administrator: bool = False) -> None:
     """One whole request, from a client that hangs up."""
 
     def client(door: Door) -> None:
         headers = {b"host": b"localhost", b"content-type": content_type}
-        request = Request(Client(headers, is_administrator))  # type: ignore[arg-type]
+        request = Request(Client(is_administrator))  # type: ignore[arg-type]
         request.take_over(method, path, query, headers, body, False, True)
         door.server.take(request)
         door.turns_of_loop.turn()
@@ -407,16 +396,9 @@ GRPC_METHODS = sorted(path.decode() for path in _METHODS)
 def grpc(data: bytes) -> None:
     """A method by its number, and a message."""
     path = GRPC_METHODS[(data or b"\0")[0] % len(GRPC_METHODS)]
-
-    def client(door: Door) -> None:
-        stream = Client({b":method": b"POST", b":path": path.encode(), b"content-type": b"application/grpc"})
-        door.grpc(stream)  # type: ignore[arg-type]
-        stream.handler.received(b"\0" + (len(data) - 1).to_bytes(4) + data[1:] if data else b"")
-        stream.handler.ended()
-        door.turns_of_loop.turn()
-        stream.handler.gone()
-
-    serve(client)
+    message = b"\0" + (len(data) - 1).to_bytes(4) + data[1:] if data else b""
+    body = [http2_frame(0, 0, 1, message[at : at + 16_384]) for at in range(0, len(message), 16_384)]
+    http2(b"".join([b"\0", http2_frame(1, 4, 1, request_head(path)), *body, http2_frame(0, 1, 1, b"")]))
 
 
 SETTINGS = [int(code) for code in h2.settings.SettingCodes]

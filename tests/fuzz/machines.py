@@ -18,8 +18,9 @@ from actors.replica.messages import KeepAlive, TimeToLive
 from actors.store_client import to_json
 from brain.store import Store
 from fleet.records import AGENTS, ALIVE, MACHINES, ORDERS, PLACES, SECRETS, STATES, TOKENS, UNITS, JoinToken, key_of
+from kernel.actor import Actor, Timer
 from kernel.future import Future
-from kernel.mailbox import Promise
+from kernel.mailbox import Mailbox, Promise
 from kernel.task import Task, Wait
 from transport import ca
 from transport.codec import FrameError, decode, encode, pack, unpack
@@ -101,7 +102,9 @@ class _AtOnce:
     raft_ref: Any
 
     def after(self, seconds: float, action: Callable[[], None]) -> Any:
-        return SimpleNamespace(cancel=lambda: None)
+        mailbox = Mailbox(Actor, 0)
+        mailbox.dispatcher = SimpleNamespace(call_later=lambda *_: None)  # type: ignore[assignment]
+        return Timer(mailbox, seconds, action, None)
 
     def now(self) -> float:
         return 0.0
