@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from .fuzz import doors
 from .fuzz.inputs import run
 from .fuzz.targets import REGRESSIONS, TARGETS
 
@@ -22,3 +23,9 @@ def test_garbage_is_refused(target: str) -> None:
 def test_what_once_broke_something_is_read_or_refused(case: Path) -> None:
     """Inputs that a fuzzer has found."""
     TARGETS[case.parent.name].read(case.read_bytes())
+
+
+def test_a_valid_call_of_the_grpc_target_reaches_the_store() -> None:
+    """Otherwise its garbage would test nothing but the refusal of its headers."""
+    doors.grpc(bytes([doors.GRPC_METHODS.index("/etcdserverpb.KV/Put")]) + b"\x0a\x01a")
+    assert b"a" in doors._door().brain.store.live

@@ -315,7 +315,13 @@ def http2_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 def request_head(path: str) -> bytes:
     """The headers of a gRPC request, encoded."""
-    fields = {":method": "POST", ":scheme": "http", ":path": path, "content-type": "application/grpc"}
+    fields = {
+        ":method": "POST",
+        ":scheme": "http",
+        ":authority": "a",
+        ":path": path,
+        "content-type": "application/grpc",
+    }
     return bytes(hpack.Encoder().encode(list(fields.items())))
 
 
