@@ -363,6 +363,8 @@ def _start_units(
     during = fleet.use()
     _settle(fleet)
     after = fleet.use()
+    later = _idle(fleet)  # the first look may have seen work that was left over from the start of the machines
+    idle = list(map(min, idle[0], later[0])), list(map(min, idle[1], later[1]))
     seconds = after.at - before.at
     voters = _shares(before.voters_s, after.voters_s, seconds)
     machines = _shares(before.machines_s, after.machines_s, seconds)

@@ -24,7 +24,6 @@ from typing import Any
 from kernel.ports import Disk, DiskError, Operations
 
 Done = Callable[[DiskError | None], None]
-_ZEROS = bytes(1024 * 1024)
 #: Seconds between two attempts to write to a full disk.
 FULL_RETRY_S = 0.25
 #: Bytes of a disk that are reserved for the log: two segments, and some more.
@@ -153,8 +152,8 @@ class RealDisk(Disk):
             handle = os.open(self._folder / operation[1], flags, 0o600)
             self._handles[operation[1]] = handle
             try:
-                for at in range(0, operation[2], len(_ZEROS)):
-                    _write_all(handle, _ZEROS[: operation[2] - at], at)
+                if operation[2]:  # writing zeros instead would hold up the log for 40 ms or more
+                    os.posix_fallocate(handle, 0, operation[2])
                 os.fsync(handle)
             except OSError:  # what room it got, others may need
                 self._forget(operation[1])

@@ -32,6 +32,7 @@ class Room:
             real(handle, data, offset)
 
         monkeypatch.setattr(disk, "_write_all", write)
+        monkeypatch.setattr(os, "posix_fallocate", lambda handle, offset, size: write(handle, bytes(size), offset))
         about = os.statvfs(folder)
 
         def left(_: Any) -> os.statvfs_result:
