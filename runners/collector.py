@@ -1,6 +1,6 @@
 """Keeps the pauses of Python's garbage collector well below the election timeout.
 
-A full collection visits every object, which takes seconds on the leader of a large fleet.  So objects that survive a
+A full collection visits every object, which takes a second or more for a million units.  So objects that survive a
 slow collection are frozen: later ones skip them.  They are still freed with their last reference, unless they are part
 of a cycle.
 """
