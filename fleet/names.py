@@ -50,11 +50,14 @@ class UnitName:
         return self.full[: -len(self.suffix)]
 
 
-@lru_cache(PARSED_MAX)
 def parse(name: str) -> UnitName:
     """Check and split a name; ``.service`` is added when there is no suffix, and is what a
     file ``NAME.container`` yields."""
-    name = name.rsplit("/", 1)[-1]
+    return _parse(name.rsplit("/", 1)[-1])  # the directory has no limit, so it must stay out of the cache
+
+
+@lru_cache(PARSED_MAX)
+def _parse(name: str) -> UnitName:
     name = name.removesuffix(".container") + ".service" if name.endswith(".container") else name
     if not name.endswith(SUFFIXES):
         if name.endswith(FOREIGN):
