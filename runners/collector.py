@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 #: Seconds of CPU time from which on a collection is slow.
 SLOW_S = 0.1
 #: New objects until the youngest generation is collected, and its collections until each older one is.
-THRESHOLDS = (50_000, 20, 20)
+THRESHOLDS = (3_000, 10, 20)
 
 
 class Freezer:

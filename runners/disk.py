@@ -164,14 +164,24 @@ class RealDisk(Disk):
             self._forget(operation[2])
             os.replace(self._folder / operation[1], self._folder / operation[2])
         elif verb == "remove":
-            self._forget(operation[1])
-            (self._folder / operation[1]).unlink(missing_ok=True)
+            self._remove(operation[1])
         elif verb == "keep":
             self._spare.discard(operation[1])
         elif verb == "sync_dir":
             _sync_folder(self._folder)
         else:
             raise AssertionError(f"no disk operation {verb!r}")
+
+    def _remove(self, name: str) -> None:
+        """Remove a file.  Another thread closes it: freeing a segment's blocks would hold up the log for 20 ms."""
+        try:
+            handle = os.open(self._folder / name, os.O_PATH | os.O_CLOEXEC)
+        except OSError:  # it is gone, or no descriptor is free
+            handle = None
+        self._forget(name)
+        (self._folder / name).unlink(missing_ok=True)
+        if handle is not None:
+            threading.Thread(target=os.close, args=(handle,), name="disk-close", daemon=True).start()
 
     def _forget(self, name: str) -> None:
         handle = self._handles.pop(name, None)

@@ -123,3 +123,19 @@ def test_what_is_awaited_is_not_given_up(tmp_path: Path, monkeypatch: pytest.Mon
     )
     assert found == [None, None, None]
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "log"]
+
+
+def test_writes_do_not_wait_until_a_removed_file_is_freed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    close, written, freed = os.close, threading.Event(), threading.Event()
+
+    def close_slowly(handle: int) -> None:
+        if os.readlink(f"/proc/self/fd/{handle}") == f"{tmp_path}/old (deleted)" and written.wait(60):
+            freed.set()
+        close(handle)
+
+    (tmp_path / "old").write_bytes(b"entries")
+    monkeypatch.setattr(os, "close", close_slowly)
+    operations = [("remove", "old"), ("remove", "missing"), ("create", "new", 10)]
+    assert run(Room(monkeypatch, tmp_path, 100), (operations, False)) == [None]
+    written.set()
+    assert freed.wait(60) and os.listdir(tmp_path) == ["new"]
