@@ -20,6 +20,8 @@ from .replica.messages import Propose, Range, ReplicaUp, Unwatch, Watch, Watched
 Then = Callable[[Any, BaseException | None], None]
 #: Seconds between attempts to start a mirror.
 RETRY_S = 0.3
+#: Keys that a mirror reads at a time: a million at once would take longer than the election timeout.
+PAGE_KEYS = 10_000
 
 
 def to_json(value: Any) -> bytes:
@@ -74,28 +76,43 @@ class Mirror:
             self._owner.unwatch(self._watch)
 
     async def _begin(self, attempt: int) -> None:
-        owner = self._owner
+        owner, page = self._owner, PAGE_KEYS
         while attempt == self._attempt:
-            # linearizable: a peer that has just restarted holds an old store until it has heard from the
-            # leader, and an old copy would take units for not placed here, or placed here still
-            request = Range(self.prefix, self._end, linearizable=True)
             try:
-                revision, found = await owner.ask(owner.raft_ref, request, 6.0)
+                revision, found = await self._read(attempt, page)
                 if attempt != self._attempt:
                     return
                 start = Watch(self.prefix, self._end, revision + 1, owner.actor_ref)
                 watch, early = await owner.watch_events(start, self._take)
-            except Exception:  # the peer is busy, cut off or starting
+            except Exception as error:  # the peer is busy, cut off or starting
+                if is_refusal(error, "compacted"):  # writes have outrun the pages
+                    page *= 2
                 await owner.sleep(RETRY_S)
                 continue
             if attempt != self._attempt:
                 owner.unwatch(watch)
                 return
             self._watch = watch
-            self.items, self.revision, self.ready = dict(found), revision, True
+            self.items, self.revision, self.ready = found, revision, True
             self._on_reset(self.items)
             self._take(early)
             return
+
+    async def _read(self, attempt: int, page: int) -> tuple[int, dict[bytes, Item]]:
+        """The current revision and the range as of then, read ``page`` keys at a time."""
+        items: dict[bytes, Item] = {}
+        key, revision = self.prefix, 0
+        while attempt == self._attempt:
+            # linearizable: a peer that has just restarted holds an old store until it has heard from the
+            # leader, and an old copy would take units for not placed here, or placed here still
+            request = Range(key, self._end, revision, page, linearizable=True)
+            current, found = await self._owner.ask(self._owner.raft_ref, request, 6.0)
+            revision = revision or current
+            items.update(found)
+            if len(found) < page:
+                break
+            key = found[-1][0] + b"\0"
+        return revision, items
 
     def _take(self, events: list[Event]) -> None:
         for event in events:

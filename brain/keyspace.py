@@ -12,7 +12,7 @@ from __future__ import annotations
 import heapq
 import zlib
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, Protocol
 
 from mypy_extensions import mypyc_attr
@@ -338,14 +338,22 @@ class Keyspace:
 
     def _range_at(self, key: bytes, end: bytes | None, revision: int, limit: int) -> list[tuple[bytes, Item]]:
         self.check_revision(revision)
-        if end is None:
-            keys = [key]
-        else:
-            keys = list(self.live.irange(key, end or None, inclusive=(True, False)))
-            keys += [k for k in self.history if k >= key and (not end or k < end) and k not in self.live]
-            keys.sort()
-        out = [(k, item) for k in keys if (item := self.version_at(k, revision)) is not None]
-        return out[:limit] if limit else out
+        out: list[tuple[bytes, Item]] = []
+        for found in [key] if end is None else self._keys_since(key, end, revision):
+            item = self.version_at(found, revision)
+            if item is not None:
+                out.append((found, item))
+                if len(out) == limit:
+                    break
+        return out
+
+    def _keys_since(self, key: bytes, end: bytes, revision: int) -> Iterable[bytes]:
+        """Keys in [key, end) that exist or were deleted after a revision, in order."""
+        deleted = {change.key for change in self._changes if change.item is None}
+        for event in self.events_since(revision + 1):
+            deleted.update([change.key for change in event.changes if change.item is None])
+        gone = sorted([k for k in deleted if k >= key and (not end or k < end) and k not in self.live])
+        return heapq.merge(gone, self.live.irange(key, end or None, inclusive=(True, False)))
 
     def version_at(self, key: bytes, revision: int) -> Item | None:
         """The version of a key at a revision; None if it was compacted."""

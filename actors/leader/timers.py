@@ -48,9 +48,9 @@ class Timers(LeaderActor):
     def on_picture(self) -> None:
         """A timer may be due."""
         self._names, self._state_keys = set(), UnitKeys()
-        for prefix in (UNITS, STATES):
-            for key in self.items(prefix):
-                self._note(key, True)
+        timers = [key for key in self.items(UNITS) if key.endswith(b".timer")]
+        for key in [*timers, *self.items(STATES)]:
+            self._note(key, True)
         self._arm(0.0)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
