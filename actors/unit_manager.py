@@ -98,8 +98,7 @@ class UnitManager(Actor):
         self._loaded = placement
         machine = unitfile.Machine(self._here.id, self._here.name, self._here.boot_id)
         try:
-            spec, _ = unitfile.load(self.unit, placement.content, machine)
-            self.service = Service(spec)
+            self.service = Service(unitfile.load_shared(self.unit, placement.content, machine))
             self._problem = ""
         except ValueError as error:  # it was checked when it was submitted, but perhaps by another version
             self.service = None

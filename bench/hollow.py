@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -37,8 +38,8 @@ VOTERS = 3
 #: A process that uses a processor, or waits for one, for so much of the time can do no more.
 BUSY_SHARE = 0.9
 UNIT = "[Service]\nExecStart=/bin/serve\n"
-#: Units that one command of the operator starts.
-BATCH = 1_000
+#: Units that one command of the operator starts, and commands that run at a time.
+BATCH, OPERATORS = 1_000, 8
 #: Seconds for which such a command is tried.
 START_S = 180.0
 #: Units whose supervisors fit into the memory of one computer; larger fleets use ``bench/bare_units.py``.
@@ -351,11 +352,14 @@ def _start_units(
         journals.read()
         return len(journals.first_runs) >= units
 
+    def start(first: int) -> None:
+        names = [f"u@{{{first}..{min(first + BATCH, units) - 1}}}"]
+        command = partial(fleet.ask, "unit.start", leader, 120.0, units=names, no_block=True)
+        until(f"the start of {names[0]}", command, START_S, 1.0)  # repeated after a timeout, as an operator would
+
     try:
-        for first in range(0, units, BATCH):
-            names = [f"u@{{{first}..{min(first + BATCH, units) - 1}}}"]
-            start = partial(fleet.ask, "unit.start", leader, 120.0, units=names, no_block=True)
-            until(f"the start of {names[0]}", start, START_S, 1.0)  # repeated after a timeout, as an operator would
+        with ThreadPoolExecutor(OPERATORS) as operators:
+            list(operators.map(start, range(0, units, BATCH)))
         until("all units", all_run, patience_s, LOOK_S)
     except OverdueError as error:
         journals.read()
@@ -441,7 +445,7 @@ def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
         until(
             "the start of a unit", partial(fleet.ask, "unit.start", other, units=["u@new"], no_block=True), look_s=1.0
         )
-        until("a new unit", runs, look_s=LOOK_S)
+        until("a new unit", runs, START_S, LOOK_S)
     except OverdueError as error:
         result.notes.append(f"after a change of leaders, {error}")
         return

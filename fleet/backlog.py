@@ -9,12 +9,14 @@ from itertools import islice
 class Backlog:
     """A queue by priority.  Each unit is ranked once, so a long queue does not make a pass slower."""
 
-    def __init__(self) -> None:
+    def __init__(self, idle: Iterable[str] = ()) -> None:
+        """``idle``: units that are taken only when no others are queued."""
+        self._idle = list(idle)
         self._new: dict[str, None] = {}
         self._ranked: dict[int, dict[str, None]] = {}  # by priority
 
     def __bool__(self) -> bool:
-        return bool(self._new or self._ranked)
+        return bool(self._new or self._ranked or self._idle)
 
     def __contains__(self, unit: str) -> bool:
         return unit in self._new or any(unit in units for units in self._ranked.values())
@@ -35,4 +37,6 @@ class Backlog:
                 del units[unit]
             if not units:
                 del self._ranked[rank]
+        while self._idle and len(taken) < most:
+            taken.append(self._idle.pop())
         return taken

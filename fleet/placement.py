@@ -26,6 +26,8 @@ from .volumes import Volumes
 BRAKE_SHARE = 0.5
 #: A unit may displace others whose Priority= is lower by at least this much.
 PREEMPT_BY = 10
+#: Waiting instances of a template from which on a machine gets several in a row, and how many at most.
+SERIES_FROM, SERIES_MAX = 1_000, 20
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
 #: Why a machine is refused for a container, and the advice when all are.
@@ -262,10 +264,10 @@ def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without:
         kin = [u for u in siblings(spec, state, machine.id) if u not in set(without)]
         if len(kin) >= spec.max_per_machine:
             return f"MaxPerMachine={spec.max_per_machine}: {', '.join(kin)} {'is' if len(kin) == 1 else 'are'} here"
-    here = state.on.get(machine.id, set()) | state.leaving.get(machine.id, set())
-    taken = port_refusal(spec, here.difference(without), state)
-    if taken:
-        return taken
+    if fixed_ports(spec):
+        here = state.on.get(machine.id, set()) | state.leaving.get(machine.id, set())
+        if taken := port_refusal(spec, here.difference(without), state):
+            return taken
     if not spec.cpu and not spec.memory:
         return ""
     cpus, memory = state.reserved(machine.id, without)
@@ -329,9 +331,39 @@ def choose(spec: UnitSpec, state: Placements) -> Choice:
     return Choice("", refusals)
 
 
+class Series:
+    """Chooses one machine for several instances of a template in a row, so that it can start them together.
+
+    If n instances wait for m machines, the one with the fewest units gets at least n // m of them anyway.
+    """
+
+    def __init__(self, state: Placements) -> None:
+        self._state = state
+        self._template = self._machine = ""
+        self._left = 0
+
+    def choose(self, spec: UnitSpec, waiting: int) -> Choice:
+        """Choose the machine for one of ``waiting`` instances."""
+        state, template = self._state, spec.name.template
+        if waiting < SERIES_FROM or not template or _has_preferences(spec) or spec.name.full in state.failed_on:
+            return choose(spec, state)
+        if self._left > 0 and template == self._template and not refusal(spec, state.machines[self._machine], state):
+            self._left -= 1
+            return Choice(self._machine, {})
+        choice = choose(spec, state)
+        if choice.machine:
+            self._template, self._machine = template, choice.machine
+            self._left = min(waiting // len(state.machines), SERIES_MAX) - 1
+        return choice
+
+
+def _has_preferences(spec: UnitSpec) -> bool:
+    return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
+
+
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     """Machines from the best to the worst for a unit; without preferences, the order is kept up to date."""
-    if spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack":
+    if _has_preferences(spec):
         yield from sorted(state.machines, key=_ranking(spec, state))
         return
     failed = state.failed_on.get(spec.name.full, ())

@@ -46,7 +46,7 @@ def load(unit: str, text: str, machine: Machine | None = None, file: str = "") -
     return reader.draft.spec, reader.warnings
 
 
-def load_shared(unit: str, text: str) -> UnitSpec:
+def load_shared(unit: str, text: str, machine: Machine | None = None) -> UnitSpec:
     """As :func:`load`, for those who hold the specs of many units and change none.
 
     Instances of a template whose file has no specifiers share everything but their names.
@@ -57,7 +57,7 @@ def load_shared(unit: str, text: str) -> UnitSpec:
             return _of_instances(name.template, text).renamed(name)
         except UnitFileError:
             pass  # its problems are to name the unit itself
-    return load(unit, text)[0]
+    return load(unit, text, machine)[0]
 
 
 @lru_cache(TEMPLATES_MAX)

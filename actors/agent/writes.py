@@ -88,16 +88,18 @@ class SharedWrites:
         left: list[_Write] = []
         room = TXN_TOTAL_MAX
         touched: set[bytes] = set()
-        for write in self._waiting:
-            keys = write.keys
+        for write in self._waiting[:TXN_OPERATIONS_MAX]:
             size = 1 + len(write.command[1]) + len(write.command[2])
-            if size > room or len(batch) == TXN_OPERATIONS_MAX or not touched.isdisjoint(keys):
+            if size > room:
+                break
+            keys = write.keys
+            if not touched.isdisjoint(keys):
                 left.append(write)
             else:
                 batch.append(write)
                 room -= size
             touched |= keys
-        self._waiting = left
+        self._waiting[: len(batch) + len(left)] = left
         return batch
 
     async def _commit(self, batch: list[_Write]) -> list[dict[str, Any] | None]:

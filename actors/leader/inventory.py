@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
@@ -47,26 +48,45 @@ def orders(item: Item | None) -> Orders:
     return Orders.load(item.value) if item is not None else Orders()
 
 
-def flapping(moves: Mapping[bytes, Item], now: float) -> set[str]:
-    """Machines that were lost repeatedly in the last minutes."""
-    times: dict[str, set[float]] = {}
-    for item in moves.values():
-        for move in moves_of(item):
-            if move.why == LOST and now - move.time < FLAP_WINDOW_S:
-                times.setdefault(move.source, set()).add(move.time)
-    return {machine for machine, moments in times.items() if len(moments) >= FLAPS}
+class Setbacks:
+    """The losses and failures among the stored moves; each record is read once."""
 
+    def __init__(self, moves: Mapping[bytes, Item]) -> None:
+        self._items: dict[bytes, Item] = {}
+        self._losses = Counter[tuple[str, float]]()  # the number of moves, by machine and time
+        self._failures: dict[str, list[Move]] = {}  # by unit
+        for key, item in moves.items():
+            self.update(key, item)
 
-def failed_on(moves: Mapping[bytes, Item], now: float) -> dict[str, set[str]]:
-    """By unit, the machines that it left in the last minutes because it failed there."""
-    found: dict[str, set[str]] = {}
-    for key, item in moves.items():
-        if FAILED_THERE.encode() not in item.value:
-            continue
+    def update(self, key: bytes, item: Item | None) -> None:
+        """Take over the moves of a unit; None: they were deleted."""
+        unit = name_in(MOVES, key)
+        self._failures.pop(unit, None)
+        for move in moves_of(self._items.pop(key, None)):
+            if move.why == LOST:
+                self._losses[move.source, move.time] -= 1
+                if not self._losses[move.source, move.time]:
+                    del self._losses[move.source, move.time]
+        if item is not None:
+            self._items[key] = item
         for move in moves_of(item):
-            if move.why.startswith(FAILED_THERE) and now - move.time < AVOID_S:
-                found.setdefault(name_in(MOVES, key), set()).add(move.source)
-    return found
+            if move.why == LOST:
+                self._losses[move.source, move.time] += 1
+            elif move.why.startswith(FAILED_THERE):
+                self._failures.setdefault(unit, []).append(move)
+
+    def flapping(self, now: float) -> set[str]:
+        """Machines that were lost repeatedly in the last minutes."""
+        losses = Counter([machine for machine, time in self._losses if now - time < FLAP_WINDOW_S])
+        return {machine for machine, count in losses.items() if count >= FLAPS}
+
+    def failed_on(self, now: float) -> dict[str, set[str]]:
+        """By unit, the machines that it left in the last minutes because it failed there."""
+        return {
+            unit: machines
+            for unit, moves in self._failures.items()
+            if (machines := {move.source for move in moves if now - move.time < AVOID_S})
+        }
 
 
 def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
@@ -92,14 +112,15 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
 def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -> Placements:
     """The live machines, the units, and which unit is where."""
     found = Placements()
-    unsteady = flapping(items(MOVES), now)
+    setbacks = Setbacks(items(MOVES))
+    unsteady = setbacks.flapping(now)
     alive = items(ALIVE)
     for key in items(MACHINES):
         machine = name_in(MACHINES, key)
         if key_of(ALIVE, machine) in alive:
             found.machines[machine] = candidate(items, machine, machine in unsteady)
     found.units = {unit: spec for unit, spec in specs.items() if spec is not None}
-    found.failed_on = failed_on(items(MOVES), now)
+    found.failed_on = setbacks.failed_on(now)
     places = items(PLACES)
     for key in places:
         machine, unit = names_in(PLACES, key)

@@ -38,7 +38,7 @@ def drain(turn: Pass) -> None:
     A unit that can run nowhere else stays until the deadline and is stopped then.
     """
     view, here = turn.view, turn.view.placements
-    for machine in sorted(machine for machine, candidate in here.machines.items() if candidate.draining):
+    for machine in sorted(view.draining):
         order = view.order(machine).drain
         assert order is not None
         is_late = view.now >= order.deadline

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Container, Iterable
+from collections.abc import Set as AbstractSet
 
 from fleet import placement
 
@@ -27,10 +27,10 @@ class Losses:
         self._together: set[str] = set()  # the losses that put on the brake
         self._now = 0.0
 
-    def note(self, machines: Iterable[str], view: View, now: float) -> None:
+    def note(self, view: View, now: float) -> None:
         """Note which of the known machines are lost."""
         self._now = now
-        lost = set(machines) - view.alive.keys()
+        lost = view.lost
         self._since = {machine: since for machine, since in self._since.items() if machine in lost}
         for machine in lost - self._since.keys():
             is_old = not self._has_looked and not view.has_place(machine)  # another leader moved its units
@@ -42,14 +42,14 @@ class Losses:
         """Whether more machines may be lost whose leases have not ended yet."""
         return self.braking or any(self._now - since < LEASE_S for since in self._since.values())
 
-    def brake(self, view: View, silent: Container[int]) -> None:
+    def brake(self, view: View, silent: AbstractSet[int]) -> None:
         """Put the brake on or release it; ``silent``: leases that were not renewed lately.
 
         Machines that fail together lose their leases within the time between two renewals, not at once.
         """
         recent = {m for m, since in self._since.items() if self._now - since < BRAKE_WINDOW_S or m in self._together}
-        quiet = {machine for machine, item in view.alive.items() if item.lease in silent}
-        count, known = len(recent | quiet), len(recent | view.alive.keys())
+        quiet = sum(item.lease in silent for item in view.alive.values()) if silent else 0
+        count, known = len(recent) + quiet, len(recent) + len(view.alive)
         braking = placement.brake(count, known)
         if braking and not self.braking:
             logger.error("%d of %d machines are lost at once: nothing is moved until enough are back", count, known)

@@ -41,9 +41,13 @@ def place_globals(turn: Pass, is_due: bool) -> None:
                 turn.delete_place(unit, machine)
 
 
-def place_missing(turn: Pass) -> None:
-    """Place the units that are wanted and on no live machine, the most important first."""
+def place_missing(turn: Pass, stuck: int = 0) -> None:
+    """Place the units that are wanted and on no live machine, the most important first.
+
+    ``stuck``: the number of units that earlier passes could not place.
+    """
     view = turn.view
+    series = placement.Series(view.placements)
     for unit, spec in view.wanted(turn.units).items():
         if spec.is_global:
             continue
@@ -62,7 +66,8 @@ def place_missing(turn: Pass) -> None:
         if why:
             turn.unplaced[unit] = why
             continue
-        target, refusals = placement.choose(spec, view.placements)
+        missing = len(view.missing.get(spec.name.template, ()))  # includes jobs that are done
+        target, refusals = series.choose(spec, 0 if spec.is_job else missing - stuck)
         if not target:
             turn.unplaced[unit] = next(iter(refusals.values()), "no machine is alive")
             if refusals:

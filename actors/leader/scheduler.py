@@ -15,6 +15,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
@@ -34,7 +35,6 @@ from fleet.records import (
     VOLUMES,
     StateRecord,
     UnitRecord,
-    name_in,
     names_in,
 )
 from fleet.spec import UnitSpec
@@ -98,6 +98,7 @@ class Scheduler(LeaderActor):
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # by unit: the hash of its file, and the parsed file
         self._losses = Losses()
         self._due = Backlog()
+        self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
         self._waiting: set[str] = set()  # units to look at again when time has passed
         self._is_pending = False  # another pass is due when time has passed
         self._machines_changed = False  # global units may belong elsewhere
@@ -156,7 +157,10 @@ class Scheduler(LeaderActor):
             self._machines_changed = self._room_changed = True
         elif item is None and key.startswith((PLACES, VOLUMES)):
             self._room_changed = True
-        self._due.add(touched or ())
+        if item is not None and key.startswith(PLACES):
+            self._just_placed.update(touched or ())
+        else:
+            self._due.add(touched or ())
         self._arm()
 
     def _on_state(self, unit: str, item: Item | None) -> None:
@@ -187,7 +191,7 @@ class Scheduler(LeaderActor):
         silent: set[int] = set()
         was_ready = self._is_ready()
         if was_ready:
-            self._note_losses(self._look())
+            self._losses.note(self._look(), self.now())
             if self._losses.are_recent:
                 try:
                     silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
@@ -213,7 +217,7 @@ class Scheduler(LeaderActor):
     def _decide(self, silent: set[int]) -> Pass:
         view = self._look()
         units = self._next_units(view)
-        self._note_losses(view)
+        self._losses.note(view, self.now())
         self._losses.brake(view, silent)
         machines_changed, self._machines_changed = self._machines_changed, False
         turn = Pass(view, units, self._losses)
@@ -224,7 +228,7 @@ class Scheduler(LeaderActor):
         leave_failed(turn)
         update_places(turn)
         place_globals(turn, machines_changed)
-        place_missing(turn)
+        place_missing(turn, len(self.unplaced))
         react(turn, self._upheld)
         finish_jobs(turn)
         forget_destroyed(turn)
@@ -238,16 +242,14 @@ class Scheduler(LeaderActor):
         assert self._view is not None
         if self._is_view_new:
             self._is_view_new = False
-            self._specs = {unit: known for unit, known in self._specs.items() if unit in self._view.units}
-            self._due = Backlog()
-            self._due.add([*self._view.units, *self._view.placed, *self._view.remembered()])
+            units = self._view.units
+            gone = {u for u in chain(self._view.placed, self._view.remembered(), self._specs) if u not in units}
+            self._due = Backlog(idle=units)
+            self._due.add(sorted(gone.union(*self._view.missing.values())))
             self.unplaced = {}
             self._machines_changed = self._room_changed = True
         self._view.begin(now)
         return self._view
-
-    def _note_losses(self, view: View) -> None:
-        self._losses.note((name_in(MACHINES, key) for key in self.items(MACHINES)), view, self.now())
 
     def _next_units(self, view: View) -> list[str]:
         """The units to look at: those that are due, and those with rules about others."""
@@ -259,7 +261,8 @@ class Scheduler(LeaderActor):
         for unit in units:
             if unit not in view.units:
                 self._specs.pop(unit, None)
-        return sorted(view.involved.union(units, view.followers))
+        placed, self._just_placed = self._just_placed, set()
+        return sorted(view.involved.union(units, placed, view.followers))
 
     def _unplaced_again(self, view: View) -> list[str]:
         """Units to try again that found no machine: the most important ones, and some of the others in turn."""
@@ -296,7 +299,7 @@ class Scheduler(LeaderActor):
         """Keep what later passes and the metrics need."""
         self._waiting |= turn.waiting
         self._is_pending = turn.is_pending
-        self._is_draining = any(machine.draining for machine in turn.view.placements.machines.values())
+        self._is_draining = bool(turn.view.draining)
         self._involved = turn.view.involved | turn.view.watched
         self.placements += turn.placed
         self.reschedules += turn.moved

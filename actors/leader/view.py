@@ -39,7 +39,7 @@ from fleet.records import (
 )
 from fleet.spec import UnitSpec
 
-from .inventory import FAILED_THERE, Items, candidate, failed_on, flapping, moves_of, orders, placements
+from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements
 from .stored_units import StoredUnits
 
 #: Prefixes of what is stored about a unit beside the unit itself.
@@ -60,11 +60,11 @@ class View:
     def __init__(
         self, items: Items, spec_of: Callable[[str, UnitRecord], UnitSpec | None], now: float, gradually: bool = False
     ) -> None:
-        """``gradually``: units, places and states are left to :meth:`read_more`, unless a unit has an alias."""
+        """``gradually``: the records of units are left to :meth:`read_more`, unless a unit has an alias."""
         self._items = items
         self._unread: list[bytes] = []  # the last one first
         if gradually and not any(b"Alias=" in value for value in {item.value for item in items(UNITS).values()}):
-            self._unread = [*items(STATES), *items(PLACES), *items(UNITS)]
+            self._unread = [*items(MOVES), *items(STATES), *items(UNITS), *items(PLACES)]
             items = self._items_of_machines
         self._spec_of = spec_of
         self.now = now  # seconds since 1970
@@ -88,6 +88,12 @@ class View:
         self._assumed_data: dict[tuple[str, str], VolumeCopy] = {}  # by machine and volume
         self.placements = placements(items, self.specs, now)
         self.alive = {m: items(ALIVE)[key_of(ALIVE, m)] for m in self.placements.machines}
+        #: machines of the cluster that have no lease, and live ones that are drained
+        self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
+        self.draining = {m for m, known in self.placements.machines.items() if known.draining}
+        #: by template (empty: none), units that are wanted and on no live machine
+        self.missing: Members = {}
+        self._setbacks = Setbacks(items(MOVES))
         self._kin: dict[str, list[str]] | None = None
         #: units with rules about others, that follow others, that run everywhere, and whose ends matter
         self.related: set[str] = set()
@@ -99,11 +105,12 @@ class View:
         for unit, spec in self.specs.items():
             self._classify(unit, spec)
             self._note_target(unit)
+            self._note_missing(unit)
         self._draw_graph()
         self._looked_for_avoided = now
 
     def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
-        return {} if prefix in (UNITS, PLACES, STATES) else self._items(prefix)
+        return {} if prefix in (UNITS, PLACES, STATES, MOVES) else self._items(prefix)
 
     def read_more(self, keys: int) -> bool:
         """Take over some of the keys that were left out; whether the view is complete."""
@@ -140,8 +147,8 @@ class View:
         self._kin = None
         if now - self._looked_for_avoided >= AVOIDED_LOOK_S:
             self._looked_for_avoided = now
-            self.placements.failed_on = failed_on(self._items(MOVES), now)
-            unsteady = flapping(self._items(MOVES), now)
+            self.placements.failed_on = self._setbacks.failed_on(now)
+            unsteady = self._setbacks.flapping(now)
             for machine, known in list(self.placements.machines.items()):
                 if known.flapping != (machine in unsteady):
                     self.placements.set_machine(replace(known, flapping=machine in unsteady))
@@ -160,6 +167,7 @@ class View:
         if key.startswith((MACHINES, ALIVE, ORDERS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(MOVES):
+            self._setbacks.update(key, self._items(MOVES).get(key))
             self._looked_for_avoided = 0.0
         return {key.rpartition(b"/")[2].decode()} if key.startswith((MOVES, DONE, REACTED)) else set()
 
@@ -168,6 +176,8 @@ class View:
         if not self.stored.update(unit, item) or self.stored.aliases:
             return None  # the rules of any unit may name others now
         before = self.specs.get(unit)
+        if before is not None:
+            keep(self.missing, before.name.template, unit, False)
         if item is None:
             self.units.pop(unit, None)
             self.specs.pop(unit, None)
@@ -176,6 +186,7 @@ class View:
             record = self.units[unit] = self.stored[unit].record
             spec = self.specs[unit] = self._spec_of(unit, record)
         self._classify(unit, spec)
+        self._note_missing(unit)
         touched = {unit, *self._note_target(unit)}
         if before is not spec:
             self.placements.set_spec(unit, spec)
@@ -197,6 +208,11 @@ class View:
         )
         for kind, belongs in kinds:
             (kind.add if belongs else kind.discard)(unit)
+
+    def _note_missing(self, unit: str) -> None:
+        spec = self._wanted(unit)
+        if spec is not None:
+            keep(self.missing, spec.name.template, unit, unit not in self.placements.where)
 
     def _note_target(self, unit: str) -> set[str]:
         """Note which service a timer starts; returns the services whose number of timers changed."""
@@ -226,15 +242,21 @@ class View:
         self._settle_stale()
         item = self._items(ALIVE).get(key_of(ALIVE, machine))
         was_alive = machine in self.alive
+        self.lost.discard(machine)
+        self.draining.discard(machine)
         if item is not None and key_of(MACHINES, machine) in self._items(MACHINES):
             self.alive[machine] = item
             known = self.placements.machines.get(machine)
             self.placements.set_machine(candidate(self._items, machine, known is not None and known.flapping))
+            if self.placements.machines[machine].draining:
+                self.draining.add(machine)
             if known is None:
                 self._looked_for_avoided = 0.0
         else:
             self.alive.pop(machine, None)
             self.placements.drop_machine(machine)
+            if self.is_known(machine):
+                self.lost.add(machine)
         units = set(self.by_machine.get(machine, ()))
         if was_alive != (machine in self.alive):
             for unit in units:
@@ -265,6 +287,7 @@ class View:
             self.placements.place(unit, machine)
         else:
             self.placements.remove(unit, machine)
+        self._note_missing(unit)
 
     def _update_volume(self, machine: str, volume: str) -> set[str]:
         item = self._items(VOLUMES).get(key_of(VOLUMES, machine, volume))
@@ -275,6 +298,7 @@ class View:
     def assume(self, unit: str, machine: str) -> None:
         """Count a unit as placed on a machine."""
         self.placements.place(unit, machine)
+        self._note_missing(unit)
         self._stale[machine, unit] = None
 
     def unassume(self, unit: str, machine: str) -> None:

@@ -18,7 +18,7 @@ from kernel.turns import Turns
 from ..store_client import is_refusal
 from ..unit.messages import Placement
 from .lease import MachineLease
-from .store import StoreAccess, put, unmodified
+from .store import BatchWriter, StoreAccess, put, unmodified
 
 logger = logging.getLogger("argosy.machine")
 
@@ -45,6 +45,7 @@ class UnitStates:
         """``placements`` and ``supervised``: units of this machine, as its actor knows them at any moment."""
         self._turns = turns
         self._store = store
+        self._claims = BatchWriter(turns, store, UNITS_PER_WRITE)
         self._lease = lease
         self._prefix = key_of(STATES, machine) + b"/"
         self._places = key_of(PLACES, machine) + b"/"
@@ -125,7 +126,7 @@ class UnitStates:
             token_hash=token_hash,
         )
         value = state.dump()
-        for _ in range(2):  # the second time with the revision that the state really has
+        for writer in (self._claims, self._store):  # the second time alone, with the revision that the state really has
             while self._may_claim(placement) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
@@ -136,7 +137,7 @@ class UnitStates:
             is_placed = [self._places + unit.encode(), "create", "=", placement.fence]
             self._claiming.add(unit)
             try:
-                revision = await self._store.write([put(key, value, lease)], [is_placed, self._unmodified(key)])
+                revision = await writer.write([put(key, value, lease)], [is_placed, self._unmodified(key)])
             except Exception:
                 self._read_revisions()
                 raise

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 from brain.store import Item, prefix_end
+from kernel.mailbox import Promise
 from kernel.turns import Turns
 
 from ..replica.messages import KeepAlive, Propose, Range
@@ -61,3 +62,44 @@ class StoreAccess:
         """Renew a lease; the seconds that it lasts, 0 if it has ended."""
         renewed = await self._turns.ask(self._peer, KeepAlive([lease]), 2.0)
         return float(renewed.get(str(lease), 0) / 1000)
+
+
+class _Batch(NamedTuple):
+    steps: list[list[Any]]
+    conditions: list[list[Any]]
+    answers: list[Promise]
+
+
+class BatchWriter:
+    """Commits writes of the same moment in one transaction: all of them succeed, or none."""
+
+    def __init__(self, turns: Turns, store: StoreAccess, writes_max: int) -> None:
+        self._turns = turns
+        self._store = store
+        self._writes_max = writes_max
+        self._open: _Batch | None = None
+
+    async def write(self, steps: list[list[Any]], conditions: list[list[Any]]) -> int:
+        """As :meth:`StoreAccess.write`; concurrent calls must write different keys."""
+        if self._open is None or len(self._open.answers) == self._writes_max:
+            self._open = _Batch([], [], [])
+            self._turns.start_task(self._commit(self._open))
+        answer = Promise()
+        self._open.steps.extend(steps)
+        self._open.conditions.extend(conditions)
+        self._open.answers.append(answer)
+        revision: int = await answer
+        return revision
+
+    async def _commit(self, batch: _Batch) -> None:
+        await self._turns.sleep(0)
+        if self._open is batch:
+            self._open = None
+        try:
+            revision = await self._store.write(batch.steps, batch.conditions)
+        except Exception as error:
+            for answer in batch.answers:
+                answer.fail(error)
+        else:
+            for answer in batch.answers:
+                answer.reply(revision)

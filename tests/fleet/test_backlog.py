@@ -15,3 +15,10 @@ def test_important_units_come_first_and_each_is_ranked_once() -> None:
     assert "a" in backlog and "eee" in backlog and "b" not in backlog
     assert [backlog.take(2, priority) for _ in range(3)] == [["eee", "a"], ["d"], []]
     assert not backlog and priority.call_count == 5
+
+
+def test_idle_units_wait_for_all_others() -> None:
+    backlog = Backlog(idle=["aaa", "bbb"])
+    backlog.add(["c"])
+    assert backlog.take(2, len) == ["c", "bbb"] and backlog
+    assert backlog.take(2, len) == ["aaa"] and not backlog

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 
 import pytest
 from hypothesis import given
@@ -273,8 +274,11 @@ def test_a_machine_that_is_lost_again_and_again_comes_last() -> None:
         [200.0, "m2", "", f"{inventory.FAILED_THERE}: exit-code"]
     ]
     moves = {MOVES + b"u.service": Item(json.dumps(rows).encode(), 1, 1, 1, 0, 0)}
-    assert inventory.flapping(moves, 300.0) == {"m1"} and not inventory.flapping(moves, 900.0)
-    assert inventory.failed_on(moves, 300.0) == {"u.service": {"m2"}}
+    setbacks = inventory.Setbacks(moves)
+    assert setbacks.flapping(300.0) == {"m1"} and not setbacks.flapping(900.0)
+    assert setbacks.failed_on(300.0) == {"u.service": {"m2"}} and not setbacks.failed_on(900.0)
+    setbacks.update(MOVES + b"u.service", None)
+    assert not setbacks.flapping(300.0) and not setbacks.failed_on(300.0)
     one = spec("u.service")
     state = cluster(one)
     state.machines["m1"] = Candidate("m1", "m1", flapping=True)
@@ -301,3 +305,36 @@ def test_operators_on_metadata(text: str, machine: dict[str, str], fits: bool) -
     one = spec("a.service", f"MachineMetadata={text}")
     state = cluster(one, machines=1, m1=machine)
     assert (choose(one, state)[0] == "m1") is fits
+
+
+def in_series(state: Placements, units: list[UnitSpec]) -> list[str]:
+    series, chosen = placement.Series(state), []
+    for number, one in enumerate(units):
+        chosen.append(series.choose(one, len(units) - number).machine)
+        state.place(one.name.full, chosen[-1])
+    return chosen
+
+
+@pytest.mark.parametrize("loads", [[0] * 7, [0] * 300, [0, 5, 900], list(range(100))])
+def test_series_give_each_machine_as_many_instances_as_single_choices(loads: list[int]) -> None:
+    units = [spec(f"u@{n}.service") for n in range(2_000)]
+    first, second = states = [cluster(*units, machines=len(loads)) for _ in range(2)]
+    for state in states:
+        state.on = {m: {f"{m}-{n}" for n in range(load)} for m, load in zip(state.machines, loads, strict=True)}
+    chosen = in_series(first, units)
+    assert len(set(chosen[:6])) == 1
+    assert Counter(chosen) == Counter(place(second, one) for one in units)
+
+
+@pytest.mark.parametrize(
+    ("name", "count", "rules"),
+    [
+        ("u@", 999, ""),
+        ("u", 1_010, ""),
+        ("u@", 1_010, "Conflicts=u@*"),
+        ("u@", 1_010, "[X-Argosy]\nSpread=machine"),
+    ],
+)
+def test_series_are_only_for_many_instances_that_may_run_together(name: str, count: int, rules: str) -> None:
+    units = [spec(f"{name}{n}.service", rules) for n in range(count)]
+    assert in_series(cluster(*units), units)[:3] == ["m1", "m2", "m3"]

@@ -58,7 +58,7 @@ class Stored:
     def begin(self) -> Pass:
         view = View(self.below, lambda unit, record: unitfile.load(unit, record.content)[0], 1000.0)
         losses = Losses()
-        losses.note((name_in(MACHINES, key) for key in self.below(MACHINES)), view, 0.0)
+        losses.note(view, 0.0)
         return Pass(view, sorted(view.units), losses)
 
 
