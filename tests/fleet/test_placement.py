@@ -328,12 +328,7 @@ def test_series_give_each_machine_as_many_instances_as_single_choices(loads: lis
 
 @pytest.mark.parametrize(
     ("name", "count", "rules"),
-    [
-        ("u@", 999, ""),
-        ("u", 1_010, ""),
-        ("u@", 1_010, "Conflicts=u@*"),
-        ("u@", 1_010, "[X-Argosy]\nSpread=machine"),
-    ],
+    [("u@", 999, ""), ("u", 1_010, ""), ("u@", 1_010, "Conflicts=u@*"), ("u@", 1_010, "[X-Argosy]\nSpread=machine")],
 )
 def test_series_are_only_for_many_instances_that_may_run_together(name: str, count: int, rules: str) -> None:
     units = [spec(f"{name}{n}.service", rules) for n in range(count)]
