@@ -22,6 +22,8 @@ PAUSE_S: Final = 0.5
 KEEP_ALIVE_S: Final = 2.0
 #: Seconds that an entry of the leader's own may take.
 OWN_S: Final = 5.0
+#: Keys from which on further leases end in another entry: deleting many at once would block every peer.
+REVOKE_KEYS: Final = 2_000
 #: Seconds between two requests for the log's time; for a peer that does not know it yet; and for an answer.
 LOG_TIME_S, LOG_TIME_FIRST_S, LOG_TIME_ANSWER_S = 60.0, 0.25, 0.25
 
@@ -37,6 +39,7 @@ class Expiry:
         self._leases = LeaseKeeper()
         self._is_expiring = False
         self._is_compacting = False
+        self._is_revoking = False
 
     def tick(self, gap: float) -> None:
         """So many seconds have passed since the last tick."""
@@ -44,7 +47,7 @@ class Expiry:
             self._leases.forgive(gap)
         if not self._replica.leads:
             return
-        due = self._leases.due(self._runtime.now())
+        due = [] if self._is_revoking else self._leases.due(self._runtime.now())
         if due:
             self._runtime.start_task(self._end_leases(due))
         first = self._replica.store.next_expiry_ms()
@@ -55,8 +58,26 @@ class Expiry:
             self._runtime.start_task(self._compact())
 
     async def _end_leases(self, due: list[int]) -> None:
-        await self._propose(["lease_revoke", due])
-        self._leases.settled(due, self._replica.store.leases)
+        self._is_revoking, term = True, self._replica.raft.term
+        for part in self._parts(due):
+            await self._propose(["lease_revoke", part])
+            if self._replica.raft.term != term:  # leases have their whole time again
+                return
+            self._leases.settled(part, self._replica.store.leases)
+        self._is_revoking = False
+
+    def _parts(self, leases: list[int]) -> list[list[int]]:
+        """The leases that each entry ends."""
+        parts: list[list[int]] = []
+        room = 0
+        for lease in leases:
+            if room <= 0:
+                parts.append([])
+                room = REVOKE_KEYS
+            held = self._replica.store.leases.get(lease)
+            room -= len(held.keys) if held is not None else 0
+            parts[-1].append(lease)
+        return parts
 
     async def _end_keys(self) -> None:
         self._is_expiring = True
@@ -78,7 +99,7 @@ class Expiry:
 
     def new_term(self) -> None:
         """Another leadership has begun: a new leader gives every lease its whole time again."""
-        self._is_expiring = self._is_compacting = False
+        self._is_expiring = self._is_compacting = self._is_revoking = False
         if self._replica.leads:
             leases = self._replica.store.leases.items()
             self._leases.lead(((lease, held.ttl_ms) for lease, held in leases), self._runtime.now())

@@ -9,7 +9,8 @@ import pytest
 from actors import store_client
 from actors.leader import scheduler
 from actors.local.store import StoreAccess
-from actors.replica.messages import TransferLeadership
+from actors.replica.expiry import REVOKE_KEYS
+from actors.replica.messages import Propose, TransferLeadership
 from actors.store_client import StoreClient
 from brain.locks import SEMAPHORES
 from brain.store import Item
@@ -80,3 +81,18 @@ def test_a_new_leader_places_new_units_before_it_checks_old_ones(monkeypatch: py
         world.run(2)
         stage.do("unit.start", "web@new", no_block=True)
         assert world.run_until(lambda: bool(stage.where("web@new")), 5)
+
+
+def test_leases_with_many_keys_end_in_several_entries() -> None:
+    with World(1, Faults()) as world:
+        raft = Stage(world, 1).fleet.machines[0].host.raft
+        leases = range(1, 51)
+        for lease in leases:
+            raft.ask(Propose(["lease_grant", lease, 2_000]), block=False)
+        for lease in leases:
+            puts = [["put", b"/%d/%d" % (lease, n), b"", lease] for n in range(100)]
+            raft.ask(Propose(["txn", [], puts, []]), block=False)
+        world.run(4)
+        store = raft.view.store
+        assert store.leases.keys().isdisjoint(leases)
+        assert max(len(event.changes) for event in store.events) == REVOKE_KEYS
