@@ -64,6 +64,7 @@ from .replica.messages import (
     WantSnapshot,
     Watch,
     Watching,
+    WatchProgress,
 )
 from .replica.metrics import replica_metrics
 from .replica.proposals import Proposals
@@ -370,6 +371,10 @@ class RaftPeer(Actor):
     def _on_watch(self, message: Watch) -> Watching:
         self.replica.check_quarantine()
         return self.watches.add(message)
+
+    @handles(WatchProgress)
+    def _on_watch_progress(self, message: WatchProgress) -> int:
+        return self.watches.progress(message.watch)
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:

@@ -5,16 +5,19 @@ Pure: a watch is an id and a range; the owner of the hub delivers what it return
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
-from sortedcontainers import SortedList
+from sortedcontainers import SortedDict, SortedList
 
-from .keyspace import Change, Event, StoreError, TreeNote, prefix_end
+from .keyspace import Change, Event, Keyspace, StoreError, TreeNote, prefix_end
 from .ranges import Ranges, lengths_within
 
 #: Watches one hub may hold.
 WATCHES_MAX = 100_000
+#: Slashes in the deepest directories that are indexed, such as ``/_argosy/place/MACHINE/``.
+INDEX_DEPTH = 4
 
 
 class WatchHub:
@@ -100,6 +103,43 @@ class WatchHub:
         yield from self._on_ranges(path)
         for low, high in (((path, 0), (path, float("inf"))), ((path + b"/", 0), (path + b"0", 0))):
             yield from (watch for _, watch in self._starts.irange(low, high))
+
+
+class HistoryIndex:
+    """The revisions that changed the keys of each directory, so that thousands of watches share one scan of history.
+
+    It is updated on use: writes pay nothing for it.
+    """
+
+    def __init__(self) -> None:
+        self._revisions: SortedDict[bytes, list[int]] = SortedDict()
+        self._next = 0  # the first revision that is not indexed
+        self._first = 0
+
+    def revisions(self, store: Keyspace, key: bytes, end: bytes | None, start: int) -> list[int]:
+        """The retained revisions from ``start`` on that may have changed a key of a range, in order."""
+        self._update(store)
+        above = {_directory(key, depth) for depth in range(INDEX_DEPTH + 1)}
+        within = self._revisions.irange(key, end or None, inclusive=(True, False)) if end is not None else ()
+        found: set[int] = set()
+        for directory in [*above, *within]:
+            revisions = self._revisions.get(directory, [])
+            found.update(revisions[bisect_left(revisions, max(start, store.first_revision)) :])
+        return sorted(found)
+
+    def _update(self, store: Keyspace) -> None:
+        if store.compacted - self._first > len(store.events):  # more than half of the index is outdated
+            self._revisions.clear()
+            self._next = self._first = store.first_revision
+        for event in store.events_since(max(self._next, store.first_revision)):
+            for directory in {_directory(change.key, INDEX_DEPTH) for change in event.changes}:
+                self._revisions.setdefault(directory, []).append(event.revision)
+        self._next = store.revision + 1
+
+
+def _directory(key: bytes, depth: int) -> bytes:
+    """The longest prefix of a key that ends with a slash and has at most ``depth`` of them."""
+    return key.removesuffix(key.split(b"/", depth)[-1])
 
 
 def part_of(event: Event, key: bytes, end: bytes | None) -> Event | None:

@@ -22,6 +22,7 @@ from metrics.sample import Sample
 from transport.errors import LinkLostError, RemoteError
 from transport.router import Router
 
+from ..local.lease import LEASE_S, RENEW_SHARE
 from ..replica.membership import RemovedError
 from ..replica.messages import (
     CORRUPT,
@@ -115,6 +116,8 @@ class Agent(Actor):
         self._number = self.actor_inbox.incarnation << 32
         self._status_due = 0.0
         self._voter_s = VOTER_S
+        self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
+        self._has_failed_over = False  # and the new voter has not answered yet
         self._refused_at: dict[str, float] = {}  # voters that say this machine is no agent
 
     def metrics(self) -> Iterator[Sample]:
@@ -134,11 +137,18 @@ class Agent(Actor):
 
     def _choose(self) -> None:
         """Ask any other voter from now on: a thousand agents spread over all of them."""
-        self._status_due = 0.0
+        self._status_due, self._has_failed_over = 0.0, bool(self._follows)
         others = sorted(set(self._voters.addresses) - {self._voters.asked}) or sorted(self._voters.addresses)
         if others:
             self._voters.asked = others[self._ports.rng.below(len(others))]
-        for watch in list(self._follows):  # the last voter may be cut off, and still keep them waiting
+
+    def _move_watches(self) -> None:
+        """Follow all ranges at the new voter: the last one may be cut off, and still keep them waiting.
+
+        This waits for its first answer: if all voters are overloaded, moving watches would add to the load.
+        """
+        self._has_failed_over = False
+        for watch in list(self._follows):
             self._follow(watch)
 
     async def _ask(self, message: Any, patience: float, may_repeat: bool = True) -> Any:
@@ -150,8 +160,9 @@ class Agent(Actor):
         while True:
             asked = self.now()
             left = until - asked
+            voter_s = max(self._voter_s, VOTER_S * self._lease_s / LEASE_S)
             try:
-                answer = await self._ask_voter(message, min(self._voter_s, left) if may_repeat else left)
+                answer = await self._ask_voter(message, min(voter_s, left) if may_repeat else left)
                 if may_repeat:  # other commands also wait for a new leader
                     self._voter_s = min(max(VOTER_S, SLACK * (self.now() - asked)), VOTER_S_MAX)
                 return answer
@@ -184,6 +195,8 @@ class Agent(Actor):
             was_not_sent = isinstance(error, LinkLostError) and str(error).startswith("no link")
             raise _NoAnswer(error, bool(code) or was_not_sent) from None
         self._refused_at.clear()
+        if self._has_failed_over and voter == self._voters.asked:
+            self._move_watches()
         return answer
 
     def _note_refusal(self, voter: str) -> None:
@@ -221,8 +234,14 @@ class Agent(Actor):
         command = AgentPropose(message.command, int(message.timeout * 1000))
         return await self._ask(command, message.timeout, may_repeat=False)
 
-    @handles(KeepAlive, TimeToLive)
-    async def _on_lease(self, message: KeepAlive | TimeToLive) -> Any:
+    @handles(KeepAlive)
+    async def _on_keep_alive(self, message: KeepAlive) -> dict[str, int]:
+        milliseconds: dict[str, int] = await self._ask(message, self._lease_s * RENEW_SHARE)
+        self._lease_s = max(milliseconds.values(), default=0) / 1000 or self._lease_s
+        return milliseconds
+
+    @handles(TimeToLive)
+    async def _on_time_to_live(self, message: TimeToLive) -> Any:
         return await self._ask(message, 2.0)
 
     @handles(Status)
@@ -299,7 +318,8 @@ class Agent(Actor):
                 await self.sleep(AGAIN_S)
             elif events:
                 follower.next = events[-1].revision + 1
-                if not wanted.subscriber.offer(Watched(watch, events)):
+                events = [event for event in events if event.changes]  # the others only report progress
+                if events and not wanted.subscriber.offer(Watched(watch, events)):
                     del self._follows[watch]
 
 

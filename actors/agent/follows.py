@@ -13,7 +13,7 @@ from brain.store import Event
 from kernel.actor import Timer
 from kernel.mailbox import Promise
 
-from ..replica.messages import OVERLOADED, ReplicaError, Watch
+from ..replica.messages import OVERLOADED, ReplicaError, Watch, WatchProgress
 from ..replica.watches import bytes_of
 from ..store_client import StoreClient
 from .errors import NotAllowed
@@ -27,7 +27,9 @@ WAIT_S_MAX = 30.0
 FOLLOWS_MAX = 50_000
 #: Events that are kept for an agent, and seconds after which a range that it does not ask for is dropped.
 EVENTS_MAX, UNUSED_S = 2_000, 60.0
-#: Revisions of history that are searched for one request; an agent that lacks more reads its range again.
+#: Seconds to wait for the progress of a watch.
+PROGRESS_S = 1.0
+#: Past events that are read for one request; an agent that lacks more reads its range again.
 BEHIND_MAX = 1_000
 
 
@@ -73,7 +75,7 @@ class Follows:
             self._answer(follow)
         else:
             wait = min(max(message.wait_ms, 0) / 1000, WAIT_S_MAX)
-            follow.timer = self._owner.after(wait, lambda: self._answer(follow))
+            follow.timer = self._owner.after(wait, partial(self._report_progress, key, follow))
         return promise
 
     async def _begin(self, key: tuple[str, int], follow: _Follow) -> None:
@@ -89,6 +91,23 @@ class Follows:
             self._add(key, follow, early)
         else:
             owner.unwatch(follow.watch)
+
+    async def _report_progress(self, key: tuple[str, int], follow: _Follow) -> None:
+        """Answer with an empty event, so that another voter can continue a quiet range from a recent revision."""
+        owner, watch = self._owner, follow.watch
+        try:
+            revision = await owner.ask(owner.raft_ref, WatchProgress(watch), PROGRESS_S)
+        except Exception:  # the peer is busy or starting
+            self._answer(follow)
+            return
+        await owner.events_taken()
+        if self._follows.get(key) is not follow:
+            return
+        if revision and revision >= follow.since and not follow.events:
+            follow.events.append(Event(revision, (), None))
+        self._answer(follow)
+        if watch and not revision:  # the peer dropped the watch; the next request begins another
+            self._end(key)
 
     def _add(self, key: tuple[str, int], follow: _Follow, events: list[Event]) -> None:
         follow.events += events
@@ -112,7 +131,8 @@ class Follows:
         if follow.timer is not None:
             follow.timer.cancel()
         if follow.asker is not None:
-            follow.asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
+            asker, follow.asker = follow.asker, None
+            asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
 
     def end_unused(self) -> None:
         """Drop ranges that nobody has asked for lately."""

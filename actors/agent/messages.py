@@ -41,7 +41,8 @@ class AgentFollow:
     """Ask: events of a range from a revision on, as soon as there are any.
 
     ``watch``: the agent's own number for it, since several watches may follow one range.
-    Answer: a list of ``[revision, [[key, item or None], ...]]``, empty if nothing changed in time.
+    Answer: a list of ``[revision, [[key, item or None], ...]]``.  If nothing changed in time, it is empty or
+    has one revision without changes, from which the next request continues.
     """
 
     watch: int

@@ -26,6 +26,8 @@ RESTART_S = 60.0
 #: Seconds between renewals; in general this share of the lease.
 KEEP_ALIVE_S = 0.5
 KEEP_ALIVE_SHARE = KEEP_ALIVE_S / LEASE_S
+#: Share of the lease that a renewal may take.
+RENEW_SHARE = 0.5
 #: Renewals that may be in flight: one may wait for a leader that has failed.
 KEEP_ALIVES_MAX = 4
 #: Shares of the lease after which shims stop, then kill, fenced units; the rest allows for clock drift.
@@ -60,6 +62,7 @@ class MachineLease:
         self._alive_key = key_of(ALIVE, identity.id)
         self._record = record
         self._on_change = on_change
+        self._seconds = LEASE_S  # as last granted
         self._until = 0.0
         self._renew_at = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
@@ -122,8 +125,9 @@ class MachineLease:
 
     async def _renew(self, lease: int, now: float) -> None:
         self._renewals += 1
+        self._plan_renewal(now)
         try:
-            seconds = await self._store.renew(lease)
+            seconds = await self._store.renew(lease, self._seconds * RENEW_SHARE)
         except Exception:
             return  # the next renewal is sent soon
         finally:
@@ -157,8 +161,8 @@ class MachineLease:
         """Extend the lease, counted from when the request was sent."""
         if self._outlasts_restart or (self.held and sent + seconds <= self._until):
             return  # a later request was answered first
-        self._until = sent + seconds
-        self._renew_at = sent + seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the look nearest to the share
+        self._seconds, self._until = seconds, sent + seconds
+        self._plan_renewal(sent)
         passed = self._turns.now() - sent
         if passed >= seconds * STOP_SHARE:
             return
@@ -167,6 +171,10 @@ class MachineLease:
             self.held = True
             logger.info("machine %s holds lease %x", self._name, self.id)
             self._on_change()
+
+    def _plan_renewal(self, sent: float) -> None:
+        """Renewals keep their pace without answers, too: slow voters must not get more of them."""
+        self._renew_at = sent + self._seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the look nearest to the share
 
     def _tell_shims(self, seconds: float, passed: float) -> None:
         self._ports.processes.set_lease(seconds * STOP_SHARE - passed, seconds * KILL_SHARE - passed)

@@ -58,9 +58,9 @@ class StoreAccess:
         granted = await self._commit(["lease_grant", lease, int(seconds * 1000)])
         return float(granted["ttl_ms"] / 1000)
 
-    async def renew(self, lease: int) -> float:
+    async def renew(self, lease: int, answer_s: float) -> float:
         """Renew a lease; the seconds that it lasts, 0 if it has ended."""
-        renewed = await self._turns.ask(self._peer, KeepAlive([lease]), 2.0)
+        renewed = await self._turns.ask(self._peer, KeepAlive([lease]), answer_s)
         return float(renewed.get(str(lease), 0) / 1000)
 
 

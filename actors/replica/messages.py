@@ -52,6 +52,12 @@ class Range(Struct, frozen=True):
     linearizable: bool = False
 
 
+class WatchProgress(Struct, frozen=True):
+    """Ask: the revision up to which the events of a watch were sent; 0 if it has ended."""
+
+    watch: int
+
+
 class Query(Struct, frozen=True):
     """Ask: call ``function(store)`` on this peer's state and answer what it returns."""
 
@@ -74,7 +80,7 @@ class Watch:
     #: bytes of past events delivered at a time; if there are more the answer's ``watch`` is 0, and the
     #: subscriber asks again after the last one.  0: all at once
     piece: int = 0
-    #: revisions of history that may be searched; an older start is refused as compacted.  0: all
+    #: past events that may be read; more are refused as compacted.  0: all, and those of v2 directories, too
     behind_max: int = 0
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from brain.store import Event, StoreError
-from brain.watch import WatchHub, part_of
+from brain.watch import HistoryIndex, WatchHub, part_of
 
 from .messages import Watch, Watched, Watching
 from .state import Replica
@@ -26,6 +27,7 @@ class Watches:
         """``incarnation``: of the peer; an ``Unwatch`` meant for an earlier one finds nothing."""
         self._replica = replica
         self._hub = WatchHub()
+        self._index = HistoryIndex()
         self._open: dict[int, Watch] = {}
         self._next = 1 + (incarnation << 32)
 
@@ -36,10 +38,8 @@ class Watches:
         """Watch from now on, or from a revision in the past; raises ``StoreError`` (compacted) if that is too old."""
         store = self._replica.store
         backlog: list[Event] = []
-        if message.start and message.behind_max and store.revision - message.start >= message.behind_max:
-            raise StoreError("compacted", f"revision {message.start} is more than {message.behind_max} revisions old")
         if message.start and message.start <= store.revision:
-            parts = (part_of(event, message.key, message.end) for event in store.events_since(message.start))
+            parts = (part_of(event, message.key, message.end) for event in self._history(message))
             backlog = [event for event in parts if event is not None]
         if message.piece and sum(map(bytes_of, backlog)) > message.piece:
             return self._first_piece(message, backlog)
@@ -50,6 +50,20 @@ class Watches:
         if backlog:
             self._deliver(watch, backlog)
         return Watching(watch, store.revision)
+
+    def _history(self, message: Watch) -> Iterable[Event]:
+        """Past events that may concern a watch."""
+        store = self._replica.store
+        if not message.behind_max or message.start < store.first_revision:
+            return store.events_since(message.start)
+        revisions = self._index.revisions(store, message.key, message.end, message.start)
+        if len(revisions) > message.behind_max:
+            raise StoreError("compacted", f"more than {message.behind_max} events follow revision {message.start}")
+        return [store.events_from(revision, 1)[0] for revision in revisions]
+
+    def progress(self, watch: int) -> int:
+        """The revision up to which the events of a watch were sent; 0 if it has ended."""
+        return self._replica.store.revision if watch in self._open else 0
 
     def _first_piece(self, message: Watch, backlog: list[Event]) -> Watching:
         size, count = 0, 0
@@ -67,6 +81,7 @@ class Watches:
     def clear(self) -> None:
         """End all watches: the events since are unknown, and every watcher reads its range again."""
         self._hub = WatchHub()
+        self._index = HistoryIndex()
         self._open.clear()
 
     def notify(self, events: list[Event]) -> None:

@@ -9,6 +9,7 @@ import pytest
 from brain import image, loader
 from brain.image import Image, View
 from brain.store import Store
+from brain.watch import HistoryIndex, part_of
 
 
 def change(target: Store, rng: random.Random, now: int) -> None:
@@ -109,3 +110,18 @@ def test_a_version_is_written_once_and_no_record_is_much_longer_than_a_value() -
     assert sum(map(len, records)) < 60 * len(value) * 1.02
     assert max(map(len, records)) < image.RECORD_BYTES + len(value) + 1000
     assert loaded(records) == records
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_index_of_history_misses_no_change(seed: int) -> None:
+    rng, target, index = random.Random(seed), Store(), HistoryIndex()
+    target.history_revisions = 15
+    ranges = [(b"", b""), (b"/k/1", b"/k/3"), (b"/k/y", None), (b"/k/d1/", b"/k/d10"), (b"/k/d1/f", b"")]
+    for now in range(100):
+        for _ in range(rng.choice([1, 1, 3, 40])):
+            change(target, rng, now)
+        (key, end), start = rng.choice(ranges), rng.randint(target.first_revision, target.revision + 1)
+        events = list(target.events_since(start))
+        changed = {event.revision for event in events if (part := part_of(event, key, end)) and part.changes}
+        assert changed <= set(index.revisions(target, key, end, start)) <= {event.revision for event in events}
+        assert not index.revisions(target, b"/other/", b"/other0", start)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, desk
+from actors.agent import agent, desk, follows
 from actors.agent import rights as agent_rights
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentFollow
@@ -556,3 +556,47 @@ def test_two_who_follow_one_range_from_different_revisions_do_not_disturb_each_o
         assert _asked(fleet).failovers == before
         fleet.do("unit.stop", units=["u.service"])
         assert not fleet.books.running["u.service"]
+
+
+def _requests(fleet: Fleet, kind: str) -> int:
+    return sum(m.host.system.find("desk").actor_inbox.actor.asked.get(kind, 0) for m in fleet.machines[:3])
+
+
+def test_another_voter_continues_quiet_watches_without_a_new_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Although the last event is compacted, and other keys have changed often since."""
+    monkeypatch.setattr(follows, "BEHIND_MAX", 5)
+    with World(1, Faults()) as world:
+        fleet = _fleet(world)
+        raft = fleet.machines[0].host.raft
+        for seconds in (2 * agent.FOLLOW_S, 0.5):
+            revision = raft.view.store.revision
+            for _ in range(20):
+                raft.ask(Propose(["put", b"/other/key", b""]), block=False)
+            world.run(seconds)
+        raft.ask(Propose(["compact", revision]), block=False)
+        voter, reads = _asked(fleet).asked, _requests(fleet, "AgentRange")
+        world.cut = {("a1", voter), (voter, "a1")}
+        world.run(5)
+        assert _asked(fleet).asked != voter and _requests(fleet, "AgentRange") == reads
+        _unit_on_agent(fleet)
+
+
+def test_voters_that_cannot_answer_get_no_new_watches() -> None:
+    with World(1, Faults()) as world:
+        fleet = _fleet(world)
+        world.run(1)
+        before = _requests(fleet, "AgentFollow")
+        world.cut = {(voter.name, "a1") for voter in fleet.machines[:3]}
+        world.run(8)
+        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentFollow") == before
+
+
+def test_a_watch_that_the_peer_dropped_begins_again() -> None:
+    with World(1, Faults()) as world:
+        fleet = _fleet(world)
+        world.run(1)
+        [host] = [m.host for m in fleet.machines if m.name == _asked(fleet).asked]
+        for follow in host.system.find("desk").actor_inbox.actor._follows._follows.values():
+            host.raft.actor_inbox.actor.watches.remove(follow.watch)
+        world.run(agent.FOLLOW_S)
+        _unit_on_agent(fleet)
