@@ -1,6 +1,7 @@
-"""One of three PySyncObj peers with a replicated dict, at the library's defaults.
+"""One of three peers that write to a replicated dict from their own process.
 
-usage: python -m bench.dict_child OWN OTHER...    (each HOST:PORT)
+usage: python -m bench.dict_child pysyncobj OWN OTHER...    (each HOST:PORT; the library's defaults)
+       python -m bench.dict_child argosy HOME               (the directory of a host)
 
 Reads a line of JSON, answers with one: ``{}`` for who leads, or what to load.
 """
@@ -11,12 +12,21 @@ import json
 import sys
 import threading
 import time
+from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
+from pykka import ActorRegistry
 from pysyncobj import FAIL_REASON, SyncObj  # type: ignore[import-untyped]
 from pysyncobj.batteries import ReplDict  # type: ignore[import-untyped]
 
+import cli.host
+from actors.raft_peer import RaftPeer
+from actors.replica.messages import Propose
+from cli.config import load
+
 from .lab import percentile
+from .waiting import until
 
 #: Seconds after the end for what is still in flight.
 _PATIENCE_S = 20.0
@@ -80,19 +90,49 @@ class Writes:
         self._target.set(key, self._value, callback=done)
 
 
-def main() -> None:
-    """Serve until the input ends."""
-    shared = ReplDict()
-    peer = SyncObj(sys.argv[1], sys.argv[2:], consumers=[shared])
+class StoreDict:
+    """Argosy's store with the interface of ``ReplDict``: a set is a message to this host's Raft peer."""
+
+    def __init__(self, peer: Any) -> None:
+        self._peer = peer
+
+    def set(self, key: str, value: str, callback: Callable[[object, int], None]) -> None:
+        """Write a key; the callback follows once a majority has it on disk."""
+
+        def done(result: object, error: BaseException | None) -> None:
+            callback(result, FAIL_REASON.SUCCESS if error is None else FAIL_REASON.REQUEST_DENIED)
+
+        self._peer.ask_back(Propose(["put", key.encode(), value.encode()], bounded=True), done)
+
+
+def serve(shared: Any, is_ready: Callable[[], bool], leads: Callable[[], bool]) -> None:
+    """Answer until the input ends."""
     for line in sys.stdin:
         wanted = json.loads(line)
         if wanted:
             value = "v" * wanted["value_bytes"]
             answer = Writes(shared, wanted["in_flight"], wanted["keys"], value).run(wanted["seconds"])
         else:
-            answer = {"ready": peer.isReady(), "leads": peer._isLeader()}
+            answer = {"ready": is_ready(), "leads": leads()}
         print(json.dumps(answer), flush=True)
 
 
+def _serve_store() -> None:
+    [peer] = until("the Raft peer", lambda: ActorRegistry.get_by_class(RaftPeer))
+    until("a current replica", lambda: peer.view.is_current)
+    serve(StoreDict(peer), lambda: True, lambda: peer.view.leads)
+
+
+def main(system: str, own: str, *others: str) -> int:
+    """The command."""
+    if system == "argosy":
+        threading.Thread(target=_serve_store, daemon=True).start()
+        return cli.host.run(load(str(Path(own) / "host.toml"), {}))
+    shared = ReplDict()
+    peer = SyncObj(own, others, consumers=[shared])
+    serve(shared, peer.isReady, peer._isLeader)
+    return 0
+
+
 if __name__ == "__main__":
-    main()
+    raise SystemExit(main(*sys.argv[1:]))
