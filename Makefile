@@ -72,10 +72,12 @@ check: $(INSTALLED_TEST)
 
 # What is shipped.  `pip install .` needs no compiler, and gives the same program without compiled modules.
 WHEEL := dist/.built
+# Calls between compiled modules are inlined or direct.  CFLAGS would replace Python's own flags.
+OPTIMIZE := CPPFLAGS='-flto=auto -fno-plt -fno-semantic-interposition' LDFLAGS=-Wl,-Bsymbolic-functions
 wheel: $(WHEEL)
 $(WHEEL): pyproject.toml constraints.txt $(shell find $(PACKAGES) -name '*.py') | $(INSTALLED_TEST)
 	rm -rf dist
-	HATCH_BUILD_HOOKS_ENABLE=1 $(BIN)/python -m build --no-isolation -o dist . >/dev/null
+	HATCH_BUILD_HOOKS_ENABLE=1 $(OPTIMIZE) $(BIN)/python -m build --no-isolation -o dist . >/dev/null
 	@touch $@
 
 # A package for the release of Debian or Ubuntu on which it is built.
