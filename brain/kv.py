@@ -160,12 +160,10 @@ def _check_put(store: Keyspace, key: bytes, value: bytes | None, lease: int | No
 
 
 def _write(store: Keyspace, key: bytes, value: bytes | None, lease: int | None) -> None:
-    prev = store.live.get(key)
-    if prev is not None:
-        value = prev.value if value is None else value
-        lease = prev.lease if lease is None else lease
-    assert value is not None and lease is not None, "checked before"
-    store.write(key, value, lease)
+    """Write a key that :func:`_check_put` has accepted."""
+    store.write(
+        key, store.live[key].value if value is None else value, store.live[key].lease if lease is None else lease
+    )
 
 
 def delete(store: Keyspace, key: bytes, end: bytes | None = None, outer: bool = False) -> dict[str, Any]:
@@ -216,7 +214,7 @@ _Path = tuple[bool, list[tuple[list[Any], Any]]]
 
 def _decide(store: Keyspace, compares: list[Any], success: list[Any], failure: list[Any], outer: bool) -> _Path:
     """Which branches are taken, all compared with the state before; refuses what could not be done."""
-    held = all(_compare(store, outer, *compare) for compare in compares)
+    held = all(_compare(store, outer, compare) for compare in compares)
     taken: list[tuple[list[Any], Any]] = []
     for step in success if held else failure:
         inner = None
@@ -248,9 +246,9 @@ def _step(store: Keyspace, step: list[Any], inner: Any, outer: bool) -> Any:
     return find(store, key, end, options._replace(outer=outer))
 
 
-def _compare(
-    store: Keyspace, outer: bool, key: bytes, target: str, operator: str, operand: Any, end: bytes | None = None
-) -> bool:
+def _compare(store: Keyspace, outer: bool, compare: list[Any]) -> bool:
+    key, target, operator, operand = compare[0], compare[1], compare[2], compare[3]
+    end = compare[4] if len(compare) > 4 else None
     if end is None:
         return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), target, operator, operand)
     pairs = find(store, key, end, Options(outer=outer)).items
@@ -302,11 +300,14 @@ def _covers(ranges: _Ranges, key: bytes) -> bool:
     return any(k == key if end is None else k <= key and (not end or key < end) for k, end in ranges)
 
 
+def _written_twice() -> StoreError:
+    return StoreError("duplicate_key", "a transaction may write a key only once")
+
+
 def _writes(steps: list[Any]) -> tuple[set[bytes], _Ranges]:
     """Keys put and ranges deleted by these operations and those below them."""
     puts: set[bytes] = set()
     doomed: _Ranges = [(step[1], step[2] if len(step) > 2 else None) for step in steps if step[0] == "delete"]
-    clash = StoreError("duplicate_key", "a transaction may write a key only once")
     for step in steps:
         if step[0] != "txn":
             continue
@@ -315,7 +316,7 @@ def _writes(steps: list[Any]) -> tuple[set[bytes], _Ranges]:
         for branch in (step[2], step[3]):  # only one of the two will happen
             below, deleted = _writes(branch)
             if any(key in puts or _covers(doomed, key) for key in below):
-                raise clash
+                raise _written_twice()
             either |= below
             ranges += deleted
         puts |= either
@@ -323,7 +324,7 @@ def _writes(steps: list[Any]) -> tuple[set[bytes], _Ranges]:
     for step in steps:
         if step[0] == "put":
             if step[1] in puts or _covers(doomed, step[1]):
-                raise clash
+                raise _written_twice()
             puts.add(step[1])
     return puts, doomed
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from functools import lru_cache
 from sys import intern
+
+from msgspec import Struct
 
 #: Longest unit name, in characters (fleet's limit).
 NAME_CHARS_MAX = 256
@@ -25,24 +26,20 @@ class NameError_(ValueError):
     """A unit name is not valid; the text says what is accepted."""
 
 
-@dataclass(frozen=True, slots=True)
-class UnitName:
+class UnitName(Struct, frozen=True, gc=False):
     """A parsed name: ``prefix@instance.service``, or ``.timer``."""
 
     full: str
     prefix: str
     instance: str
     suffix: str
+    #: the template that this instance comes from; empty for a plain unit
+    template: str
 
     @property
     def is_template(self) -> bool:
         """``name@.service``, from which instances are made."""
-        return self.full == f"{self.prefix}@{self.suffix}"
-
-    @property
-    def template(self) -> str:
-        """The template this instance comes from; empty for a plain unit."""
-        return f"{self.prefix}@{self.suffix}" if "@" in self.full and self.instance else ""
+        return not self.instance and "@" in self.full
 
     @property
     def stem(self) -> str:
@@ -53,7 +50,7 @@ class UnitName:
 def parse(name: str) -> UnitName:
     """Check and split a name; ``.service`` is added when there is no suffix, and is what a
     file ``NAME.container`` yields."""
-    return _parse(name.rsplit("/", 1)[-1])  # the directory has no limit, so it must stay out of the cache
+    return _parse(name.rpartition("/")[2])  # the directory has no limit, so it must stay out of the cache
 
 
 @lru_cache(PARSED_MAX)
@@ -74,7 +71,8 @@ def _parse(name: str) -> UnitName:
     prefix, at, instance = stem.partition("@")
     if not prefix or (at and "@" in instance):
         raise NameError_(f"unit {name!r}: a name is NAME.service or NAME@INSTANCE.service")
-    return UnitName(name, intern(prefix), instance, intern(suffix))  # thousands of instances have the same ones
+    template = f"{prefix}@{suffix}" if instance else ""
+    return UnitName(name, intern(prefix), instance, intern(suffix), intern(template))  # instances share these
 
 
 def expand(pattern: str) -> list[str]:

@@ -115,7 +115,7 @@ class Resources:
         return bool(self.cpu_weight) or any(map(math.isfinite, numbers))
 
 
-class UnitSpec(msgspec.Struct):
+class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 100 fields for each unit
     """Everything a unit file says, with systemd's defaults; times in seconds."""
 
     name: names.UnitName

@@ -10,6 +10,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Protocol
 
 from mypy_extensions import mypyc_attr
@@ -198,8 +199,7 @@ class Router:
             self.dead_letters += 1
             self._reply_error(sender, number, "no_member", f"machine {sender} is no member of this cluster")
             return
-        future = ref.ask(self._enveloped(sender, message, is_agent), block=False)
-        future.on_done(lambda f: self._reply(sender, number, f))
+        ref.ask_back(self._enveloped(sender, message, is_agent), partial(self._reply, sender, number))
 
     def _enveloped(self, sender: str, message: Any, is_agent: bool) -> Any:
         if is_agent:
@@ -213,11 +213,10 @@ class Router:
         yield Sample("argosy_transport_bad_frames", self.bad_frames)
         yield Sample("argosy_transport_dead_letters", self.dead_letters)
 
-    def _reply(self, sender: str, number: int, future: Future[Any]) -> None:
-        error = future.error
+    def _reply(self, sender: str, number: int, value: Any, error: BaseException | None) -> None:
         if error is None:
             try:
-                answer = encode([_REPLY, number, True, pack(future.value)])
+                answer = encode([_REPLY, number, True, pack(value)])
                 if len(answer) > FRAME_BYTES_MAX:
                     raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, this has {len(answer)}")
                 self._net.send(sender, CONTROL, answer)

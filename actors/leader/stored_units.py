@@ -20,9 +20,15 @@ _RELATED = re.compile("|".join(dependencies.RELATIONS).encode())
 
 
 @lru_cache(SHARED_MAX)
-def _record(value: bytes) -> UnitRecord:
+def unit_record(value: bytes) -> UnitRecord:
     """A decoded record, which the instances of a template share."""
     return UnitRecord.load(value)
+
+
+@lru_cache(SHARED_MAX)
+def _may_relate(value: bytes) -> bool:
+    """Whether the file in a record may name other units."""
+    return _RELATED.search(value) is not None
 
 
 def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
@@ -42,33 +48,30 @@ class StoredUnit(NamedTuple):
 
 
 class StoredUnits(Mapping[str, StoredUnit]):
-    """The units of the store, decoded when they are first asked for."""
+    """The units of the store, decoded when they are asked for."""
 
     def __init__(self, items: Mapping[bytes, Item]) -> None:
         self._items = {name_in(UNITS, key): item for key, item in items.items()}
-        self._read: dict[str, StoredUnit] = {}
         self._aliases: dict[str, str] | None = None
         self._related: set[str] | None = None  # units whose files may name others
 
     def update(self, unit: str, item: Item | None) -> bool:
         """Take over a unit's new record, or its removal (None); False if aliases may have changed: read all again."""
         before = self._items.get(unit)
-        self._read.pop(unit, None)
         if item is not None:
             self._items[unit] = item
         elif before is not None:
             del self._items[unit]
         if self._related is not None:
             self._related.discard(unit)
-            if item is not None and _RELATED.search(item.value):
+            if item is not None and _may_relate(item.value):
                 self._related.add(unit)
-        return not any(one is not None and b"Alias=" in one.value for one in (before, item))
+        had_alias = before is not None and b"Alias=" in before.value
+        return not had_alias and (item is None or b"Alias=" not in item.value)
 
     def __getitem__(self, unit: str) -> StoredUnit:
-        if unit not in self._read:
-            item = self._items[unit]
-            self._read[unit] = StoredUnit(_record(item.value), item.mod)
-        return self._read[unit]
+        item = self._items[unit]
+        return StoredUnit(unit_record(item.value), item.mod)
 
     def __contains__(self, unit: object) -> bool:
         return unit in self._items
@@ -130,14 +133,14 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def _maybe_related(self) -> set[str]:
         if self._related is None:
-            self._related = {unit for unit, item in self._items.items() if _RELATED.search(item.value)}
+            self._related = {unit for unit, item in self._items.items() if _may_relate(item.value)}
         return self._related
 
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
         named = {other for spec in self.related().values() for others in spec.related.values() for other in others}
         maybe = self._maybe_related()
-        return any(unit in named or self.source(unit) in maybe for unit in units)
+        return bool(maybe) and any(unit in named or self.source(unit) in maybe for unit in units)
 
     def related(self) -> dict[str, UnitSpec]:
         """The units whose files name other units."""
@@ -152,7 +155,8 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def guard(self, unit: str) -> list[Any]:
         """The condition that a unit has not changed since it was read."""
-        return [key_of(UNITS, unit), "mod", "=", self[unit].revision if unit in self else 0]
+        item = self._items.get(unit)
+        return [key_of(UNITS, unit), "mod", "=", item.mod if item is not None else 0]
 
     def change(self, unit: str, desired: str, again: bool) -> list[Any] | None:
         """The step that sets a unit's desired state, or None if it is set.  ``again``: as another run.

@@ -40,7 +40,7 @@ from kernel.mailbox import Promise
 from kernel.ports import Clock
 
 from ..leader.inventory import orders, placements
-from ..leader.stored_units import StoredUnits
+from ..leader.stored_units import StoredUnits, unit_record
 from ..machine import LEASE_S
 from ..replica.messages import TIMED_OUT, ReplicaError
 from ..store_client import Mirror, StoreClient
@@ -215,7 +215,8 @@ class FleetMirror:
 
     def unit(self, name: str) -> UnitRecord | None:
         """One unit as it was submitted."""
-        return self.find(UnitRecord, UNITS, name)
+        item = self.items(UNITS).get(key_of(UNITS, name))
+        return unit_record(item.value) if item is not None else None
 
     def stored_units(self) -> StoredUnits:
         """All units with their revisions and aliases; to be used at once, for it follows the store."""

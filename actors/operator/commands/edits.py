@@ -197,6 +197,8 @@ def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], v
 
     ``verb``: what happens to the named units (``start``, ``stop`` or ``restart``).
     """
+    if not known.are_related(units):
+        return want(fleet, known, units, desired, again=verb == "restart")
     specs = known.related()
     plan = dependencies.plan(verb, units, specs, known.spec)
     for unit, other in plan.requisites:
