@@ -16,6 +16,7 @@ from brain.store import Item
 from fleet.records import ALIVE, PLACES, STATES, key_of
 
 from .inventory import LOST
+from .leader_actor import Transaction
 from .losses import Losses
 from .relations import place_value
 from .view import View
@@ -27,16 +28,26 @@ class Steps:
     """Changes of the store, each group with the conditions under which it holds."""
 
     def __init__(self) -> None:
-        self._groups: list[tuple[list[Any], list[Any]]] = []
+        self._groups: list[Transaction] = []
+        self._are_independent = True
 
-    def add(self, conditions: list[Any], changes: list[Any]) -> None:
-        """Make these changes together, if all conditions hold."""
+    def add(self, conditions: list[Any], changes: list[Any], is_independent: bool = False) -> None:
+        """Make these changes together, if all conditions hold.
+
+        ``is_independent``: they are right even if other independent changes are not made.
+        """
         if changes:
             self._groups.append((conditions, changes))
+            self._are_independent = self._are_independent and is_independent
 
-    def batches(self) -> Iterator[tuple[list[Any], list[Any]]]:
+    def rounds(self) -> list[list[Transaction]]:
+        """The transactions that may be written at once; a round requires that those before it have succeeded."""
+        batches = list(self.batches())
+        return [batches] if batches and self._are_independent else [[batch] for batch in batches]
+
+    def batches(self) -> Iterator[Transaction]:
         """Conditions and changes of one transaction after the other."""
-        compares: list[Any] = []
+        compares: dict[tuple[Any, ...], Any] = {}  # each once
         changes: list[Any] = []
         written: set[bytes] = set()  # a transaction writes a key once: later changes go into the next
         for conditions, steps in self._groups:
@@ -47,17 +58,18 @@ class Steps:
                     steps[0][:2],
                 )
                 continue
-            fresh = [condition for condition in conditions if condition not in compares]
+            own = {tuple(condition): condition for condition in conditions}
+            fresh = [condition for condition in own if condition not in compares]
             most = max(len(compares) + len(fresh), len(changes) + len(steps))
             keys = {step[1] for step in steps}
             if changes and (most > TXN_OPERATIONS_MAX or keys & written):
-                yield compares, changes
-                compares, changes, written, fresh = [], [], set(), conditions
-            compares += fresh
+                yield list(compares.values()), changes
+                compares, changes, written = {}, [], set()
+            compares.update(own)
             changes += steps
             written |= keys
         if changes:
-            yield compares, changes
+            yield list(compares.values()), changes
 
 
 #: Why a unit has to leave a machine, as metrics name it.
@@ -116,7 +128,7 @@ class Pass:
             conditions.append([old, "mod", "=", view.places[lost, unit].mod])
             conditions.append([key_of(STATES, lost, unit), "version", "=", 0])
             changes += [["delete", old], *view.moved(unit, lost, machine, LOST)]
-        self.steps.add(conditions, changes)
+        self.steps.add(conditions, changes, is_independent=unit not in view.followers and unit not in view.involved)
         view.assume(unit, machine)
         self.placed += 1
 

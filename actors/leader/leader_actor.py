@@ -1,7 +1,7 @@
 """An actor that every host runs, and that acts only on the host of the Raft leader.
 
-While its host leads it mirrors the keys that it decides from.  It writes one transaction at a
-time, which the store refuses once the host's term is over.
+While its host leads it mirrors the keys that it decides from.  It decides again only when its last
+decision is written, which the store refuses once the host's term is over.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from ..store_client import Mirror, StoreClient
 
 #: Seconds to wait for a transaction.
 WRITE_S = 5.0
+#: Conditions, and the changes to make if they hold.
+Transaction = tuple[list[Any], list[Any]]
 
 
 class NotWritten(Exception):
@@ -85,18 +87,19 @@ class LeaderActor(StoreClient):
 
     async def decide(self, compares: list[Any], changes: list[Any]) -> bool:
         """Write a transaction; False if its conditions did not hold.  Raises :class:`NotWritten`."""
+        return await self.decide_all([(compares, changes)])
+
+    async def decide_all(self, transactions: list[Transaction]) -> bool:
+        """The same for transactions that do not depend on each other: they share a round trip to the quorum."""
         self._writing = True
         term = self.term
-        failure = ""
-        try:
-            result = await self.ask(
-                self.raft_ref, Propose(["txn", compares, changes, []], WRITE_S, term), WRITE_S + 1.0
-            )
-        except Exception as error:
-            failure = str(error)
+        proposals = [Propose(["txn", compares, changes, []], WRITE_S, term) for compares, changes in transactions]
+        results = await self.ask_all([(self.raft_ref, proposal) for proposal in proposals], WRITE_S + 1.0)
+        await self.events_taken()  # the next decision must see these changes
         if term != self.term:
             raise NotWritten("this host's term as leader is over")
         self._writing = False
-        if failure:
-            raise NotWritten(failure)
-        return bool(result["succeeded"])
+        for result in results:
+            if isinstance(result, BaseException):
+                raise NotWritten(str(result))
+        return all(result["succeeded"] for result in results)

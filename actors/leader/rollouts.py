@@ -44,7 +44,7 @@ from kernel.ports import Ports
 from transport.router import Router
 
 from ..operator.command import Command
-from .leader_actor import LeaderActor, NotWritten
+from .leader_actor import LeaderActor, NotWritten, Transaction
 from .stored_units import StoredUnits, new_record
 
 logger = logging.getLogger("argosy.rollouts")
@@ -57,9 +57,6 @@ CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
 FETCH_S = 10.0
 #: Images that machines are asked to fetch at once.
 FETCHES_MAX = 100
-
-#: Conditions and steps of a transaction.
-Transaction = tuple[list[Any], list[Any]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -315,11 +315,12 @@ class Scheduler(LeaderActor):
             logger.warning("units that no machine takes, %d: %s (`argosy unit why UNIT`)", len(fresh), some)
 
     async def _write(self, turn: Pass) -> None:
-        """Write the decisions, one transaction after the other; look again at what did not hold."""
-        for compares, changes in turn.steps.batches():
+        """Write the decisions, one round after the other; look again at what did not hold."""
+        rounds = turn.steps.rounds()
+        for transactions in rounds:
             pause = 0.0
             try:
-                if await self.decide(compares, changes):
+                if await self.decide_all(transactions):
                     continue
             except NotWritten as error:
                 logger.info("placements were not written: %s", error)
@@ -331,5 +332,5 @@ class Scheduler(LeaderActor):
             else:
                 self._arm()
             return
-        if self._due:
+        if rounds or self._due:
             self._arm()

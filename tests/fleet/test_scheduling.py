@@ -99,3 +99,19 @@ def test_a_rebalance_makes_one_move_at_a_time_and_skips_units_that_have_left() -
     assert changes(turn) == [("delete", "m1/a.service")]
     plan = next(step[2] for _, steps in turn.steps.batches() for step in steps if step[1] == REBALANCE)
     assert RebalancePlan.load(plan) == RebalancePlan(tuple(moves[2:]), 6, 1010.0)
+
+
+def test_placements_are_written_at_once_unless_one_depends_on_another_change() -> None:
+    stored = Stored(old="m1", **{f"new{n}": "" for n in range(200)})
+    turn = stored.begin()
+    place_missing(turn)
+    [transactions] = turn.steps.rounds()
+    assert len(transactions) == 4
+    turn.remove("old.service", "m1")
+    assert [len(transactions) for transactions in turn.steps.rounds()] == [1, 1, 1, 1]
+
+    follower = new_record("[Service]\nExecStart=/bin/a\n[X-Fleet]\nMachineOf=new0.service\n")
+    stored.put(key_of(UNITS, "follower.service"), replace(follower, desired=Desired.LAUNCHED))
+    turn = stored.begin()
+    place_missing(turn)
+    assert [len(transactions) for transactions in turn.steps.rounds()] == [1, 1, 1, 1]

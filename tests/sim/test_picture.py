@@ -119,10 +119,7 @@ def test_under_all_that_an_operator_does(compared: Compared) -> None:
     assert compared.count > 40 and not compared.differences
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_picture_that_is_read_in_slices_is_the_same(
-    compared: Compared, monkeypatch: pytest.MonkeyPatch, seed: int
-) -> None:
+def test_a_picture_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As the new leader of a large fleet reads it, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
     original, waits = Scheduler._is_ready, []
@@ -133,7 +130,8 @@ def test_a_picture_that_is_read_in_slices_is_the_same(
         return ready
 
     monkeypatch.setattr(Scheduler, "_is_ready", is_ready)
-    play(seed)
+    for seed in range(4):  # not each of them changes the leader
+        play(seed)
     assert any(waits) and not compared.differences
 
 
