@@ -26,6 +26,8 @@ logger = logging.getLogger("argosy.machine")
 WRITE_DELAY_S = 0.01
 #: Seconds until a failed read or write is repeated.
 RETRY_S = 0.2
+#: Longest pause of a claim that waits for the store: hundreds of them must not keep the host busy.
+CLAIM_PAUSE_S_MAX = 0.5
 #: Units in one write.
 UNITS_PER_WRITE = 40
 
@@ -125,12 +127,13 @@ class UnitStates:
             since=round(now, 3),
             token_hash=token_hash,
         )
-        value = state.dump()
+        value, pause = state.dump(), WRITE_DELAY_S
         for writer in (self._claims, self._store):  # the second time alone, with the revision that the state really has
             while self._may_claim(placement) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
-                await self._turns.sleep(WRITE_DELAY_S)
+                await self._turns.sleep(pause)
+                pause = min(2 * pause, CLAIM_PAUSE_S_MAX)
             if not self._may_claim(placement):
                 return False
             lease = self._lease.id

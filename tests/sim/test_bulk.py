@@ -8,6 +8,7 @@ import pytest
 
 from actors import store_client
 from actors.leader import scheduler
+from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
 from actors.local.store import StoreAccess
 from actors.replica.expiry import REVOKE_KEYS
 from actors.replica.messages import Propose, TransferLeadership
@@ -96,3 +97,19 @@ def test_leases_with_many_keys_end_in_several_entries() -> None:
         store = raft.view.store
         assert store.leases.keys().isdisjoint(leases)
         assert max(len(event.changes) for event in store.events) == REVOKE_KEYS
+
+
+def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    may_claim, looks = UnitStates._may_claim, []
+
+    def counted(states: UnitStates, placement: Any) -> bool:
+        states._revisions_known = len(looks) > 10
+        looks.append(world.now)
+        return may_claim(states, placement)
+
+    monkeypatch.setattr(UnitStates, "_may_claim", counted)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web="")
+        stage.do("unit.start", "web")
+    assert looks[10] - looks[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
