@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-from actors.machine import Machine
 from actors.unit.messages import Assign, Gone, Placement
 from fleet.records import StateRecord
 from runners.simulated import Books
+
+from .pacing import PacedMachine
 
 #: Seconds until a claim that failed is repeated.
 RETRY_S = 1.0
@@ -30,7 +31,7 @@ class _Unit:
             self._machine.end(self._name)
 
 
-class BareMachine(Machine):
+class BareMachine(PacedMachine):
     """See the module docstring."""
 
     books: ClassVar[Books]

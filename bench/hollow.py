@@ -22,6 +22,8 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
+from actors.agent.desk import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
+from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from brain import snapshot
 from brain.store import Store
 from cli import local
@@ -46,8 +48,8 @@ START_S = 180.0
 SUPERVISED_MAX = 100_000
 #: Processes that the machines are divided among, at least one for so many machines.
 MACHINES_PER_PROCESS = 1_250
-#: Machines whose heartbeats one processor can serve beside the work; with more of them, all clocks run slower.
-MACHINES_PER_PROCESSOR = 1_000
+#: Renewals of leases that one processor can serve each second beside the work; with more, all clocks run slower.
+RENEWALS_PER_PROCESSOR = 500
 #: Seconds after which a size is given up, with what it reached.
 PATIENCE_S = 1800.0
 #: Seconds between two lines that say how many machines are ready.
@@ -275,7 +277,9 @@ def _waited_s(pid: int) -> float:
 
 def slower_for(machines: int) -> float:
     """How many times slower than real the clocks have to run here."""
-    return max(1.0, machines / MACHINES_PER_PROCESSOR / (os.cpu_count() or 1))
+    lease_s = max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000)
+    renewals = machines / (lease_s * KEEP_ALIVE_SHARE)
+    return max(1.0, renewals / RENEWALS_PER_PROCESSOR / (os.cpu_count() or 1))
 
 
 def measure(

@@ -48,6 +48,7 @@ from transport.handshake import AGENT
 from transport.tcp import TcpNet
 
 from .bare_units import BareMachine
+from .pacing import PacedMachine, Pacer
 
 #: Names the files for profiles of a voter, which SIGUSR1 begins and SIGUSR2 ends; meanwhile it has half of its speed.
 PROFILE_VARIABLE = "BENCH_PROFILE"
@@ -218,9 +219,8 @@ class Machines:
         self._books = Journal(RealTime(self._loop), self._loop, journal)
         self._dispatcher, self._pool = slow_dispatcher(self._loop), PoolDispatcher("hollow")
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
-        if IS_BARE:
-            BareMachine.books = self._books
-            actors.company.Machine = BareMachine  # type: ignore[misc]  # boot_agent has no other way in
+        PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
+        actors.company.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
 
     async def start(self, first: int, end: int) -> None:
         """Start machines one after another, each when few others are without a lease."""
