@@ -13,7 +13,7 @@ unit has ended; the state of a lost machine ends with its lease.
 from __future__ import annotations
 
 import logging
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, ClassVar, get_args
@@ -67,6 +67,8 @@ REFUSED_LOGGED_MAX = 10
 RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 #: Units that one pass looks at; the next one takes the others, after the host has served whoever waits.
 PASS_UNITS_MAX = 500
+#: New placements whose machines may have yet to report before the next pass waits, and seconds that each counts.
+UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
 #: Keys that a new leader reads at a time: all of a large fleet would take longer than the election timeout.
 READ_KEYS_MAX = 5_000
 #: One pass tries units again that found no machine: so many times machines, within these bounds.
@@ -99,6 +101,7 @@ class Scheduler(LeaderActor):
         self._losses = Losses()
         self._due = Backlog()
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
+        self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
         self._waiting: set[str] = set()  # units to look at again when time has passed
         self._is_pending = False  # another pass is due when time has passed
         self._machines_changed = False  # global units may belong elsewhere
@@ -159,12 +162,15 @@ class Scheduler(LeaderActor):
             self._room_changed = True
         if item is not None and key.startswith(PLACES):
             self._just_placed.update(touched or ())
+            if before is None:
+                self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
         else:
             self._due.add(touched or ())
         self._arm()
 
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
+        self._unconfirmed.pop(unit, None)
         if item is None or self._is_draining or unit in self._involved:
             self._room_changed = self._room_changed or item is None
             self._due.add([unit])
@@ -200,7 +206,7 @@ class Scheduler(LeaderActor):
                     self._arm()
                     return
         self._armed = False
-        if was_ready and self._is_ready():
+        if was_ready and self._is_ready() and not self._is_ahead():
             await self._write(self._decide(silent))
         elif self.may_decide:
             self._arm()
@@ -213,6 +219,13 @@ class Scheduler(LeaderActor):
             is_large = len(self.items(UNITS)) + len(self.items(PLACES)) > READ_KEYS_MAX
             self._view, self._is_view_new = View(self.items, self._spec, self._ports.clock.wall(), is_large), True
         return self._view.read_more(READ_KEYS_MAX)
+
+    def _is_ahead(self) -> bool:
+        """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
+        unconfirmed, oldest = self._unconfirmed, self.now() - UNCONFIRMED_S
+        while unconfirmed and next(iter(unconfirmed.values())) < oldest:
+            unconfirmed.popitem(last=False)
+        return len(unconfirmed) >= UNCONFIRMED_MAX
 
     def _decide(self, silent: set[int]) -> Pass:
         view = self._look()

@@ -10,11 +10,13 @@ from actors import store_client
 from actors.leader import scheduler
 from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
 from actors.local.store import StoreAccess
+from actors.machine import Machine
 from actors.replica.expiry import REVOKE_KEYS
 from actors.replica.messages import Propose, TransferLeadership
 from actors.store_client import StoreClient
 from brain.locks import SEMAPHORES
-from brain.store import Item
+from brain.store import Item, prefix_end
+from fleet.records import PLACES
 from kernel.sim import Faults, World
 
 from .stage import Stage
@@ -113,3 +115,22 @@ def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch:
         stage.put(web="")
         stage.do("unit.start", "web")
     assert looks[10] - looks[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
+
+
+def test_the_scheduler_waits_for_machines_that_are_behind_but_not_for_good(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 2)
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 4)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web_="")
+        store = stage.fleet.machines[0].host.raft.view.store
+        began = world.now
+        stage.do("unit.start", "web@{1..12}")
+        assert world.now - began < scheduler.UNCONFIRMED_S
+
+        monkeypatch.setattr(Machine, "_supervise", lambda machine, unit: None)
+        stage.do("unit.start", "web@{13..24}", no_block=True)
+        world.run(scheduler.UNCONFIRMED_S / 2)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 12 + 4
+        world.run(3 * scheduler.UNCONFIRMED_S)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 24
