@@ -9,8 +9,9 @@ import pytest
 from actors.operator.command import Command
 from actors.operator.commands import units
 from actors.operator.commands.edits import EDIT_BATCH, want_with_others
+from actors.operator.fleet_mirror import FleetMirror
 from actors.replica.messages import Propose
-from fleet.records import ORDERS, UNITS, Orders
+from fleet.records import ORDERS, UNITS, MachineRecord, Orders
 from kernel.errors import Missing
 from kernel.sim import Faults, World
 
@@ -94,3 +95,20 @@ def test_a_command_that_waits_for_many_units_leaves_time_for_others(monkeypatch:
             host.raft.ask(Propose(["put", ORDERS + b"m9", Orders({"n": str(number)}).dump()]), block=False)
             world.run(0.02)
         assert 4 <= len(looks) <= 25
+
+
+def test_a_list_of_machines_reads_their_records_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reading all of them for each row would block a voter with thousands of agents for longer than a lease."""
+    reads, read = [], FleetMirror.machines
+
+    def counted(fleet: FleetMirror) -> dict[str, MachineRecord]:
+        reads.append(fleet.here)
+        return read(fleet)
+
+    with World(1, Faults()) as world:
+        fleet = Fleet(1, 3, world)
+        fleet.start()
+        world.run(5)
+        monkeypatch.setattr(FleetMirror, "machines", counted)
+        assert len(fleet.do("machine.list")) == 3
+    assert len(reads) == 1

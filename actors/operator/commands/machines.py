@@ -12,7 +12,19 @@ from msgspec.structs import asdict, replace
 from brain.store import Item, prefix_end
 from fleet import placement
 from fleet.placement import Placements
-from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, Drain, Orders, key_of, name_in
+from fleet.records import (
+    AGENTS,
+    LOCKS,
+    MACHINES,
+    ORDERS,
+    REMOVED,
+    UPDATES,
+    Drain,
+    MachineRecord,
+    Orders,
+    key_of,
+    name_in,
+)
 from fleet.spec import UnitSpec
 from kernel.errors import BadRequest, Failed
 from transport.ca import CERTIFICATE_DAYS
@@ -81,12 +93,12 @@ async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
     units = Counter(machine for places in fleet.places().values() for machine in places)
-    found = [_row(fleet, machine, machine in voters, units[machine]) for machine in fleet.machines()]
+    records = fleet.machines()
+    found = [_row(fleet, machine, record, machine in voters, units[machine]) for machine, record in records.items()]
     return sorted(found, key=lambda row: row.name)
 
 
-def _row(fleet: FleetMirror, machine: str, is_voter: bool | UnsetType, units: int) -> MachineRow:
-    record = fleet.machines()[machine]
+def _row(fleet: FleetMirror, machine: str, record: MachineRecord, is_voter: bool | UnsetType, units: int) -> MachineRow:
     return MachineRow(
         id=machine,
         name=record.name,
@@ -126,7 +138,7 @@ def show(call: Call, args: MachineArguments) -> MachineDetails:
     running = sorted(unit for unit, places in fleet.places().items() if machine in places)
     cpus, memory = fleet.placements().reserved(machine)
     details = MachineDetails(
-        **asdict(_row(fleet, machine, UNSET, len(running))),
+        **asdict(_row(fleet, machine, record, UNSET, len(running))),
         architecture=record.architecture,
         systemd=record.systemd,
         supervisor=record.supervisor,
