@@ -35,6 +35,8 @@ Commands: TypeAlias = Mapping[str, Definition[Any]]
 AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks")
 #: What somebody without a certificate may ask for.
 GUESTS_VERBS = ("authority", "join")
+#: The groups of commands that answer from the mirrors.
+MIRRORED_VERBS = ("unit.", "machine.", "volume.")
 #: Seconds between two checks of what commands wait for; changes are checked sooner.
 CHECK_WAITS_S = 0.25
 
@@ -135,6 +137,7 @@ class Control(StoreClient):
     async def _carry_out(self, who: Principal, command: Command) -> Any:
         """Carry out a command from outside as far as the caller's role allows, and log it if it changes something."""
         definition, arguments = self._read(command)
+        await self._wait_for_mirrors(command)
         right = definition.required(arguments)
         with _names_checked():
             rights.check(who.access, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
@@ -150,7 +153,13 @@ class Control(StoreClient):
     @handles(Command)
     async def _on_command(self, command: Command) -> Any:
         """Carry out a command of another host, or of an actor here."""
-        return await self._run(Call(self, self.host, self.fleet), *self._read(command))
+        definition, arguments = self._read(command)
+        await self._wait_for_mirrors(command)
+        return await self._run(Call(self, self.host, self.fleet), definition, arguments)
+
+    async def _wait_for_mirrors(self, command: Command) -> None:
+        if command.verb.startswith(MIRRORED_VERBS):
+            await self.fleet.wait_until_ready()
 
     def _read(self, command: Command) -> tuple[Definition[Any], Arguments]:
         definition = self._commands.get(command.verb)

@@ -42,7 +42,7 @@ from kernel.ports import Clock
 from ..leader.inventory import orders, placements
 from ..leader.stored_units import StoredUnits, unit_record
 from ..machine import LEASE_S
-from ..replica.messages import TIMED_OUT, ReplicaError
+from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ..store_client import Mirror, StoreClient
 from ..unit_keys import UnitKeys
 
@@ -53,6 +53,8 @@ RECORDS_MAX = 200_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
+#: Seconds that a command waits for the mirrors of a host that has just started.
+MIRRORS_WAIT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +172,20 @@ class FleetMirror:
     def is_ready(self, prefix: bytes) -> bool:
         """Whether the mirror of a prefix has been read."""
         return prefix in self._mirrors and self._mirrors[prefix].ready
+
+    async def wait_until_ready(self) -> None:
+        """Wait until every mirror has been read; an unread one looks like an empty fleet."""
+
+        def all_ready() -> bool | None:
+            return all(mirror.ready for mirror in self._mirrors.values()) or None
+
+        if all_ready():
+            return
+        why_not = "this host has not read the units and machines since it started, which takes a quorum; try again"
+        try:
+            await self.until(all_ready, MIRRORS_WAIT_S, lambda: why_not)
+        except ReplicaError:  # unlike a timeout, this tells the caller that nothing was done
+            raise ReplicaError(NO_LEADER, why_not) from None
 
     def revision(self, prefix: bytes) -> int:
         """The revision up to which the mirror of a prefix is known to be complete."""

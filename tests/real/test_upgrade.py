@@ -78,7 +78,7 @@ class MixedCluster(Cluster):
         def versions() -> dict[str, str]:
             return {row["name"]: row["version"] for row in self.ask("machine.list")}
 
-        wait_until(f"{machine} to run version {version}", lambda: versions().get(machine) == version)
+        wait_until(f"{machine} to run version {version}", lambda: versions()[machine] == version)
         self.await_whole()
 
     def lead(self, machine: str) -> None:

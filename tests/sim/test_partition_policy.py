@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from actors.machine import LEASE_S
+from actors.operator.command import Command
+from actors.operator.fleet_mirror import MIRRORS_WAIT_S
 from actors.replica.messages import Propose
 from actors.store_client import to_json
 from fleet.records import UNITS
@@ -109,3 +111,21 @@ def test_what_a_timer_starts_is_exclusive(stage: Stage) -> None:
     stage.do("unit.restart", "report")
     _lose_quorum(stage)
     stage.wait(lambda: not stage.running())
+
+
+@pytest.mark.parametrize("verb", ["machine.list", "unit.list"])
+def test_a_restarted_host_does_not_list_an_empty_fleet(stage: Stage, verb: str) -> None:
+    """It refuses until it has read the store, which takes a quorum. The status of the cluster needs none."""
+    stage.put(web="")
+    known = _rows(stage, verb).keys()
+    _lose_quorum(stage)
+    alone = stage.machine("m1")
+    alone.crash(power=False)
+    alone.start()
+    stage.world.run(1)
+    refused = alone.host.control.ask(Command(verb, {}), block=False)
+    stage.world.run(2 * MIRRORS_WAIT_S)
+    assert "has not read the units and machines" in str(refused.error)
+    assert stage.fleet.do("cluster.status")["leader"] == ""
+    _regain_quorum(stage)
+    assert _rows(stage, verb).keys() == known
