@@ -38,6 +38,8 @@ logger = logging.getLogger("argosy.machine")
 ENGINE_LOOK_S = 5.0
 #: Seconds between two searches for containers that belong to no unit.
 SWEEP_S = 30.0
+#: Seconds until a sweep that could not read the store is repeated.
+SWEEP_AGAIN_S = 2.0
 #: Sub-states of units that metrics show even while no unit is in them.
 SUBS_SHOWN = ("running", "exited", "dead", "failed", "auto-restart", "start", "start-pre", "stop-sigterm")
 #: Seconds between checks whether a unit that was placed here again can get a new supervisor.
@@ -188,7 +190,8 @@ class Machine(StoreClient):
             places = await self._store.list(self._places)
             states = await self._store.list(key_of(STATES, self._identity.id) + b"/")
         except Exception:
-            self._swept = False  # tried again when the lease is acquired or the placements are listed again
+            self._swept = False
+            self.after(SWEEP_AGAIN_S, self._sweep)
             return
         placed = {name_in(self._places, key) for key in places} | set(self._placements)
         containers = self._ports.containers

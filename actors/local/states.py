@@ -2,7 +2,8 @@
 
 All of it is bound to the machine's lease.  Each write of a state has the condition that the state
 is still the one written last: a write that was left behind, by an earlier life or on its way
-through a voter that fell silent, does nothing.
+through a voter that fell silent, does nothing.  A state and its announcements change in one
+transaction, so the stored states always show which announcements exist.
 """
 
 from __future__ import annotations
@@ -30,6 +31,11 @@ RETRY_S = 0.2
 CLAIM_PAUSE_S_MAX = 0.5
 #: Units in one write.
 UNITS_PER_WRITE = 40
+
+
+def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[list[Any]]:
+    """The operations of a transaction; None deletes a key."""
+    return [["delete", key] if value is None else put(key, value, lease) for key, value in changes.items()]
 
 
 class UnitStates:
@@ -94,12 +100,8 @@ class UnitStates:
 
     def recall(self, stored: dict[bytes, Item]) -> None:
         """Take back what an earlier life said of units that are gone."""
-        for key, item in stored.items():
+        for key in stored:
             unit = name_in(self._prefix, key)
-            for name, value in StateRecord.load(item.value).announce.items():
-                self._announced.setdefault(unit, set()).add(name.encode())
-                is_current = item.lease == self._lease.id
-                self._written.setdefault(name.encode(), value.encode() if is_current else b"")
             if unit not in self._supervised:
                 self.touch(unit)
 
@@ -138,9 +140,10 @@ class UnitStates:
                 return False
             lease = self._lease.id
             is_placed = [self._places + unit.encode(), "create", "=", placement.fence]
+            changes = {**self._withdrawals(unit, {}), key: value}
             self._claiming.add(unit)
             try:
-                revision = await writer.write([put(key, value, lease)], [is_placed, self._unmodified(key)])
+                revision = await writer.write(_steps(changes, lease), [is_placed, self._unmodified(key)])
             except Exception:
                 self._read_revisions()
                 raise
@@ -148,7 +151,8 @@ class UnitStates:
                 self._claiming.discard(unit)
                 self._schedule_write()
             if revision:
-                self._written[key], self._revisions[key] = value, revision
+                self._announced.pop(unit, None)
+                self._note_written(changes, revision)
                 return self._lease.held and self._lease.id == lease
             self._read_revisions()
         return False
@@ -184,25 +188,25 @@ class UnitStates:
             await self._turns.sleep(RETRY_S)
         self._reading = False
         self._revisions = {key: item.mod for key, item in found.items()}
-        for key in [key for key in self._written if key.startswith(self._prefix) and key not in found]:
-            del self._written[key]
-        for key, item in found.items():
-            if item.lease == lease:
-                self._written[key] = item.value
-            else:
-                self._take_over(key, item)
+        self._written, self._announced = {}, {}
+        for key, item in sorted(found.items()):
+            self._note_stored(key, item, item.lease == lease)
         self._revisions_known = True
         self._schedule_write()
 
-    def _take_over(self, key: bytes, item: Item) -> None:
-        """A state is bound to an earlier lease: write it again.
+    def _note_stored(self, key: bytes, item: Item, is_current: bool) -> None:
+        """Note a stored state and its announcements; ``is_current``: they are bound to the current lease.
 
         What the host process before a restart said holds until the unit's supervisor speaks.
         """
-        self._written[key] = b""
-        unit = name_in(self._prefix, key)
-        if self._lease.resumes and unit in self._supervised and unit not in self._states:
-            self._states[unit] = StateRecord.load(item.value)
+        unit, state = name_in(self._prefix, key), StateRecord.load(item.value)
+        self._written[key] = item.value if is_current else b""
+        for name, value in state.announce.items():
+            if name.encode() not in self._written:  # of two units, the first by name has the key
+                self._announced.setdefault(unit, set()).add(name.encode())
+                self._written[name.encode()] = value.encode() if is_current else b""
+        if not is_current and self._lease.resumes and unit in self._supervised and unit not in self._states:
+            self._states[unit] = state
             self._changed[unit] = None
 
     # -- writing --------------------------------------------------------------------------------
@@ -229,8 +233,7 @@ class UnitStates:
                 self._schedule_write()
             return
         self._in_write = frozenset(units)
-        lease = self._lease.id
-        steps = [["delete", key] if value is None else put(key, value, lease) for key, value in changes.items()]
+        steps = _steps(changes, self._lease.id)
         error: Exception | None = None
         try:
             revision = await self._store.write(steps, [self._unmodified(self._key(unit)) for unit in units])
@@ -280,11 +283,14 @@ class UnitStates:
                 found[name.encode()] = value.encode()
         return found
 
+    def _withdrawals(self, unit: str, kept: Collection[bytes]) -> dict[bytes, bytes | None]:
+        """Changes that delete the stored announcements of a unit, except those in ``kept``."""
+        return {key: None for key in sorted(self._announced.get(unit, ())) if key not in kept and key in self._written}
+
     def _changes_of(self, unit: str, announcements: dict[bytes, bytes]) -> dict[bytes, bytes | None]:
         """Values by key that make the store say what is true of a unit; None deletes the key."""
         state = self._states.get(unit)
-        former = sorted(self._announced.get(unit, set()) - set(announcements))
-        changes: dict[bytes, bytes | None] = {key: None for key in former if key in self._written}
+        changes = self._withdrawals(unit, announcements)
         if state is None:
             return {**changes, self._key(unit): None}
         wanted = {self._key(unit): state.dump(), **announcements}

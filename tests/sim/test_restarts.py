@@ -9,6 +9,9 @@ import pytest
 from actors.local.lease import LEASE_S, RESTART_S
 from actors.local.states import UnitStates
 from actors.local.store import StoreAccess
+from actors.machine import Machine
+from brain.store import Item
+from fleet.records import PLACES
 from kernel.actor import AskTimeout
 from kernel.sim import Faults, World
 
@@ -135,3 +138,67 @@ def test_a_machine_without_a_vote_keeps_its_units_over_a_planned_restart() -> No
             world.run(LEASE_S)
         world.run(RESTART_S)
         assert (stage.running(), stage.fleet.books.starts, _announced(stage)) == (set(names), 3, 3)
+
+
+def _announce_on_m3(world: World) -> Stage:
+    stage = Stage(world, 6)
+    stage.put(web="[X-Fleet]\nMachineID=m3\n[X-Argosy]\nPort=http\nAnnounce=/services/%p")
+    stage.do("unit.start", "web")
+    assert world.run_until(lambda: _announced(stage) == 1, 5)
+    return stage
+
+
+def test_a_unit_that_stops_right_after_a_restart_of_its_host_is_withdrawn(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its state is overwritten before the host looks for units that are gone."""
+    sweep = Machine._sweep
+
+    async def late(machine: Machine) -> None:
+        await machine.sleep(5.0)
+        await sweep(machine)
+
+    with World(6, Faults()) as world:
+        stage = _announce_on_m3(world)
+        monkeypatch.setattr(Machine, "_sweep", late)
+        stage.machine("m3").crash(power=False)
+        stage.machine("m3").start()
+        stage.do("unit.stop", "web", no_block=True)
+        assert world.run_until(lambda: not _announced(stage), 20)
+
+
+def test_an_announcement_whose_write_got_no_answer_is_withdrawn(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The write succeeds, and the unit ends before the machine knows that."""
+    write = StoreAccess.write
+
+    async def unanswered(store: StoreAccess, steps: list[Any], conditions: Any = None) -> int:
+        revision = await write(store, steps, conditions)
+        if any(step[0] == "put" and step[1].startswith(b"/services/") for step in steps):
+            stage.end("web")
+            raise AskTimeout("no answer")
+        return revision
+
+    with World(6, Faults()) as world:
+        stage = Stage(world, 6)
+        stage.put(web="[X-Argosy]\nPort=http\nAnnounce=/services/%p")
+        monkeypatch.setattr(StoreAccess, "write", unanswered)
+        stage.do("unit.start", "web", no_block=True)
+        assert world.run_until(lambda: _announced(stage) == 1, 5)
+        assert world.run_until(lambda: not _announced(stage), 5)
+
+
+def test_a_restarted_host_ends_a_destroyed_unit_though_its_first_read_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The host keeps its lease, so nothing else makes it read its placements again."""
+    read, failed = StoreAccess.list, []
+
+    async def fail_once(store: StoreAccess, prefix: bytes) -> dict[bytes, Item]:
+        if not failed and prefix.startswith(PLACES):
+            failed.append(prefix)
+            raise AskTimeout("no answer")
+        return await read(store, prefix)
+
+    with World(6, Faults()) as world:
+        stage = _announce_on_m3(world)
+        stage.machine("m3").crash(power=False)
+        stage.do("unit.destroy", "web", no_block=True)
+        monkeypatch.setattr(StoreAccess, "list", fail_once)
+        stage.machine("m3").start()
+        assert world.run_until(lambda: failed and not stage.running() and not _announced(stage), 20)
