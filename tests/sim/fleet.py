@@ -21,7 +21,7 @@ from actors.replica.state import PeerSettings
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
-from fleet.records import AGENTS
+from fleet.records import AGENTS, STATES, StateRecord
 from kernel.ports import Ports
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.simulated import Books, SimContainers, SimProcesses, Workloads
@@ -318,6 +318,7 @@ def play(
             world.run(0.3 + world.random.random() * 4)
         _heal(fleet)
         _await_settled(fleet)
+        _check_announcements(fleet)
         moves = fleet.books.starts - len(names)
         return Outcome(world.trace, world.steps, fleet.books.starts, moves)
 
@@ -415,6 +416,16 @@ def _await_settled(fleet: Fleet) -> None:
     homes = [m for u, where in fleet.books.running.items() if u.startswith("apart@") for m in where]
     if len(set(homes)) != len(homes):
         raise FleetFailure(fleet.report(f"units that conflict are on one machine: {homes}"))
+
+
+def _check_announcements(fleet: Fleet) -> None:
+    """The store has the announcements that the states of units name, and no others."""
+    live = fleet.machines[0].host.raft.view.store.live
+    states = [StateRecord.load(item.value) for key, item in live.items() if key.startswith(STATES)]
+    named = {name: address for state in states for name, address in state.announce.items()}
+    stored = {key.decode(): item.value.decode() for key, item in live.items() if key.startswith(b"/services/")}
+    if stored != named:
+        raise FleetFailure(fleet.report(f"the store announces {stored}, the states of units {named}"))
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
