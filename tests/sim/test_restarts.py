@@ -65,7 +65,7 @@ def test_a_stopped_unit_is_not_announced_though_the_first_write_fails(monkeypatc
         assert world.run_until(lambda: _announced(stage) == 1, 5)
         monkeypatch.setattr(StoreAccess, "write", fail_once)
         stage.do("unit.stop", "web")
-        assert world.run_until(lambda: failed and not _announced(stage), 3)
+        assert world.run_until(lambda: bool(failed) and not _announced(stage), 3)
 
 
 @pytest.mark.parametrize("restarts", [9, pytest.param(200, marks=pytest.mark.thorough)])
@@ -201,4 +201,4 @@ def test_a_restarted_host_ends_a_destroyed_unit_though_its_first_read_fails(monk
         stage.do("unit.destroy", "web", no_block=True)
         monkeypatch.setattr(StoreAccess, "list", fail_once)
         stage.machine("m3").start()
-        assert world.run_until(lambda: failed and not stage.running() and not _announced(stage), 20)
+        assert world.run_until(lambda: bool(failed) and not stage.running() and not _announced(stage), 20)
