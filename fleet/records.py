@@ -310,6 +310,8 @@ class MachineRecord(Record, frozen=True):
     engine_version: str | None = None  # empty while no engine answers; None: its Argosy does not say
     system: str = ""  # the hash of the running system image; empty on a machine without one
     system_damaged: bool = False  # a block of it does not match that hash
+    problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
+    cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
 
 
 class AliveRecord(Record, frozen=True):

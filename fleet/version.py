@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable
 
 #: Of this package, in each machine's record.  A release has a name of its own, which its operators choose.
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 #: What machines have whose records do not say it.
 UNNAMED = "0.1.0"
 #: The first version that can decrypt secrets.
