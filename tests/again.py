@@ -8,6 +8,7 @@ outputs are in the log.
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -36,15 +37,19 @@ def repeatable(names: list[str]) -> bool:
     )
 
 
+def repeat(names: list[str], root: Path = ROOT) -> int:
+    """Run tests one after the other; returns the exit status.  As in CI, one that is skipped has failed."""
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *names]
+    return subprocess.run(command, cwd=root, env={**os.environ, "CI": "true"}, check=False).returncode
+
+
 def main() -> int:
-    """Run them one after the other; returns the exit status."""
+    """Repeat what failed, if a second run may decide; returns the exit status."""
     names = failed_tests(LAST_FAILED.read_text()) if LAST_FAILED.exists() else []
     if not repeatable(names):
         return 1
     print(f"\nrepeating alone what failed: {' '.join(names)}\n", flush=True)
-    status = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *names], cwd=ROOT, check=False
-    ).returncode
+    status = repeat(names)
     if status == 0:
         print("\nflaky: failed once, passed alone; mend next:", *names, sep="\n  ", flush=True)
     return status

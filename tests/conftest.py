@@ -1,11 +1,17 @@
-"""How tests are spread over parallel workers."""
+"""How tests are spread over parallel workers, and what a skip means."""
 
 from __future__ import annotations
 
 import pytest
 
+from . import skips
+
 #: Directories whose tests start real processes.  They mostly wait, so they begin first.
 REAL = ("real", "judges", "deploy")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(skips)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

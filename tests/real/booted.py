@@ -81,6 +81,6 @@ class Booted(Systemd):
         return tuple(dict.fromkeys((str(ROOT), sys.base_prefix, sys.prefix)))
 
     def run(self, *command: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        """Run a program there, in this tree."""
-        variables = ("PATH=/usr/bin:/usr/sbin", "PYTHONDONTWRITEBYTECODE=1", "LANG=C.UTF-8", f"{_MARK}=1")
+        """Run a program there, in this tree.  Nobody would see that a test is skipped there, so it fails, as in CI."""
+        variables = ("PATH=/usr/bin:/usr/sbin", "PYTHONDONTWRITEBYTECODE=1", "LANG=C.UTF-8", "CI=true", f"{_MARK}=1")
         return self.enter("env", "-i", "-C", str(ROOT), *variables, *command, timeout=timeout)

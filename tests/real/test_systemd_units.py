@@ -15,13 +15,11 @@ from pathlib import Path
 import pytest
 
 from ..waiting import wait_until
-from .booted import ROOT, Booted, is_booted, missing
+from .booted import ROOT, Booted, missing
 from .cluster import Cluster, alive, running
 
-if os.environ.get("CI") and missing().startswith("apt-get"):
-    pytest.fail(missing())
-there = pytest.mark.skipif(not is_booted(), reason="runs on the machine that the last test boots")
-here = pytest.mark.skipif(is_booted() or bool(missing()), reason=missing() or "runs on the machine that boots another")
+there = pytest.mark.in_booted_machine
+here = pytest.mark.skipif(bool(missing()), reason=missing())
 
 SLEEPS = "[Service]\nExecStart=/bin/sleep 1000\n"
 
@@ -183,7 +181,7 @@ def run_there(booted: Booted, *words: str) -> None:
 
 @here
 def test_the_tests_of_this_file_pass_where_systemd_runs_units(booted: Booted) -> None:
-    run_there(booted, str(Path(__file__).relative_to(ROOT)))
+    run_there(booted, "-m", there.name, str(Path(__file__).relative_to(ROOT)))
 
 
 @here
