@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Self
 
 from fleet.invitation import Command, Invitation, install_command, transport_address
+from kernel.host_port import split_host_port
 from transport import tls
 from transport.local import MACHINE_SOCKET
 
@@ -159,9 +160,8 @@ def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
 
 def _is_reachable(address: str) -> bool:
     """Whether ``HOST:PORT`` accepts a connection from this machine."""
-    host, _, port = address.rpartition(":")
     try:
-        socket.create_connection((host.strip("[]"), int(port)), _CONNECT_S).close()
+        socket.create_connection(split_host_port(address), _CONNECT_S).close()
     except OSError:
         return False
     return True

@@ -25,6 +25,7 @@ from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_
 from brain.kv import HISTORY_AGE_MS_MIN
 from brain.raft import Settings
 from gateway.door import ETCD_VERSION
+from kernel.host_port import host_of, is_loopback, join_host_port
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 
@@ -101,7 +102,7 @@ def address_of(flag: str, url: str) -> str:
     if parts.scheme != "http" or not parts.hostname or port is None:
         raise HostError(f"--{flag}: {url!r} is not http://HOST:PORT")
     host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname
-    return f"{host}:{port}"
+    return join_host_port(host, port)
 
 
 def _digest(*parts: str) -> str:
@@ -231,7 +232,7 @@ def main() -> None:
     try:
         own = address_of("initial-advertise-peer-urls", flags.initial_advertise_peer_urls or flags.listen_peer_urls)
         listen = address_of("listen-peer-urls", flags.listen_peer_urls)
-        if not listen.startswith("127."):
+        if not is_loopback(host_of(listen)):
             raise HostError(
                 f"--listen-peer-urls: {listen} is not on loopback, and these peers have no TLS; "
                 "'argosy start' makes a cluster over a network, with certificates"

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from fleet.invitation import Invitation
+from kernel.host_port import host_of, is_loopback
 
 from .config import parse_metadata
 from .session import FAILED, USAGE, Session, die
@@ -66,6 +67,6 @@ def invite(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> I
 def invite_from_afar(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
     """The same as :func:`invite` for another machine, which must be able to reach the voters."""
     invitation = invite(session, role, ttl, metadata)
-    if all(address.startswith(("127.", "[::1]", "localhost:")) for address in invitation.members):
+    if all(is_loopback(host_of(address)) for address in invitation.members):
         die(f"no other machine can reach the cluster at {', '.join(invitation.members)}: see --transport", FAILED)
     return invitation

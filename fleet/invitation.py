@@ -6,6 +6,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from kernel.host_port import join_host_port
+
 #: Where the Debian package has the settings of a host.
 SETTINGS = "/etc/argosy/host.toml"
 #: The WireGuard interface of a machine that reaches the cluster through a tunnel.
@@ -57,7 +59,7 @@ class Invitation:
 
 def transport_address(host: str) -> str:
     """A name, an address or an interface with the default port."""
-    return f"[{host}]:7001" if ":" in host else f"{host}:7001"
+    return join_host_port(host, 7001)
 
 
 def _quoted(text: str) -> str:

@@ -15,7 +15,7 @@ DEFAULT_REGISTRY = "docker.io"
 #: In place of a user or group: the one that the unit runs as.
 UNITS_OWN = -1
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}\Z")
-_REGISTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}(:[0-9]{1,5})?\Z")
+_REGISTRY = re.compile(r"([A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?\Z")
 _LOGIN = "registry/"
 
 
@@ -41,7 +41,7 @@ def check_name(name: str) -> str:
 def login_of(registry: str) -> str:
     """The name under which the login of a registry is stored; no other secret can have it."""
     if not _REGISTRY.match(registry):
-        raise ValueError(f"registry {registry!r}: HOST or HOST:PORT")
+        raise ValueError(f"registry {registry!r}: HOST or HOST:PORT, with an IPv6 address in brackets")
     return _LOGIN + registry
 
 

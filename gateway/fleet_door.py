@@ -16,6 +16,7 @@ from urllib.parse import parse_qsl, unquote
 from actors.operator.command import Command
 from fleet import names, syntax
 from kernel.errors import outcome_of
+from kernel.host_port import host_of
 from kernel.task import Task, Wait
 
 from .access_token import signed, token_of
@@ -203,11 +204,7 @@ class FleetRequest:
         return self._page(
             "machines",
             [
-                {
-                    "id": row["id"],
-                    "primaryIP": row["address"].rpartition(":")[0].strip("[]"),
-                    "metadata": row["metadata"],
-                }
+                {"id": row["id"], "primaryIP": host_of(row["address"]), "metadata": row["metadata"]}
                 for row in machines
                 if row["state"] != "lost"
             ],

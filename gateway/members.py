@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from actors.replica.messages import ChangeConfig, ReplicaStatus
 from kernel.errors import Grpc
+from kernel.host_port import join_host_port
 
 from .http.request import HttpError
 from .v3.convert import V3Error
@@ -86,7 +87,7 @@ def address_of(urls: list[str]) -> str:
         raise _bad_url(f'URL address does not have the form "host:port": {urls[0]}')
     if parts.path:
         raise _bad_url(f"URL must not contain a path: {urls[0]}")
-    return f"{parts.hostname}:{port}"
+    return join_host_port(parts.hostname, port)
 
 
 def _bad_url(v2_text: str) -> MemberError:

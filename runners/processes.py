@@ -9,7 +9,6 @@ import asyncio
 import errno
 import glob
 import os
-import socket
 import stat
 import time
 from collections.abc import Callable
@@ -23,6 +22,7 @@ from kernel.workloads import Event, Handle, Instance, LogPage, Probe, RunningPro
 
 from . import conditions, logs, proc
 from .credentials import Credentials
+from .interfaces import unused_port
 from .marks import folder_name
 from .probes import Prober
 from .shim.facts import LEASE, boottime
@@ -81,10 +81,7 @@ class Processes(workloads.Processes):
         now = time.monotonic()
         self._reserved = {port: until for port, until in self._reserved.items() if until > now}
         while True:
-            with socket.socket() as free:
-                free.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                free.bind(("127.0.0.1", 0))
-                port = int(free.getsockname()[1])
+            port = unused_port()
             if port not in self._reserved:
                 self._reserved[port] = now + PORT_RESERVED_S
                 return port

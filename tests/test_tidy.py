@@ -97,13 +97,13 @@ def test_the_kernel_knows_units_only_in_its_ports() -> None:
 
 
 @pytest.mark.parametrize("room", ["brain", "fleet"])
-def test_pure_rooms_import_only_codec_and_errors_from_the_kernel(room: str) -> None:
+def test_pure_rooms_import_only_pure_modules_of_the_kernel(room: str) -> None:
     """No actors in the pure core."""
     for path, tree in modules(room):
         for node in ast.walk(tree):
             if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
                 modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
-                assert modules_taken <= {"kernel.cbor", "kernel.errors"}, path
+                assert modules_taken <= {"kernel.cbor", "kernel.errors", "kernel.host_port"}, path
 
 
 @pytest.mark.parametrize("room", sorted(PURE))

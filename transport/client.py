@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kernel.host_port import split_host_port
+
 from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
@@ -107,11 +109,8 @@ class Client:
         raise UnreachableError("; ".join(reasons) or "no endpoint is configured")
 
     def _open(self, endpoint: str, wait: float) -> None:
-        host, colon, port = endpoint.rpartition(":")
-        if not colon or not port.isdigit():
-            raise ValueError("an endpoint is HOST:PORT")
         deadline = time.monotonic() + wait
-        raw = socket.create_connection((host.strip("[]"), int(port)), wait)
+        raw = socket.create_connection(split_host_port(endpoint), wait)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket = raw
         context = self._context()

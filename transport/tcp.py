@@ -19,6 +19,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
 
 from .codec import FrameError
@@ -98,7 +99,7 @@ class _Link(asyncio.Protocol):
         self.handshake = Handshake(self.net.cluster, identity, may_guest=True)
         self.guest_only = guest_only
         host, port = (transport.get_extra_info("peername") or ("", 0))[:2]
-        self.client = ClientIdentity(identity[0] if identity is not None else "", f"{host}:{port}")
+        self.client = ClientIdentity(identity[0] if identity is not None else "", join_host_port(host, port))
         self.deadline = self.net.loop.call_later(HANDSHAKE_S_MAX, self._hello_overdue)
         self._write(self.net.hello(self.lane).encode())
 
@@ -207,14 +208,12 @@ class _Peer:
         self.task = net.loop.create_task(self._open())
 
     async def _open(self) -> None:
-        host, _, port = self.address.rpartition(":")
         while self.wanted:
             link = _Link(self.net, self.machine, self.lane)
             try:
+                host, port = split_host_port(self.address)
                 await asyncio.wait_for(
-                    self.net.loop.create_connection(
-                        lambda link=link: link, host.strip("[]"), int(port), ssl=self.net.client_tls
-                    ),
+                    self.net.loop.create_connection(lambda link=link: link, host, port, ssl=self.net.client_tls),
                     HANDSHAKE_S_MAX,
                 )
             except (TimeoutError, OSError, ssl.SSLError, ValueError) as error:

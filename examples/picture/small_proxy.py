@@ -19,7 +19,7 @@ turn = itertools.count()
 def read(*_: object) -> None:
     lines = [line.split() for line in config.read_text().splitlines()]
     found = [words[2].rsplit(":", 1) for words in lines if words[:1] == ["server"]]
-    servers[:] = [(host, int(number)) for host, number in found]
+    servers[:] = [(host.strip("[]"), int(number)) for host, number in found]
 
 
 class Proxy(BaseHTTPRequestHandler):

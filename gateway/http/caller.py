@@ -16,6 +16,8 @@ from functools import cache, lru_cache
 from ipaddress import IPv6Address, ip_address
 from typing import Any, Final
 
+from kernel.host_port import host_of
+
 #: Longest ``Host``, in characters: a name of DNS and a port.
 HOST_CHARS_MAX: Final = 260
 #: ``struct ucred``: process, user and group.
@@ -73,8 +75,7 @@ def _is_known(host: str, names: frozenset[str]) -> bool:
 
 @lru_cache(1_000)
 def _is_name_here(host: str, names: frozenset[str]) -> bool:
-    name = host if host.endswith("]") else host.rpartition(":")[0] or host
-    name = name.strip("[]").rstrip(".").lower()
+    name = host_of(host).rstrip(".").lower()
     if name == "localhost" or name in names:
         return True
     try:

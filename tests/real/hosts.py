@@ -20,6 +20,8 @@ class Hosts:
 
     #: words before the command line of an operator, of a program that runs it elsewhere
     operator: tuple[str, ...] = ()
+    #: where they serve HTTP and gRPC
+    loopback = "127.0.0.1"
 
     def __init__(self, folder: Path, offset: int, *before: str) -> None:
         """``before``: words before a host's command, of a program that runs it."""
@@ -55,8 +57,8 @@ class Hosts:
             "name": f"h{number}",
             "data-dir": str(self.folder / f"h{number}"),
             "transport": self.address(number),
-            "client": f"127.0.0.1:{self.port(number)}",
-            "grpc": f"127.0.0.1:{2378 + self.offset + number}",
+            "client": f"{self.loopback}:{self.port(number)}",
+            "grpc": f"{self.loopback}:{2378 + self.offset + number}",
             "supervisor": "built-in",  # systemd runs the units of one host only
         }
         words = [word for name, value in options.items() for word in (f"--{name}", value)]

@@ -8,6 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from kernel.host_port import join_host_port
+
 from .hosts import Hosts
 
 #: The name of the namespace that has the bridge.
@@ -34,12 +36,17 @@ def missing() -> str:
 
 
 class Network:
-    """``names``, each with the address SUBNET.N, N from 1 on, and all of them linked."""
+    """``names``, each with the address SUBNET.N, N from 1 on, and all of them linked.
+
+    With a subnet of IPv6 the address is SUBNET::N, and no machine has an IPv4 address, not even on loopback.
+    """
 
     def __init__(self, names: list[str], subnet: str = "10.77.0") -> None:
         self._tag = secrets.token_hex(2)
         self._hub = self.space(HUB)
-        self.addresses = {name: f"{subnet}.{number}" for number, name in enumerate(names, 1)}
+        self.is_ipv6 = ":" in subnet
+        prefix = f"{subnet}::" if self.is_ipv6 else f"{subnet}."
+        self.addresses = {name: f"{prefix}{number}" for number, name in enumerate(names, 1)}
 
     def space(self, name: str) -> str:
         """The namespace of a machine."""
@@ -55,9 +62,12 @@ class Network:
             _run("ip", "netns", "add", space)
             self._inside(self._hub, "ip", "link", "add", far, "type", "veth", "peer", "name", "eth0", "netns", space)
             self._inside(self._hub, "ip", "link", "set", far, "master", "bridge", "up")
-            self._inside(space, "ip", "address", "add", f"{address}/24", "dev", "eth0")
+            own = (f"{address}/64", "nodad") if self.is_ipv6 else (f"{address}/24",)
+            self._inside(space, "ip", "address", "add", *own, "dev", "eth0")
             self._inside(space, "ip", "link", "set", "eth0", "up")
             self._inside(space, "ip", "link", "set", "lo", "up")
+            if self.is_ipv6:
+                self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
 
     def close(self) -> None:
         """Take it away."""
@@ -94,9 +104,11 @@ class Apart(Hosts):
         super().__init__(folder, 0)
         self.network = network
         self.operator = tuple(network.command("op"))
+        if network.is_ipv6:
+            self.loopback = "[::1]"
 
     def address(self, number: int) -> str:
-        return f"{self.network.addresses[f'h{number}']}:7001"
+        return join_host_port(self.network.addresses[f"h{number}"], 7001)
 
     def on_machine(self, number: int, *words: str) -> list[str]:
         return self.network.command(f"h{number}", *words)

@@ -1,0 +1,46 @@
+"""Addresses and ports of this machine's network interfaces, with IPv4, IPv6 or both."""
+
+from __future__ import annotations
+
+import fcntl
+import socket
+import struct
+from ipaddress import IPv6Address
+from pathlib import Path
+
+#: The request of ioctl(2) for an interface's IPv4 address (netdevice(7)).
+_SIOCGIFADDR = 0x8915
+#: A row for each IPv6 address: the address, index of the interface, prefix length, scope, flags, and interface.
+_IPV6_ADDRESSES = Path("/proc/net/if_inet6")
+#: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
+_PASSING = 0x01 | 0x08 | 0x20
+
+
+def address_of_interface(name: str) -> str:
+    """Its IPv4 address, or else a lasting IPv6 address that is valid beyond its link; empty if it has neither."""
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            reply = fcntl.ioctl(probe.fileno(), _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
+    except OSError:
+        return _ipv6_address(name)
+    return socket.inet_ntoa(reply[20:24])
+
+
+def _ipv6_address(name: str) -> str:
+    try:
+        rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
+    except OSError:
+        return ""  # the kernel has no IPv6
+    lasting = [IPv6Address(int(row[0], 16)) for row in rows if row[5] == name and not int(row[4], 16) & _PASSING]
+    return str(min((address for address in lasting if not address.is_link_local), default=""))
+
+
+def unused_port() -> int:
+    """A TCP port that is free at every address of the machine."""
+    has_ipv6 = socket.has_dualstack_ipv6()
+    with socket.socket(socket.AF_INET6 if has_ipv6 else socket.AF_INET) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if has_ipv6:
+            probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        probe.bind(("", 0))
+        return int(probe.getsockname()[1])
