@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from fleet.records import StateRecord
 from fleet.service import Service
 from kernel.actor import Timer
+from kernel.host_port import join_host_port
 from kernel.turns import Turns
 
 from .health import Health
@@ -85,7 +86,9 @@ class Reporter:
     def _announcement(self, service: Service) -> dict[str, str]:
         """The key that the unit is announced with, and its address."""
         ports = list(self._workload.notes.ports.values())
-        return {service.spec.announcement: f"{self._host}:{ports[0]}"} if service.spec.announce and ports else {}
+        if not service.spec.announce or not ports:
+            return {}
+        return {service.spec.announcement: join_host_port(self._host, ports[0])}
 
     def forget(self) -> None:
         """Send the next report in any case."""
