@@ -4,6 +4,8 @@ All of it is bound to the machine's lease.  Each write of a state has the condit
 is still the one written last: a write that was left behind, by an earlier life or on its way
 through a voter that fell silent, does nothing.  A state and its announcements change in one
 transaction, so the stored states always show which announcements exist.
+
+The stored state of a unit follows what its supervisor said last, be that a report or a claim.
 """
 
 from __future__ import annotations
@@ -69,7 +71,8 @@ class UnitStates:
         self._changed: dict[str, None] = {}  # units whose state is to be written, in order
         self._write_due = False
         self._in_write: frozenset[str] = frozenset()
-        self._claiming: set[str] = set()  # units that ask to start
+        self._claiming: set[str] = set()  # units whose claim is being written
+        self._last_claims: dict[str, StateRecord] = {}  # of units whose supervisor has said nothing since
         self._batch = UNITS_PER_WRITE
         self._stopped = False
 
@@ -78,11 +81,13 @@ class UnitStates:
     def report(self, state: StateRecord) -> None:
         """A supervisor says what is true of its unit."""
         self._states[state.unit] = state
+        self._last_claims.pop(state.unit, None)
         self.touch(state.unit)
 
     def remove(self, unit: str) -> None:
         """Nothing of a unit is left here."""
         self._states.pop(unit, None)
+        self._last_claims.pop(unit, None)
 
     def touch(self, unit: str) -> None:
         """See that the store says what is true of a unit."""
@@ -110,7 +115,8 @@ class UnitStates:
     async def claim(self, placement: Placement, token_hash: str, now: float) -> bool:
         """Store that a unit is about to run here, if it is still placed here; only then it may.
 
-        ``now``: seconds since 1970.
+        ``now``: seconds since 1970.  A claim may wait for the store longer than its supervisor waits for the
+        answer.  It is refused as soon as the supervisor claims or reports again: it would replace a newer state.
         """
         unit, key = placement.unit, self._key(placement.unit)
         state = StateRecord(
@@ -129,14 +135,15 @@ class UnitStates:
             since=round(now, 3),
             token_hash=token_hash,
         )
+        self._last_claims[unit] = state
         value, pause = state.dump(), WRITE_DELAY_S
         for writer in (self._claims, self._store):  # the second time alone, with the revision that the state really has
-            while self._may_claim(placement) and (
+            while self._may_claim(placement, state) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
                 await self._turns.sleep(pause)
                 pause = min(2 * pause, CLAIM_PAUSE_S_MAX)
-            if not self._may_claim(placement):
+            if not self._may_claim(placement, state):
                 return False
             lease = self._lease.id
             is_placed = [self._places + unit.encode(), "create", "=", placement.fence]
@@ -157,8 +164,9 @@ class UnitStates:
             self._read_revisions()
         return False
 
-    def _may_claim(self, placement: Placement) -> bool:
-        return self._lease.held and not self._stopped and self._placements.get(placement.unit) == placement
+    def _may_claim(self, placement: Placement, claim: StateRecord) -> bool:
+        is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
+        return is_current and self._lease.held and not self._stopped
 
     # -- revisions ------------------------------------------------------------------------------
 

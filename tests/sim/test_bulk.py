@@ -104,10 +104,10 @@ def test_leases_with_many_keys_end_in_several_entries() -> None:
 def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     may_claim, looks = UnitStates._may_claim, []
 
-    def counted(states: UnitStates, placement: Any) -> bool:
+    def counted(states: UnitStates, *claim: Any) -> bool:
         states._revisions_known = len(looks) > 10
         looks.append(world.now)
-        return may_claim(states, placement)
+        return may_claim(states, *claim)
 
     monkeypatch.setattr(UnitStates, "_may_claim", counted)
     with World(1, Faults()) as world:
