@@ -14,17 +14,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from msgspec.structs import replace
+
 from brain.store import Item
-from fleet.records import MACHINES, PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
 from kernel.actor import ActorStop, Ref, handles
 from kernel.ports import Ports
+from kernel.problems import ProblemsChanged
 from kernel.workloads import Containers
 from metrics.sample import Sample
 
 from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
+from .local.record import RecordWriter
 from .local.states import UnitStates
-from .local.store import StoreAccess, put
+from .local.store import StoreAccess
 from .secret_keys import Decrypt
 from .store_client import StoreClient
 from .unit.messages import Assign, Gone, Here, LeaseState, MayStart, Placement, ReadSecrets, Report, Started
@@ -36,6 +40,9 @@ logger = logging.getLogger("argosy.machine")
 
 #: Seconds between two checks of the container engine's version.
 ENGINE_LOOK_S = 5.0
+ENGINE_DOWN = (
+    "engine down: the container engine does not answer; start it, or restart this host if it was removed on purpose"
+)
 #: Seconds between two searches for containers that belong to no unit.
 SWEEP_S = 30.0
 #: Seconds until a sweep that could not read the store is repeated.
@@ -82,15 +89,18 @@ class Machine(StoreClient):
         self._placements_known = False
         self._swept = False
         self._engine_version = ""  # empty while no engine answers
-        self._record_changed = False  # since it was last written
         self._store = StoreAccess(self, raft_ref)
-        self._lease = MachineLease(self, self._store, ports, identity, self._record, self._lease_changed)
+        self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
+        self._lease = MachineLease(
+            self, self._store, ports, identity, self._record, self._lease_changed, self._writer.changed
+        )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
         self.show(self._lease)
 
     def on_start(self) -> None:
         """Follow the placements; continue the lease or get one."""
         self.mirror(self._places, self._on_places, self._on_place)
+        self.system.subscribe(ProblemsChanged, self.actor_ref)
         self.start_task(self._lease.begin())
         if self._ports.containers is not None:
             self.start_task(self._follow_engine(self._ports.containers))
@@ -104,7 +114,7 @@ class Machine(StoreClient):
 
     def _lease_changed(self) -> None:
         if self._lease.held:
-            self._publish()
+            self._writer.resume()
             self._states.lease_held()
             self.start_task(self._sweep())
         for ref in self._units.values():
@@ -117,28 +127,29 @@ class Machine(StoreClient):
     # -- the public record --------------------------------------------------------------------
 
     def _record(self) -> MachineRecord:
-        containers = self._ports.containers
-        return self._identity.record(self._engine_version, containers is not None and bool(containers.existing()))
+        containers, problems = self._ports.containers, self.system.problems
+        record = self._identity.record(self._engine_version, containers is not None and bool(containers.existing()))
+        return replace(record, problems=problems.texts, cannot_write=problems.cannot_write)
 
-    @handles(RecordChanged)
-    def _on_record_changed(self, _: RecordChanged) -> None:
-        self._record_changed = True
-        self._publish()
-
-    def _publish(self) -> None:
-        """Write this machine's record again if it changed since it was registered with the lease."""
-        if self._record_changed and self._lease.held:
-            self._record_changed = False
-            self.propose(put(key_of(MACHINES, self._identity.id), self._record().dump()))
+    @handles(RecordChanged, ProblemsChanged)
+    def _on_record_changed(self, _: RecordChanged | ProblemsChanged) -> None:
+        self._writer.changed()
 
     async def _follow_engine(self, containers: Containers) -> None:
-        """Keep the engine's version up to date: it may be installed, started or stopped at any time."""
+        """Keep the engine's version up to date: it may be installed, started or stopped at any time.
+
+        A machine needs no engine: a silent one is a problem only if it has answered before, or has containers.
+        """
+        has_answered = False
         while True:
             version = await self.outcome(lambda done: containers.find_version(lambda found: done(found, None)))
             if version != self._engine_version:
                 logger.info("the container engine %s", f"has version {version}" if version else "does not answer")
                 self._engine_version = version
-                self._on_record_changed(RecordChanged())
+                self._writer.changed()
+            has_answered |= bool(version)
+            is_missed = not version and (has_answered or bool(containers.existing()))
+            self.system.problems.report("engine", ENGINE_DOWN if is_missed else "")
             await self.sleep(ENGINE_LOOK_S)
 
     # -- placements -----------------------------------------------------------------------------

@@ -338,7 +338,8 @@ class RaftPeer(Actor):
 
     @handles(Propose)
     def _on_propose(self, message: Propose) -> Promise:
-        self.replica.check_quarantine()
+        if not message.blind:
+            self.replica.check_quarantine()
         return self.proposals.propose(message)
 
     @handles(Forward)

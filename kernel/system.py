@@ -14,6 +14,7 @@ from metrics.sample import Sample
 
 from .dispatch import Dispatcher
 from .mailbox import Mailbox
+from .problems import Problems
 from .ref import Ref
 from .registry import numbers, register, unregister
 from .stats import Stats
@@ -48,6 +49,7 @@ class System:
         self.failed: BaseException | None = None
         self._subscribers: dict[type, dict[str, Ref]] = {}
         self._published: dict[type, Any] = {}
+        self.problems = Problems(self.publish)
 
     def subscribe(self, kind: type, ref: Ref, replay: bool = False) -> None:
         """Send every published message of this type to ``ref`` (once, however often called).

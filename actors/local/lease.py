@@ -47,8 +47,12 @@ class MachineLease:
         identity: Identity,
         record: Callable[[], MachineRecord],
         on_change: Callable[[], None],
+        on_unregistered: Callable[[], None] = lambda: None,
     ) -> None:
-        """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed."""
+        """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
+
+        ``on_unregistered``: the store may still have the record of the previous host process.
+        """
         self.id = 0
         self.held = False
         #: whether a previous host process held a lease since the machine was booted
@@ -62,6 +66,7 @@ class MachineLease:
         self._alive_key = key_of(ALIVE, identity.id)
         self._record = record
         self._on_change = on_change
+        self._on_unregistered = on_unregistered
         self._seconds = LEASE_S  # as last granted
         self._until = 0.0
         self._renew_at = 0.0
@@ -102,6 +107,7 @@ class MachineLease:
             self._alive_revision = await self._register(self.id)
         except Exception as error:
             logger.info("machine %s could not be registered again: %s", self._name, error)
+            self._on_unregistered()
 
     async def _register(self, lease: int) -> int:
         alive = AliveRecord(self._name, self._boot_id).dump()

@@ -27,7 +27,7 @@ def unmodified(key: bytes, revision: int) -> list[Any]:
 
 
 class StoreAccess:
-    """The store, asked in an actor's turns.  Every method raises what the store refuses with, or ``AskTimeout``."""
+    """The store, asked in an actor's turns.  Methods raise what the store refuses with, or ``AskTimeout``."""
 
     def __init__(self, turns: Turns, peer: Any) -> None:
         """``peer``: this host's actor that has, or reaches, the store."""
@@ -41,6 +41,14 @@ class StoreAccess:
         """Apply all steps in one transaction; its revision, or 0 if a condition does not hold."""
         result = await self._commit(["txn", conditions or [], steps, []])
         return int(result["revision"]) if result["succeeded"] else 0
+
+    async def report(self, step: list[Any]) -> bool:
+        """Commit one write, even if this host's copy of the store is damaged; whether that is confirmed."""
+        try:
+            await self._turns.ask(self._peer, Propose(step, WRITE_S, blind=True), ANSWER_S)
+        except Exception:
+            return False
+        return True
 
     async def get(self, key: bytes) -> Item | None:
         """What the store has under a key now."""

@@ -40,6 +40,8 @@ class Propose(Struct, frozen=True):
     term: int = 0
     #: it comes from a client and makes the store grow: refused above the quota
     bounded: bool = False
+    #: it does not depend on what this peer's store contains: accepted in quarantine, too
+    blind: bool = False
 
 
 class Range(Struct, frozen=True):
