@@ -10,6 +10,7 @@ import click
 
 from fleet import syntax
 from fleet.invitation import Invitation
+from kernel.host_port import is_loopback
 
 from . import show
 from .inviting import FILE, invite_from_afar, labels_of, metadata_option, role_option, tunnel_of, wireguard_option
@@ -101,7 +102,7 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
         is_member = "joined" in facts.found
         if not is_member and is_first and os.path.lexists(context):
             raise adding.AddError(f"--bootstrap: {context} belongs to another cluster; name a new file with --context")
-        if not is_member and is_first and not wanted.wireguard and facts.address.startswith(("127.", "::1")):
+        if not is_member and is_first and not wanted.wireguard and is_loopback(facts.address):
             raise adding.AddError(f"{destination}: other hosts cannot reach {facts.address}; use its network address")
         if not is_member and not is_first and facts.name in states():
             raise adding.AddError(f"{destination}: the cluster has another machine named {facts.name}")

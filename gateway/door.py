@@ -24,6 +24,7 @@ from brain.store import Store, prefix_end
 from fleet.records import MACHINES
 from fleet.version import HEEDS_LOCKSMITH, older_voters
 from kernel.actor import Actor, handles
+from kernel.host_port import join_host_port
 from metrics.exporter import CONTENT_TYPE, Exporter
 from metrics.sample import Sample
 from transport.local import COMMAND_PATH
@@ -117,7 +118,8 @@ class Doors(Actor):
                     break
                 except OSError as error:
                     if attempt == 19 or self.actor_inbox.incarnation == 0:
-                        self._on_open(OSError(f"the door {host}:{port} cannot be opened: {error.strerror}"))
+                        address = join_host_port(host, port)
+                        self._on_open(OSError(f"the door {address} cannot be opened: {error.strerror}"))
                         return
                     await asyncio.sleep(0.1)  # the previous incarnation's socket may still be closing
         for path in self.fleet.sockets if self.fleet is not None else ():
