@@ -13,6 +13,7 @@ from typing import Any
 
 from fleet import unit_identity
 from fleet.syntax import nearest
+from kernel.host_port import join_host_port, split_host_port
 from runners.supervisor import AUTO, SUPERVISORS
 
 ROLES = ("voter", "agent")
@@ -105,11 +106,14 @@ KEYS: dict[str, type] = {setting.name.replace("_", "-"): _KINDS[str(setting.type
 
 def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
     """``HOST:PORT``; the host may be an interface's name."""
-    host, colon, port = text.rpartition(":")
-    if not colon or not host or not port.isdigit() or not 1 <= int(port) <= 65535:
+    try:
+        host, port = split_host_port(text)
+    except ValueError:
+        host, port = "", 0
+    if not host or not port:
         problems.append(f"{what}: {text!r} is not HOST:PORT or INTERFACE:PORT")
         return "", 0
-    return host.strip("[]"), int(port)
+    return host, port
 
 
 def read_file(path: str) -> tuple[dict[str, Any], list[str]]:
@@ -187,7 +191,7 @@ def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
     if config.join:  # the command that 'argosy cluster add' prints says no more than that, and a token
         config.data_dir = config.data_dir or JOINED_DATA_DIR
         if "transport" not in values:
-            config.transport = f"{_address_towards(config.join[0])}:7001"
+            config.transport = join_host_port(_address_towards(config.join[0]), 7001)
     _check(config, problems)
     if problems:
         raise ConfigError(problems)
@@ -221,15 +225,13 @@ def _check_store(config: HostConfig, problems: list[str]) -> None:
 
 def _address_towards(member: str) -> str:
     """This machine's address as a member of the cluster sees it; nothing is sent."""
-    host, _, port = member.rpartition(":")
     try:
-        family, kind, _, _, address = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_DGRAM)[0]
+        family, kind, _, _, address = socket.getaddrinfo(*split_host_port(member), type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:
             probe.connect(address)
-            found = str(probe.getsockname()[0])
-    except OSError:
+            return str(probe.getsockname()[0])
+    except (OSError, ValueError):
         return "127.0.0.1"
-    return f"[{found}]" if ":" in found else found
 
 
 def name_problems(name: str) -> list[str]:

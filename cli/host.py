@@ -31,6 +31,7 @@ from gateway.door import FleetAccess, Gateway
 from gateway.relay import Relay
 from kernel.boot_record import SlotImage
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
+from kernel.host_port import join_host_port
 from kernel.ports import DiskError, Ports
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
@@ -277,7 +278,7 @@ class Host:
             id=member.machine,
             name=config.name,
             address=config.transport,
-            endpoint=f"http://{addresses[0][0]}:{addresses[0][1]}" if addresses else "",
+            endpoint=f"http://{join_host_port(*addresses[0])}" if addresses else "",
             host=config.advertise or resolve(config.transport)[0],
             metadata={**_cloud_labels(), **config.metadata},
             role=member.role,

@@ -2,34 +2,27 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import socket
-import struct
 from pathlib import Path
 
+from kernel.host_port import is_loopback, join_host_port, split_host_port
+from runners.interfaces import address_of_interface
 from transport.local import MACHINE_SOCKET, SOCKET_NAME
 
 from .config import HostConfig, split_address
 from .membership import HostError
 
-#: The request of ioctl(2) for an interface's IPv4 address (netdevice(7)).
-_SIOCGIFADDR = 0x8915
-
 
 def resolve(text: str) -> tuple[str, int]:
     """``HOST:PORT``, where an interface's name stands for its address."""
-    host, _, port = text.rpartition(":")
-    host = host.strip("[]")
-    if host in (name for _, name in socket.if_nameindex()):
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            request = struct.pack("256s", host.encode()[:15])
-            try:
-                reply = fcntl.ioctl(probe.fileno(), _SIOCGIFADDR, request)
-            except OSError:
-                raise HostError(f"{text}: interface {host} has no IPv4 address") from None
-            return socket.inet_ntoa(reply[20:24]), int(port)
-    return host, int(port)
+    host, port = split_host_port(text)
+    if host not in (name for _, name in socket.if_nameindex()):
+        return host, port
+    address = address_of_interface(host)
+    if not address:
+        raise HostError(f"{text}: interface {host} has no IPv4 address, and no IPv6 address beyond its link")
+    return address, port
 
 
 def published(transport: str) -> str:
@@ -42,7 +35,7 @@ def published(transport: str) -> str:
             f"--transport {transport}: this machine has no network interface {host}, and no host has this name; "
             "'ip address' lists the interfaces"
         ) from None
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return join_host_port(host, port)
 
 
 def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
@@ -53,7 +46,7 @@ def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
     addresses = []
     for flag, text in listed:
         host, port = resolve(text)
-        is_local = host.startswith("127.") or host in ("::1", "localhost") or text.startswith("docker0:")
+        is_local = is_loopback(host) or text.startswith("docker0:")
         if not is_local and not config.insecure:
             raise HostError(
                 f"{flag} {text}: the network would reach this address without TLS; use a loopback address "
@@ -91,5 +84,5 @@ def container_endpoint(config: HostConfig, addresses: list[tuple[str, int]]) -> 
     """The URL of this host for containers, whose loopback is their own; empty without an address on docker0."""
     for text, (host, port) in zip(config.client, addresses, strict=False):
         if text.startswith("docker0:"):
-            return f"http://{host}:{port}"
+            return f"http://{join_host_port(host, port)}"
     return ""
