@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 from sys import intern
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, Literal, NamedTuple, Self, TypeVar
 
 import msgspec
 from msgspec import field
@@ -277,11 +277,58 @@ class VolumeCopy(Record, frozen=True):
 
     machine: str  # the machine's name
     units: tuple[str, ...]
-    target: str = ""  # the name of the machine that it is being moved to
+    target: str = ""  # while no unit may use it: the name of the machine that it is being moved to or restored on
 
     def with_unit(self, unit: str) -> VolumeCopy:
         """The same with one more unit."""
         return replace(self, units=(*self.units, unit)[-VOLUME_UNITS_MAX:])
+
+
+class VolumePhase(StrEnum):
+    """The step that an operation on volumes has reached."""
+
+    CHECKING = "checking"
+    STOPPING = "stopping"  # the units that use the volumes
+    COPYING = "copying"  # into a staging directory beside the volume
+    SWITCHING = "switching"  # the staged data takes the place of the volume's
+    UNDOING = "undoing"  # that failed, and the old data returns
+    DONE = "done"
+    FAILED = "failed"
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the outcome is settled; files may be left to delete."""
+        return self in (VolumePhase.DONE, VolumePhase.FAILED)
+
+
+class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
+    """A move or a restore; see ``fleet/volume_operations.py``.  Machines by id, times in seconds since 1970."""
+
+    id: str
+    kind: Literal["move", "restore"]
+    volume: str  # the one that the operator named
+    volumes: tuple[str, ...]  # all that no unit may use meanwhile
+    copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it
+    units: tuple[str, ...]
+    source: str  # empty if a volume is restored that no machine has
+    source_name: str
+    target: str
+    target_name: str
+    phase: VolumePhase
+    began: float
+    since: float  # in this phase
+    repository: str = ""
+    snapshot: str = ""  # as it was asked for; its id after the check
+    replaces: bool = False  # data on the target is replaced
+    private: tuple[str, ...] = ()  # state directories of units with DynamicUser=
+    shared: tuple[str, ...] = ()  # volumes that are the same directory on both machines
+    paths: dict[str, str] = {}  # of the volumes on the target
+    done_bytes: int = 0
+    total_bytes: int = 0
+    canceled: bool = False
+    reason: str = ""  # why it failed
+    leftovers: tuple[str, ...] = ()  # machines with files that are still to be deleted
+    notes: tuple[str, ...] = ()  # what stays behind
 
 
 # -- machines ---------------------------------------------------------------------------------------
@@ -552,6 +599,7 @@ UNITS = b"/_argosy/units/"  # UnitRecord
 PLACES = b"/_argosy/place/"  # PlaceRecord by machine and unit
 STATES = b"/_argosy/state/"  # StateRecord by machine and unit
 VOLUMES = b"/_argosy/volumes/"  # VolumeCopy by machine and volume
+VOLUME_OPERATIONS = b"/_argosy/volume-operations/"  # VolumeOperation by id
 DONE = b"/_argosy/done/"  # JobEnd
 TIMERS = b"/_argosy/timers/"  # TimerRecord
 MOVES = b"/_argosy/moves/"  # a list of Move

@@ -25,6 +25,8 @@ KEEPS_VOLUMES = "0.2.0"
 KNOWS_EXTERNAL_STORE = "0.2.0"
 #: The first version whose store can raise the TTL of a lease.
 EXTENDS_LEASES = "0.2.0"
+#: The first version that carries out moves and restores of volumes by itself.
+OPERATES_VOLUMES = "0.3.0"
 
 
 def is_older(version: str, than: str) -> bool:
