@@ -85,6 +85,15 @@ class NextVersion(Record, frozen=True):
     machines: tuple[str, ...]  # those that have it
 
 
+class Origin(Record, frozen=True, omit_defaults=True):
+    """Where ``unit apply`` read a unit's file; ``fleet/pruning.py`` tells applications apart by it."""
+
+    place: str  # a folder in a repository, or on a machine
+    kind: str  # remote (a repository with a URL), local (one without) or path (no repository)
+    named: bool = False  # the set was named with --set, not after the folder
+    application: str = ""  # the same for all checkouts of one application; the host assigns it
+
+
 class UnitRecord(Record, frozen=True, omit_defaults=True):
     """A unit as it was submitted, and what operators want of it."""
 
@@ -98,6 +107,7 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     replicas: int | None = None  # instances of a template that ``unit scale`` asked for
     set: str | None = None  # the set of files that ``unit apply`` took it from
     next: NextVersion | None = None
+    origin: Origin | None = None  # hosts before 0.3.0 drop it when they write the record
 
     def __post_init__(self) -> None:
         """Units with the same file share its text in memory."""
@@ -616,6 +626,7 @@ REMOVED = b"/_argosy/removed/"
 ELECTORATE = b"/_argosy/electorate"  # VoterCount
 ACCESS = b"/_argosy/access/"  # Access
 AUDIT = b"/_argosy/audit/"  # AuditEntry
+REFUSALS = b"/_argosy/refusals/"  # AuditEntry by caller and time
 SECRETS = b"/_argosy/secrets/"  # EncryptedSecret
 CURRENT_KEY = b"/_argosy/secret-key"  # CurrentKey
 LOCKS = b"/_argosy/locks/"  # see brain/locks.py
