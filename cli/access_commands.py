@@ -85,6 +85,7 @@ def access_grant(
 def access_revoke(session: Session, name: str) -> None:
     """End somebody's access at once, on all hosts."""
     session.ask("access.revoke", name=name)
+    click.echo(f"{name}: access revoked")
 
 
 @access.command("list")

@@ -14,6 +14,7 @@ from . import show
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 from .session import FAILED, TIMED_OUT, USAGE, Session, die, print_json
 from .show import Answer, Table
+from .unit_arguments import as_name
 from .unit_commands import read_file, unit
 
 #: Phases of a rollout that only an operator ends, or nobody.
@@ -31,7 +32,7 @@ _PLAN_COLUMNS = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"),
 
 
 @unit.command("scale")
-@click.argument("template")
+@click.argument("template", callback=as_name)
 @click.argument("count", type=click.IntRange(0, 9_999))
 @no_block_option
 @answers
@@ -69,7 +70,7 @@ def unit_update(session: Session, files: tuple[str, ...], policy: str, no_block:
 
 
 @unit.command("rollback")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @click.option("--to", default="", help="A prefix of a version's hash, as `unit versions` shows it.")
 @no_block_option
 @as_json_option
@@ -87,7 +88,7 @@ def unit_rollback(session: Session, name: str, to: str, no_block: bool, as_json:
 
 
 @unit.command("rollout")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @click.argument("action", default="status", type=click.Choice(["status", "pause", "resume", "promote"]))
 @answers
 @pass_session
@@ -101,7 +102,7 @@ def unit_rollout(session: Session, name: str, action: str) -> Answer:
 
 
 @unit.command("versions")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @lists
 @pass_session
 def unit_versions(session: Session, name: str) -> Answer:

@@ -55,6 +55,7 @@ def _names(session: Session, kind: str) -> Answer:
 def secret_delete(session: Session, name: str) -> None:
     """Delete a secret; units that run keep what they were given."""
     session.ask("secret.delete", name=name)
+    click.echo(f"secret {name}: deleted")
 
 
 @secret.command("rotate")
@@ -126,3 +127,4 @@ def registry_list(session: Session) -> Answer:
 def registry_logout(session: Session, host: str) -> None:
     """Delete a login."""
     session.ask("secret.delete", registry=host)
+    click.echo(f"{host}: login deleted")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from dataclasses import asdict
 from pathlib import Path
@@ -10,11 +9,14 @@ from typing import Any
 
 import click
 
+from fleet import names
+
 from . import show
 from .log_commands import unit_logs
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 from .session import FAILED, USAGE, Session, die, print_json
 from .show import Answer, Table
+from .unit_arguments import as_name, resolve
 
 _FILE_COLUMNS: show.Columns = [
     ("UNIT", "unit"),
@@ -123,7 +125,7 @@ def unit_files(session: Session) -> Answer:
 
 
 @unit.command("cat")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @pass_session
 def unit_cat(session: Session, name: str) -> None:
     """Print a unit's file, byte for byte."""
@@ -140,15 +142,14 @@ def _unit_verb(name: str, help_: str) -> None:
     @answers
     @pass_session
     def verb(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
-        known = list(units)
-        for position, text in enumerate(known):
-            if os.sep in text and Path(text).is_file():  # fleetctl starts files, too
-                session.ask("unit.submit", files=[read_file(text)], replace=False)
-                known[position] = Path(text).name
+        named = resolve(units)
+        for file in (one.file for one in named if one.file):  # fleetctl starts files, too
+            session.ask("unit.submit", files=[read_file(file)], replace=False)
+        known = [one.name for one in named]
         answer = session.ask(
             f"unit.{name}", session.timeout + 5, units=known, no_block=no_block, within=session.timeout
         )
-        return Answer(answer, *([Table(answer, show.UNIT_COLUMNS)] if isinstance(answer, list) else []))
+        return Answer(answer, Table(answer, show.UNIT_COLUMNS))
 
 
 for _name, _help in (
@@ -156,10 +157,32 @@ for _name, _help in (
     ("stop", "Stop units.  They keep their machines."),
     ("load", "Choose machines for units without starting them."),
     ("unload", "Stop units and take them off their machines."),
-    ("destroy", "Stop units and delete their files."),
     ("restart", "Stop units and start them on the same machines."),
 ):
     _unit_verb(_name, _help)
+
+
+@unit.command("destroy")
+@click.argument("units", nargs=-1, required=True)
+@no_block_option
+@answers
+@pass_session
+def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+    """Stop units and delete their files from the cluster.
+
+    UNITS are names, ranges like 'api@{1..6}', or the paths of existing unit files.
+    """
+    known = [one.name for one in resolve(units)]
+    answer = session.ask(
+        "unit.destroy", session.timeout + 5, units=known, no_block=no_block, within=session.timeout, report=True
+    )
+    if answer is True:  # hosts before 0.3.0 do not report
+        answer = {"destroyed": [names.parse(name).full for text in known for name in names.expand(text)], "stopped": []}
+    return Answer(
+        True,
+        *(f"{name}: destroyed" for name in answer["destroyed"]),
+        *(f"{name}: stopped, because it depends on a destroyed unit" for name in answer["stopped"]),
+    )
 
 
 @unit.command("reload")
@@ -168,14 +191,14 @@ for _name, _help in (
 @pass_session
 def unit_reload(session: Session, units: tuple[str, ...]) -> Answer:
     """Let units read their configuration again (ExecReload=)."""
-    rows = session.ask("unit.reload", units=list(units))
+    rows = session.ask("unit.reload", units=[one.name for one in resolve(units)])
     return Answer(rows, *[f"{row['unit']} on {row['machine']}: reloading" for row in rows])
 
 
 @unit.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
 @click.option("--machine", default="", help="The machine, if the unit runs on several.")
 @click.option("--tty/--no-tty", "-t/-T", "with_terminal", default=None, help="With a terminal; default: as here.")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @pass_session
 def unit_exec(session: Session, machine: str, with_terminal: bool | None, name: str, command: tuple[str, ...]) -> None:
@@ -205,7 +228,7 @@ def unit_list(session: Session) -> Answer:
 
 
 @unit.command("status")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @answers
 @pass_session
 def unit_status(session: Session, name: str) -> Answer:
@@ -225,7 +248,7 @@ def unit_status(session: Session, name: str) -> Answer:
 
 
 @unit.command("why")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @answers
 @pass_session
 def unit_why(session: Session, name: str) -> Answer:
@@ -236,7 +259,7 @@ def unit_why(session: Session, name: str) -> Answer:
 
 
 @unit.command("history")
-@click.argument("name")
+@click.argument("name", callback=as_name)
 @lists
 @pass_session
 def unit_history(session: Session, name: str) -> Answer:

@@ -157,6 +157,8 @@ def _relation(key: str) -> Handler:
             name = draft.expand(word)
             if name.endswith(names.FOREIGN):
                 draft.notes.append(f"{draft.file}: {key}={name}: there are no such units here, it counts as satisfied")
+            elif names.has_slash_in_instance(name):
+                draft.notes.append(f"{draft.file}: {key}={name} is ignored: a unit's name has no '/'")
             elif (full := names.parse(name).full) not in listed:
                 listed.append(full)
 

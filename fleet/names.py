@@ -15,6 +15,7 @@ RANGE_NAMES_MAX = 10_000
 #: Recent names that are kept parsed: a command and the scheduler ask for each name a dozen times.
 PARSED_MAX = 4_096
 SUFFIXES = (".service", ".timer")
+FILE_SUFFIXES = (*SUFFIXES, ".container")
 #: Kinds of units that systemd and podman have beside these.
 _FOREIGN = "socket path device mount automount swap slice scope target pod volume network kube build image"
 FOREIGN = tuple(f".{kind}" for kind in _FOREIGN.split())
@@ -49,8 +50,26 @@ class UnitName(Struct, frozen=True, gc=False):
 
 def parse(name: str) -> UnitName:
     """Check and split a name; ``.service`` is added when there is no suffix, and is what a
-    file ``NAME.container`` yields."""
+    file ``NAME.container`` yields.  A directory is dropped: the arguments of commands go through
+    :func:`parse_name` instead."""
     return _parse(name.rpartition("/")[2])  # the directory has no limit, so it must stay out of the cache
+
+
+def parse_name(text: str) -> UnitName:
+    """As :func:`parse`, but a slash is an error: ``n@/srv/web`` does not name ``web.service``."""
+    if "/" in text:
+        raise NameError_(f"no unit is called {text[:NAME_CHARS_MAX]!r}: a name has no '/'")
+    return _parse(text)
+
+
+def parse_name_or_path(text: str) -> UnitName:
+    """As :func:`parse_name`, or the path of a unit file, which clients before 0.3.0 send as it was typed."""
+    return parse(text) if text.endswith(FILE_SUFFIXES) and not has_slash_in_instance(text) else parse_name(text)
+
+
+def has_slash_in_instance(text: str) -> bool:
+    """Whether a slash follows an ``@``, as when a path was used as an instance without being escaped."""
+    return "/" in text.partition("@")[2]
 
 
 @lru_cache(PARSED_MAX)

@@ -242,7 +242,7 @@ class FleetMirror:
 
     def unit_name(self, text: str) -> str:
         """The full name of a unit that an operator names, perhaps by an alias or without its suffix."""
-        return self.stored_units().canonical(names.parse(text).full)
+        return self.stored_units().canonical(names.parse_name_or_path(text).full)
 
     def known_unit(self, text: str) -> str:
         """The same for a unit that must exist, or still run somewhere."""
@@ -312,6 +312,8 @@ class FleetMirror:
 
     def find_machine(self, text: str) -> str:
         """A machine's id from its name, its id or a unique prefix of its id."""
+        if not text:
+            raise BadRequest("the name of the machine is empty; 'argosy machine list' shows the names")
         known = self.machines()
         if text in known:
             return text

@@ -89,7 +89,7 @@ def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
         if _is_pattern(text):
             units.append(text)
             continue
-        found = [known.canonical(names.parse(name).full) for name in names.expand(text)]
+        found = [known.canonical(names.parse_name_or_path(name).full) for name in names.expand(text)]
         units += found
         if arguments.acts_on_template:
             units += [template for unit in found if (template := names.parse(unit).template) in known]

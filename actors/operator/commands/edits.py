@@ -33,7 +33,7 @@ def unit_names(known: StoredUnits, texts: list[str], verb: str = "") -> list[str
     out: list[str] = []
     for text in texts:
         for name in names.expand(text):
-            unit = known.canonical(names.parse(name).full)
+            unit = known.canonical(names.parse_name(name).full)
             count = replicas(known, unit) if verb else None
             if count is None:
                 out.append(unit)

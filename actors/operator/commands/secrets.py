@@ -95,7 +95,7 @@ async def delete(call: Call, args: SecretArguments) -> bool:
     name = args.stored_name()
     key = key_of(SECRETS, name)
     if not await call.transaction([[key, "version", "!=", 0]], [["delete", key]]):
-        raise Missing(f"no secret is called {name}")
+        raise Missing(f"no login is stored for {args.registry}" if args.registry else f"no secret is called {name}")
     return True
 
 

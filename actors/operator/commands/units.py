@@ -7,7 +7,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import dependencies, unitfile
+from fleet import dependencies, names, unitfile
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
 from kernel.errors import Failed, Missing
 
@@ -53,10 +53,21 @@ class Submitted(Struct):
 
 
 class ChangeArguments(UnitsArguments, frozen=True):
-    """``within``: seconds to wait until the units are as wanted; ``no_block``: do not wait."""
+    """``within``: seconds to wait until the units are as wanted; ``no_block``: do not wait.
+
+    ``report``: ``unit.destroy`` answers with :class:`Destroyed` instead of True.
+    """
 
     within: float = 60.0
     no_block: bool = False
+    report: bool = False
+
+
+class Destroyed(Struct):
+    """The units that were destroyed, and those that were stopped because they depend on them."""
+
+    destroyed: list[str]
+    stopped: list[str]
 
 
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
@@ -104,10 +115,11 @@ def _refuse_rollout(fleet: FleetMirror, unit: str) -> None:
         raise Failed(f"{unit} is being rolled out ({active.phase}): {how}")
 
 
-async def destroy(call: Call, args: ChangeArguments) -> bool:
+async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
     """Stop units and delete their files."""
     fleet = call.fleet
     units = unit_names(fleet.stored_units(), args.units)
+    stopped: set[str] = set()
 
     def delete(known: StoredUnits, left: list[str]) -> Edits:
         missing = [unit for unit in left if unit not in known]
@@ -115,7 +127,9 @@ async def destroy(call: Call, args: ChangeArguments) -> bool:
             raise Missing(f"no unit is called {', '.join(missing)}")
         plan = dependencies.plan("stop", left, known.related(), known.spec)
         gone: Edits = {unit: ["delete", key_of(UNITS, unit)] for unit in left}
-        return want(fleet, known, known.launched(plan.stop), Desired.LOADED) | gone
+        stops = want(fleet, known, known.launched(plan.stop), Desired.LOADED)
+        stopped.update(stops)
+        return stops | gone
 
     revision = await change_units(call, units, delete)
     if not args.no_block:
@@ -124,7 +138,7 @@ async def destroy(call: Call, args: ChangeArguments) -> bool:
             args.within,
             lambda: "still stopping: " + ", ".join(units),
         )
-    return True
+    return Destroyed(units, sorted(stopped.difference(units))) if args.report else True
 
 
 # -- starting and stopping -----------------------------------------------------------------------------
@@ -242,7 +256,8 @@ async def reload(call: Call, args: UnitsArguments) -> list[dict[str, str]]:
     """Run ExecReload=, or what stands for it, on every machine where the units run."""
     fleet = call.fleet
     running = []
-    for unit in unit_names(fleet.stored_units(), args.units):
+    named = [names.parse_name_or_path(text).full if "/" in text else text for text in args.units]
+    for unit in unit_names(fleet.stored_units(), named):
         machines = [machine for machine, state in fleet.states_of(unit).items() if state.active == "active"]
         if not machines:
             fleet.known_unit(unit)

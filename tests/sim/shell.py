@@ -1,0 +1,76 @@
+"""The real command line in front of a simulated cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import chdir, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner, Result
+
+from actors.operator.access import FromUser
+from actors.operator.command import Command
+from cli.main import cli
+from cli.session import Session
+from kernel.errors import ArgosyError
+from kernel.sim import Faults, World
+from transport.errors import RemoteError
+
+from .fleet import Fleet
+
+SERVICE = "[Service]\nExecStart=/bin/serve\n"
+
+
+class Shell:
+    """Runs ``argosy`` as root on the first machine."""
+
+    def __init__(self, world: World, size: int) -> None:
+        self.world = world
+        self.fleet = Fleet(1, size, world)
+        self.fleet.start()
+        self.fleet.do("cluster.status")
+        #: Stands between client and host, to play another version of either.
+        self.relay: Callable[[str, dict[str, Any]], Any] = self.ask
+
+    def send(self, message: Any) -> Any:
+        """The control actor's answer; raises its refusal."""
+        answers: list[Any] = []
+        self.fleet.machines[0].host.control.ask(message, block=False).on_done(answers.append)
+        assert self.world.run_until(lambda: bool(answers), 90)
+        if answers[0].error is not None:
+            raise answers[0].error
+        return answers[0].value
+
+    def ask(self, verb: str, args: dict[str, Any]) -> Any:
+        return self.send(FromUser("root", Command(verb, args)))
+
+    def run(self, *words: str | Path, cwd: Path | None = None, stdin: bytes | None = None) -> Result:
+        with chdir(cwd or Path.cwd()):
+            return CliRunner().invoke(cli, list(map(str, words)), input=stdin, catch_exceptions=False)
+
+    def ok(self, *words: str | Path, cwd: Path | None = None) -> str:
+        result = self.run(*words, cwd=cwd)
+        assert result.exit_code == 0, result.output
+        return result.stdout
+
+    def units(self) -> set[str]:
+        """The stored units, without ``.service``."""
+        return {row["unit"].removesuffix(".service") for row in self.ask("unit.files", {})}
+
+
+@contextmanager
+def open_shell(size: int = 1) -> Iterator[Shell]:
+    with World(1, Faults()) as world, pytest.MonkeyPatch.context() as patch:
+        shell = Shell(world, size)
+
+        def try_ask(_: Session, verb: str, timeout: float | None = None, **args: Any) -> Any:
+            try:
+                return shell.relay(verb, args)
+            except ArgosyError as error:
+                raise RemoteError(error.code, str(error)) from None
+
+        patch.setattr(Session, "try_ask", try_ask)
+        patch.setattr("cli.deploy_commands.LOOK_S", 0)  # virtual time passes with each request
+        yield shell
