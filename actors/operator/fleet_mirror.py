@@ -23,6 +23,7 @@ from fleet.records import (
     TIMERS,
     UNITS,
     UPDATES,
+    VOLUME_OPERATIONS,
     VOLUMES,
     MachineRecord,
     Orders,
@@ -47,7 +48,22 @@ from ..store_client import Mirror, StoreClient
 from ..unit_keys import UnitKeys
 
 #: What a voter mirrors.
-MIRRORED = (UNITS, PLACES, STATES, MACHINES, ALIVE, TIMERS, MOVES, ORDERS, ROLLOUTS, DONE, UPDATES, LOCKS, VOLUMES)
+MIRRORED = (
+    UNITS,
+    PLACES,
+    STATES,
+    MACHINES,
+    ALIVE,
+    TIMERS,
+    MOVES,
+    ORDERS,
+    ROLLOUTS,
+    DONE,
+    UPDATES,
+    LOCKS,
+    VOLUMES,
+    VOLUME_OPERATIONS,
+)
 #: Records that are kept decoded; all are dropped when there are more.
 RECORDS_MAX = 200_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
