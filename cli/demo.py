@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import http.client
 import os
+import shlex
 import shutil
 import sys
 import threading
@@ -24,7 +25,7 @@ from rich.text import Text
 from transport.local import SOCKET_NAME
 
 from . import engine as containers
-from . import local, screen, show
+from . import examples, local, screen, show
 from .demo_etcd import DemoEtcd, EtcdFailed
 from .session import Session
 
@@ -33,6 +34,8 @@ MACHINES = 3
 STEP_S = 180.0
 APIS = [f"api@{n}" for n in range(1, 7)]
 LBS = ["lb@1", "lb@2"]
+#: How a character is written between double quotes in a unit file.
+_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "%": "%%"})
 
 
 class DemoFailed(Exception):
@@ -41,10 +44,10 @@ class DemoFailed(Exception):
 
 def picture() -> Path:
     """Where the example's unit files are."""
-    for base in (Path(__file__).resolve().parent.parent, Path.cwd()):
-        if (base / "examples" / "picture" / "api.py").exists():
-            return base / "examples" / "picture"
-    raise DemoFailed("examples/picture is not here; run the demo from the project's folder")
+    found = examples.folder() / "picture"
+    if not found.is_dir():
+        raise DemoFailed(f"{found} is missing from this installation; install Argosy again")
+    return found
 
 
 @dataclass(slots=True)
@@ -179,12 +182,23 @@ def run(folder: Path, offset: int, once: bool, engine: str = "", store: str = ""
 
     With the ``store`` etcd, one of the demo's own keeps the cluster's log.
     """
+    try:
+        if local.cluster_of(folder) and any(map(local.host_pid, local.homes(folder))):
+            raise DemoFailed(f"a cluster runs in {folder}; stop it with 'argosy down', or use another --dir")
+        return _run_with(folder, offset, once, engine, store)
+    except (DemoFailed, EtcdFailed, containers.EngineError, OSError) as error:
+        return failed(error)
+
+
+def failed(error: Exception) -> int:
+    """Say why the demo ends; the exit status."""
+    print(f"argosy: demo failed: {error}", file=sys.stderr)
+    return 1
+
+
+def _run_with(folder: Path, offset: int, once: bool, engine: str, store: str) -> int:
     if store:
-        try:
-            etcd = DemoEtcd(folder.with_name(folder.name + "-store"), offset)
-        except EtcdFailed as error:
-            print(f"argosy: demo failed: {error}", file=sys.stderr)
-            return 1
+        etcd = DemoEtcd(folder.with_name(folder.name + "-store"), offset)
         try:
             return _run(folder, offset, once, "", etcd)
         finally:
@@ -200,9 +214,6 @@ def run(folder: Path, offset: int, once: bool, engine: str = "", store: str = ""
         finally:
             if cluster := local.cluster_of(folder):
                 containers.remove_containers(url, cluster)
-    except (containers.EngineError, DemoFailed) as error:
-        print(f"argosy: demo failed: {error}", file=sys.stderr)
-        return 1
     finally:
         if started is not None:
             started.end()
@@ -210,7 +221,10 @@ def run(folder: Path, offset: int, once: bool, engine: str = "", store: str = ""
 
 def _run(folder: Path, offset: int, once: bool, engine: str, etcd: DemoEtcd | None = None) -> int:
     def create() -> None:
+        is_new = not local.cluster_of(folder)
         local.create(folder, MACHINES, offset, engine, store=etcd.store if etcd is not None else "")
+        if is_new:
+            (folder / local.DEMO_MARK).touch()
         local.make_default(folder)
         for home in local.homes(folder):
             (home / "off").unlink(missing_ok=True)
@@ -225,14 +239,18 @@ def play(
     session = Session(str(folder / "context.toml"), "", STEP_S)
     try:
         create()
+    except (DemoFailed, local.LocalError) as error:  # whatever is in the folder is not this demo's to stop
+        return failed(error)
+    except OSError as error:
+        return failed(DemoFailed(f"no cluster can be created in {folder}: {error}; use another --dir"))
+    try:
         local.detach_watcher(folder)
         local.await_cluster(session, MACHINES)
         with Stage(session) as stage:
             steps(stage, session)
-    except (DemoFailed, local.LocalError) as error:
-        print(f"argosy: demo failed: {error}", file=sys.stderr)
+    except (DemoFailed, local.LocalError, OSError) as error:
         down(folder)
-        return 1
+        return failed(error)
     except SystemExit:  # a command that failed has said why
         down(folder)
         raise
@@ -265,7 +283,7 @@ def stay(session: Session, folder: Path, offset: int) -> None:
     print(f"  http://127.0.0.1:{local.HTTP + 1 + offset}/   the machines and their units, live")
     print(f"  http://127.0.0.1:{local.HTTP + 1 + offset}/v2/keys/services?recursive=true   the store")
     print(f"  http://127.0.0.1:{local.HTTP + 1 + offset}/metrics   metrics")
-    print(f"try:  argosy --context {folder / 'context.toml'} unit list\nCtrl-C stops everything")
+    print(f"try:  argosy --context {shlex.quote(session.context)} unit list\nCtrl-C stops everything")
     try:
         while True:
             time.sleep(1)
@@ -309,7 +327,7 @@ def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
         "@PICTURE@": str(here),
         "@IMAGE@": containers.IMAGE,
         "@PYTHON@": sys.executable,
-        "@PATH@": f"{Path(sys.executable).parent}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+        "@PATH@": f"{_programs()}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     }
     files = []
     for name in (
@@ -317,7 +335,7 @@ def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
     ):
         content = (here / name).read_text()
         for mark, value in places.items():
-            content = content.replace(mark, value)
+            content = content.replace(mark, value.translate(_ESCAPES))
         files.append({"name": Path(name).name, "content": content, "path": str(here / name)})
     session.ask("unit.submit", files=files, replace=True)
     begun = time.monotonic()
@@ -331,6 +349,12 @@ def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
     homes = {row["machine"] for row in rows if row["unit"].startswith("lb@")}
     if len(homes) != len(LBS):
         raise DemoFailed("both load balancers are on one machine")
+
+
+def _programs() -> Path:
+    """The folder with the program ``argosy``; outside a virtual environment, it need not be Python's."""
+    started = Path(sys.argv[0]).absolute()
+    return started.parent if started.name == "argosy" else Path(sys.executable).parent
 
 
 def lb_ports(session: Session) -> list[int]:

@@ -19,18 +19,36 @@ from .session import Session
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "kernel", "metrics", "runners", "transport")
 #: The versions that are rolled out; they must differ from the installed one.
 NEW, BROKEN = "demo-1", "demo-2-broken"
+#: Below the cluster's folder: their images and files, and the key that signs them.
+RELEASES = "demo-releases"
+KEY = f"{RELEASES}/release.key"
 
 
 def run(folder: Path, offset: int, once: bool) -> int:
     """Play it; the exit status."""
 
     def create() -> None:
-        if local.cluster_of(folder):
-            local.down(folder)
-        shutil.rmtree(folder, ignore_errors=True)
+        _remove_earlier_demo(folder)
         local.create(folder, MACHINES, offset, slots=True)
+        (folder / local.DEMO_MARK).touch()
+        (folder / RELEASES).mkdir(mode=0o700)
 
     return demo.play(folder, offset, once, create, lambda stage, session: _play(stage, session, folder))
+
+
+def _remove_earlier_demo(folder: Path) -> None:
+    """Remove the cluster that a demo has left in a folder, and nothing else that is there."""
+    if not local.cluster_of(folder):
+        return
+    if (
+        not (folder / local.DEMO_MARK).exists() and not (folder / f"image-{NEW}").is_dir()
+    ):  # version 0.2.0 leaves no mark
+        raise DemoFailed(f"{folder} holds a cluster that is not a demo's; use another --dir")
+    local.down(folder)
+    for made in (*local.homes(folder), folder / RELEASES):
+        if made.exists():
+            shutil.rmtree(made)
+    (folder / "cluster.json").unlink()
 
 
 def _play(stage: Stage, session: Session, folder: Path) -> None:
@@ -54,7 +72,7 @@ def _play(stage: Stage, session: Session, folder: Path) -> None:
 
 def _argosy(folder: Path, *words: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-m", "cli.main", "--context", str(folder / "context.toml"), "release", *words],
+        [sys.executable, "-P", "-m", "cli.main", "--context", str(folder / "context.toml"), "release", *words],
         capture_output=True,
         text=True,
         env=local._clean_environment(),
@@ -67,25 +85,27 @@ def _argosy(folder: Path, *words: str) -> str:
 
 def _trust(folder: Path) -> None:
     """A key to sign with, and the word that it counts, as an operator gives them."""
-    key = folder / "release.key"
+    key = folder / KEY
     public = _argosy(folder, "keygen", str(key)).strip()
     _argosy(folder, "trust", "--public", public, "--key", str(key))
 
 
 def _publish(folder: Path, version: str, sequence: int, broken: bool) -> None:
     """An image of this very program, with another version; a broken one fails its own check."""
-    tree = folder / f"image-{version}"
+    tree = folder / RELEASES / f"image-{version}"
     root = Path(__file__).resolve().parent.parent
     for package in PACKAGES:
         shutil.copytree(root / package, tree / package, ignore=shutil.ignore_patterns("__pycache__"))
+    for library in root.glob("argosy__mypyc.*.so"):  # the code of the compiled modules
+        shutil.copy(library, tree)
     if broken:
         check = tree / "checks" / "required.d" / "self-test"
         check.parent.mkdir(parents=True)
         check.write_text("#!/bin/sh\nexit 1\n")
         check.chmod(0o755)
-    file = folder / f"argosy-{version}.release"
+    file = folder / RELEASES / f"argosy-{version}.release"
     _argosy(folder, "build", str(tree), str(file), "--version", version, "--sequence", str(sequence))
-    _argosy(folder, "sign", str(file), "--key", str(folder / "release.key"))
+    _argosy(folder, "sign", str(file), "--key", str(folder / KEY))
     _argosy(folder, "publish", str(file))
 
 

@@ -28,6 +28,8 @@ MACHINES_MAX = 99
 #: Seconds between looks at the host processes.
 WATCH_S = 0.2
 HTTP, GRPC, TRANSPORT = 4000, 2378, 7000
+#: A file in the folder of a cluster that only demos have used, and that the next one may therefore replace.
+DEMO_MARK = "made-by-demo"
 
 
 class LocalError(Exception):

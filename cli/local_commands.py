@@ -43,6 +43,7 @@ def up(
         local_cluster.create(place, machines, offset, slots=slots, store=store)
     except local_cluster.LocalError as error:
         die(str(error), USAGE)
+    (place / local_cluster.DEMO_MARK).unlink(missing_ok=True)
     is_default = False if no_default else local_cluster.make_default(place)
     if detach:
         local_cluster.detach_watcher(place)

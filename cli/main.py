@@ -21,6 +21,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "version": ("local_commands", "version"),
     "demo": ("local_commands", "demo"),
     "demo-update": ("local_commands", "demo_update"),
+    "examples": ("examples", "examples"),
     "cluster": ("cluster_commands", "cluster"),
     "machine": ("machine_commands", "machine"),
     "unit": ("deploy_commands", "unit"),
@@ -38,7 +39,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 }
 #: The same, as the help lists them.
 SECTIONS = {
-    "Try it on this machine": "up down local demo demo-update",
+    "Try it on this machine": "up down local demo demo-update examples",
     "Run services": "unit volume secret registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster lock release os access actor",

@@ -22,6 +22,7 @@ def test_an_image_has_argosy_and_what_it_requires(tmp_path: Path) -> None:
     assert entries["usr/bin/argosy"].mode == 0o755
     packages = {name.partition("site-packages/")[2].partition("/")[0] for name in entries}
     assert packages >= {"cli", "runners", "pykka", "cryptography", "click"}
+    assert any(name.endswith("site-packages/cli/example_files/hello/hello@.service") for name in entries)
     assert not packages & {"pytest", "mypy", "ruff", "tests"}
     assert not [name for name in entries if name.endswith(("direct_url.json", ".pyc", ".pth"))]
 

@@ -9,19 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from .test_tidy import ROOMS, ROOT
+from .test_tidy import ROOMS
+from .wheels import build_wheel
 
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """One without compiled modules, as `pip install .` makes it where no compiler is."""
-    out = tmp_path_factory.mktemp("dist")
-    subprocess.run(
-        [sys.executable, "-m", "build", "--wheel", "--no-isolation", "-o", str(out), str(ROOT)],
-        check=True,
-        capture_output=True,
-    )
-    return next(out.glob("*.whl"))
+    return build_wheel(tmp_path_factory.mktemp("dist"))
 
 
 def test_the_wheel_holds_the_rooms_and_no_tests(wheel: Path) -> None:

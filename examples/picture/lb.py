@@ -4,6 +4,7 @@
 """
 
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -22,7 +23,7 @@ render = [argosy, "kv", "render", str(HERE / "haproxy.cfg.j2"), str(config)]
 subprocess.run([*render, "--once"], check=True)
 if haproxy:
     command = [haproxy, "-W", "-db", "-f", str(config)]
-    check = ["--check", f"{haproxy} -c -q -f {{}}"]
+    check = ["--check", f"{shlex.quote(haproxy)} -c -q -f {{}}"]
     reload = signal.SIGUSR2
 else:
     command = [sys.executable, "-u", str(HERE / "small_proxy.py"), str(config), os.environ["PORT"]]

@@ -15,6 +15,8 @@ HOME = "usr/lib/argosy"
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "kernel", "metrics", "runners", "transport")
 #: Files of an installed package that only make sense where it is installed.
 _LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json", "RECORD", "REQUESTED"}
+#: What Terraform leaves among the examples of a source tree; it may contain secrets.
+_TERRAFORM_STATE = re.compile(r"/\.terraform|\.tfstate|\.tfvars")
 #: A requirement of a package: its name, and the condition under which it is needed.
 _REQUIREMENT = re.compile(r"([\w.-]+)[^;]*(?:;\s*(.*))?")
 
@@ -68,6 +70,8 @@ def _installed_files(package: str) -> Iterator[tuple[str, Path]]:
         root = Path(__file__).parents[2]
         for name in PACKAGES:
             yield from _files_below(root / name, f"{name}/")
+        examples = _files_below(root / "examples", "cli/example_files/")  # where a wheel has them
+        yield from ((name, path) for name, path in examples if not _TERRAFORM_STATE.search(name))
         yield from ((path.name, path) for path in root.glob("argosy__mypyc.*.so"))  # if the tree is compiled
 
 

@@ -12,16 +12,14 @@ import sys
 import tempfile
 from pathlib import Path
 
+from ..wheels import build_wheel
 from .booted import ROOT, Booted
 from .namespaces import Network
 
 
 def build_package(folder: Path) -> Path:
     """The package that ``make deb`` makes, without compiled modules."""
-    wheel = [sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", str(folder), str(ROOT)]
-    subprocess.run(wheel, check=True, capture_output=True)
-    (made,) = folder.glob("*.whl")
-    build = [str(ROOT / "deploy/debian/build"), sys.executable, str(made), str(folder)]
+    build = [str(ROOT / "deploy/debian/build"), sys.executable, str(build_wheel(folder)), str(folder)]
     subprocess.run(build, check=True, cwd=ROOT, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})
     (package,) = folder.glob("*.deb")
     return package

@@ -209,6 +209,18 @@ def test_three_commands_lead_from_fresh_machines_to_a_service(
         assert laptop.ok("stat", "--format=%a", "/root/.config/argosy/context.toml") == "600\n"
 
 
+def test_a_user_who_is_not_root_runs_the_demo_and_gets_the_examples(machine: DebianMachine, shared: Path) -> None:
+    machine.ok("dpkg", "-i", package_in(shared))
+    home = "/tmp/my home"
+    machine.ok("install", "-d", "-o", "nobody", home)
+    as_user = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "env", "-C", home, f"HOME={home}")
+    machine.ok(*as_user, "argosy", "examples")
+    machine.ok(*as_user, "argosy", "unit", "verify", "examples/hello/hello@.service")
+    done = machine.run(*as_user, "argosy", "demo", "--once", timeout=800)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "every step held" in done.stdout
+
+
 def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMachine, shared: Path) -> None:
     """What it lacks is said; the command can be repeated."""
     machine.ok("hostname", "third")
