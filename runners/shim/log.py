@@ -1,9 +1,12 @@
 """The log of a unit: lines with their time, in files that are rotated by size."""
 
+import errno
 import mmap
 import os
 import struct
 import time
+
+from .losses import FILE_NAME, Losses
 
 #: Bytes of one log file, and how many older ones are kept.
 LOG_BYTES_MAX = 10 * 1024 * 1024
@@ -17,8 +20,9 @@ _HALF_BYTES = LINE_BYTES_MAX + READ_BYTES
 class Log:
     """Lines with their time, in a file that is rotated by size."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, losses: Losses | None = None) -> None:
         self.path = path
+        self.losses = losses or Losses()
         self.partial = b""
         self.fd = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o640)
         self.size = os.fstat(self.fd).st_size
@@ -40,14 +44,42 @@ class Log:
 
     def write(self, lines: list[bytes]) -> None:
         stamp = b"%.6f " % time.time()
-        out = b"".join(stamp + line + b"\n" for line in lines)
+        self.append(b"".join(stamp + line + b"\n" for line in lines))
+
+    def append(self, out: bytes) -> None:
+        """Write lines that have their times.  A full disk loses them, not the unit; a marker takes their place."""
         if self.size + len(out) > LOG_BYTES_MAX:
             self._rotate()
+        losses = self.losses
+        moment = out[: out.find(b" ")]
+        marker = b"%s argosy: %s\n" % (moment, losses.marker().encode()) if losses.dropped else b""
+        written, error = self._write_whole_lines(marker + out)
+        if written and marker:
+            losses.dropped = 0
+            losses.save()
+        if error:
+            losses.drop(out.count(b"\n", max(written - len(marker), 0)), error, float(moment))
+
+    def _write_whole_lines(self, out: bytes) -> tuple[int, int]:
+        """(bytes written, errno).  No part of a line stays in the file."""
+        written = error = 0
         try:
-            os.write(self.fd, out)
-            self.size += len(out)
+            while written < len(out):
+                written += os.write(self.fd, out[written:])
+        except OSError as failure:
+            error = failure.errno or errno.EIO
+            whole = out.rfind(b"\n", 0, written) + 1
+            if whole < written:
+                self._cut(written - whole)
+            written = whole
+        self.size += written
+        return written, error
+
+    def _cut(self, count: int) -> None:
+        try:
+            os.ftruncate(self.fd, os.fstat(self.fd).st_size - count)
         except OSError:
-            pass  # a full disk loses log lines, not the unit
+            pass  # the next line continues this one
 
     def _rotate(self) -> None:
         """Start a new file if there is room; otherwise continue with the old one."""
@@ -56,6 +88,9 @@ class Log:
         except OSError:
             self.size = 0  # tried again after as much
             return
+        if os.path.exists(f"{self.path}.{LOG_FILES_KEPT}"):
+            self.losses.rotated = True
+            self.losses.save()
         for number in range(LOG_FILES_KEPT, 0, -1):
             older = f"{self.path}.{number}"
             newer = self.path if number == 1 else f"{self.path}.{number - 1}"
@@ -69,6 +104,21 @@ class Log:
             pass
         os.close(self.fd)
         self.fd, self.size = new, 0
+
+
+def losses_of(folder: str) -> Losses:
+    """What the log in a unit's folder lacks.  Where nobody has recorded it, a log with all its files was rotated."""
+    losses = Losses(os.path.join(folder, FILE_NAME))
+    if not losses.is_stored:
+        losses.rotated = os.path.exists(os.path.join(folder, f"log.{LOG_FILES_KEPT}"))
+    return losses
+
+
+def open_log(folder: str) -> Log:
+    """The log in a unit's folder, with the record of its losses."""
+    losses = losses_of(folder)
+    losses.save()
+    return Log(os.path.join(folder, "log"), losses)
 
 
 class Spool:
