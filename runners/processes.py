@@ -126,6 +126,13 @@ class Processes(workloads.Processes):
         else:
             self._in_thread(done, logs.last, folder, lines, since)
 
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        self._in_thread(done, lambda: [unit for unit in units if any(map(Path.is_dir, self._log_folders(unit)))])
+
+    def _log_folders(self, unit: str) -> tuple[Path, Path]:
+        """Where the log of a unit is while it is on this machine, and where that of its earlier stays is kept."""
+        return self.folder(unit), self._base / "logs" / folder_name(unit)
+
     def _in_thread(self, done: Callable[[T], None], work: Callable[..., T], *arguments: Any) -> None:
         future = self._loop.run_in_executor(None, work, *arguments)
         future.add_done_callback(lambda ended: None if ended.cancelled() else done(ended.result()))

@@ -441,6 +441,11 @@ class SimProcesses(SimRunner, Processes):
         del unit, lines, after, since
         self.machine.later(0.001, lambda: done(LogPage("", [])))
 
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        """Simulated workloads leave no log behind."""
+        found = [unit for unit in units if unit in self.place.shims]
+        self.machine.later(0.001, lambda: done(found))
+
 
 class SimContainers(SimRunner, Containers):
     """The same workloads, from images that take a while to fetch."""

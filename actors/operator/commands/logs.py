@@ -11,7 +11,7 @@ from msgspec import Struct
 from fleet import names
 from kernel.errors import BadRequest, Missing
 
-from ..arguments import Arguments, UnitArguments
+from ..arguments import Arguments, UnitArguments, UnitsArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 
@@ -130,3 +130,11 @@ async def read_log(call: Call, args: LogArguments) -> LogPage:
         lambda done: read(unit, args.lines, args.after, args.since, lambda found: done(found, None))
     )
     return LogPage(page.position, [LogLine(line.time, line.text, line.invocation) for line in page.lines])
+
+
+async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
+    """Those of the units that have a log on this machine."""
+    units = [names.parse(unit).full for unit in args.units]
+    find = call.host.ports.processes.find_logs  # type: ignore[attr-defined]
+    found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
+    return found
