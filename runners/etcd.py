@@ -1,7 +1,7 @@
 """A cluster of etcd, through the JSON gateway of its v3 API.
 
-Two threads make the requests, so that copies of keys do not hold up the log.  An endpoint that does not answer is
-followed by the next one: a request may then be made twice, as the port allows.
+Two threads make the requests, so that copies of keys do not hold up the log.  If an endpoint does not answer, or
+its answer is not one of etcd's gateway, the next one is tried: a request may then be made twice, as the port allows.
 """
 
 from __future__ import annotations
@@ -10,15 +10,18 @@ import base64
 import binascii
 import json
 import logging
+import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 import urllib3
-from urllib3.exceptions import HTTPError
+from urllib3.exceptions import HTTPError, NewConnectionError
+from urllib3.exceptions import TimeoutError as TimedOut
 from urllib3.util import Timeout
 
+from kernel.errors import Grpc
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 
 logger = logging.getLogger("argosy.etcd")
@@ -30,6 +33,18 @@ CONNECT_S, ANSWER_S = 1.0, 2.0
 _THREADS = 2
 #: Answers after which a new token is needed.
 _TOKEN_ENDED = ("invalid auth token", "auth: user name is empty", "revision of auth store is old")
+#: Characters of an unexpected answer that an error quotes.
+_QUOTED_MAX = 100
+#: What to do about an answer that contains one of these texts.
+_REMEDIES = {
+    "CommonName of client": "use a store-certificate without a CommonName, and log in with store-user",
+    "404 page not found": "start etcd with --enable-grpc-gateway",
+    "database space exceeded": "run etcdctl compact, defrag and alarm disarm, and set --auto-compaction-retention",
+}
+
+
+class _EndpointError(Exception):
+    """One endpoint cannot be used; another one may work."""
 
 
 class EtcdAccess(NamedTuple):
@@ -126,16 +141,18 @@ class EtcdClient(Etcd):
             done(None, EtcdError("the connection to etcd is closed"))
 
     def _ask(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """An answer of the first endpoint that gives one."""
-        problems = []
-        for _ in self._access.endpoints:
-            endpoint = self._access.endpoints[self._at]
+        """The answer of the first endpoint that gives one, beginning with the one that answered last."""
+        endpoints, start = self._access.endpoints, self._at
+        problems: dict[int, str] = {}
+        for at in (*range(start, len(endpoints)), *range(start)):
             try:
-                return self._ask_endpoint(endpoint, path, body)
-            except (HTTPError, OSError) as error:
-                problems.append(f"{endpoint}: {error}")
-                self._at = (self._at + 1) % len(self._access.endpoints)
-        raise EtcdError("etcd does not answer: " + "; ".join(problems))
+                answer = self._ask_endpoint(endpoints[at], path, body)
+            except _EndpointError as error:
+                problems[at] = f"{endpoints[at]} {error}"
+            else:
+                self._at = at
+                return answer
+        raise EtcdError("no endpoint of etcd works: " + "; ".join(problems[at] for at in sorted(problems)))
 
     def _ask_endpoint(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         if self._access.user and not self._token:
@@ -144,8 +161,6 @@ class EtcdClient(Etcd):
         if status != 200 and self._access.user and any(text in str(answer) for text in _TOKEN_ENDED):
             self._token = self._log_in(endpoint)
             status, answer = self._post(endpoint, path, body)
-        if status in (502, 503, 504):  # this member has no leader
-            raise HTTPError(_reason(answer))
         if status != 200:
             raise EtcdError(f"etcd refuses: {_reason(answer)}")
         return answer
@@ -162,17 +177,56 @@ class EtcdClient(Etcd):
         return str(answer["token"])
 
     def _post(self, endpoint: str, path: str, body: dict[str, Any]) -> tuple[int, dict[str, Any]]:
+        """A result or a refusal of etcd; raises :class:`_EndpointError` for anything else."""
         headers = {"Authorization": self._token} if self._token else {}
         url = f"{self._scheme}://{endpoint}/v3/{path}"
-        answer = self._pool.request("POST", url, body=json.dumps(body).encode(), headers=headers)
-        found = json.loads(answer.data)
-        if type(found) is not dict:
-            raise ValueError(f"{path}: not an object")
+        try:
+            answer = self._pool.request("POST", url, body=json.dumps(body).encode(), headers=headers, redirect=False)
+        except (HTTPError, OSError) as error:
+            raise _EndpointError(f"does not answer ({_cause(error)})") from None
+        found = _from_gateway(answer.status, answer.data)
+        if found is None:
+            raise _EndpointError(f"answers HTTP {answer.status}, not in etcd's JSON: {_quote(answer.data)}")
+        if answer.status >= 500:  # for example, this member has no leader
+            raise _EndpointError(f"answers HTTP {answer.status}: {_reason(found)}")
         return answer.status, found
 
 
+def _from_gateway(status: int, data: bytes) -> dict[str, Any] | None:
+    """An answer of etcd's gateway; None for any other, such as a proxy's."""
+    try:
+        found = json.loads(data)
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(found, dict):
+        return None
+    if status == 200:  # streams wrap their messages in "result"
+        return found if "header" in found or "result" in found else None
+    error = found["error"] if isinstance(found.get("error"), dict) else found  # and their errors in "error"
+    code = error.get("code", error.get("grpc_code"))
+    return error if isinstance(code, int) and code in list(Grpc) else None
+
+
+def _cause(error: BaseException) -> str:
+    """Why a request failed, in the same words each time: urllib3's own name the addresses of objects."""
+    if isinstance(error, NewConnectionError):
+        return str(error.__cause__ or "no connection")
+    return "timed out" if isinstance(error, TimedOut) else str(error)
+
+
+def _with_remedy(text: str) -> str:
+    return next((f"{text} ({remedy})" for sign, remedy in _REMEDIES.items() if sign in text), text)
+
+
+def _quote(data: bytes) -> str:
+    """The beginning of a page, as one line of printable text."""
+    text = re.sub(r"<[^<>]*>", " ", data[:4096].decode(errors="replace"))
+    line = "".join(filter(str.isprintable, " ".join(text.split())))
+    return _with_remedy(f'"{line[:_QUOTED_MAX]}"')
+
+
 def _reason(answer: dict[str, Any]) -> str:
-    return str(answer.get("message") or answer.get("error") or answer)
+    return _with_remedy(str(answer.get("message") or answer.get("error") or answer))
 
 
 def _text(data: bytes) -> str:

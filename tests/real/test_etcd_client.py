@@ -29,10 +29,12 @@ from .cluster import port_offset
 PASSWORD = "a long one"
 
 
-def write_certificate(folder: Path) -> tuple[Path, Path]:
-    """A certificate for 127.0.0.1 that is its own authority, and its key."""
+def write_certificate(
+    folder: Path, stem: str = "etcd", kind: x509.ObjectIdentifier = NameOID.ORGANIZATION_NAME
+) -> tuple[Path, Path]:
+    """A certificate for 127.0.0.1 that is its own authority, and its key; ``kind``: of the name in its subject."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "etcd")])
+    name = x509.Name([x509.NameAttribute(kind, stem)])
     now = datetime.datetime.now(datetime.UTC)
     made = (
         x509.CertificateBuilder()
@@ -47,16 +49,18 @@ def write_certificate(folder: Path) -> tuple[Path, Path]:
         .sign(key, hashes.SHA256())
     )
     form = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    (folder / "etcd.crt").write_bytes(made.public_bytes(serialization.Encoding.PEM))
-    (folder / "etcd.key").write_bytes(key.private_bytes(serialization.Encoding.PEM, *form))
-    return folder / "etcd.crt", folder / "etcd.key"
+    (folder / f"{stem}.crt").write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    (folder / f"{stem}.key").write_bytes(key.private_bytes(serialization.Encoding.PEM, *form))
+    return folder / f"{stem}.crt", folder / f"{stem}.key"
 
 
 @pytest.fixture(scope="module")
 def access(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdAccess]:
-    """An etcd with TLS, whose user ``argosy`` may use the keys below ``/argosy/``."""
+    """An etcd that requires client certificates, and whose user ``argosy`` may use the keys below ``/argosy/``."""
     folder = tmp_path_factory.mktemp("etcd")
     certificate, key = write_certificate(folder)
+    named, _ = write_certificate(folder, "named", NameOID.COMMON_NAME)
+    (folder / "trusted.crt").write_bytes(certificate.read_bytes() + named.read_bytes())
     (folder / "password").write_text(PASSWORD + "\n")
     with port_offset(1) as offset:
         address = f"127.0.0.1:{local.HTTP + 1 + offset}"
@@ -65,8 +69,11 @@ def access(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdAccess]:
         command += ["--listen-client-urls", f"https://{address}", "--advertise-client-urls", f"https://{address}"]
         command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
         command += ["--initial-cluster", f"default={peer}"]
+        command += ["--client-cert-auth", "--trusted-ca-file", folder / "trusted.crt"]
         with suite.started(command, folder, plain_variables(), folder / "log"):
-            pool = urllib3.PoolManager(ca_certs=str(certificate), retries=False)
+            pool = urllib3.PoolManager(
+                ca_certs=str(certificate), cert_file=str(certificate), key_file=str(key), retries=False
+            )
 
             def tell(path: str, **message: Any) -> bool:
                 return pool.request("POST", f"https://{address}/v3/{path}", json=message).status == 200
@@ -80,7 +87,8 @@ def access(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdAccess]:
                 assert tell("auth/user/add", name=user, password=PASSWORD)
                 assert tell("auth/user/grant", user=user, role=user)
             assert tell("auth/enable")
-            yield EtcdAccess((address,), str(certificate), user="argosy", password_file=str(folder / "password"))
+            files = str(certificate), str(certificate), str(key)
+            yield EtcdAccess((address,), *files, "argosy", str(folder / "password"))
 
 
 def _is_up(ask: Callable[[], bool]) -> bool:
@@ -140,3 +148,12 @@ def test_a_wrong_password_and_an_unknown_authority_are_named(access: EtcdAccess,
         answer(stranger.read, [EtcdRange(b"/argosy/a")])
     wrong.close()
     stranger.close()
+
+
+def test_a_certificate_with_a_common_name_is_named_as_the_cause(access: EtcdAccess) -> None:
+    """The gateway refuses it in plain text."""
+    named = Path(access.certificate).with_stem("named")
+    client = EtcdClient(access._replace(certificate=str(named), key=str(named.with_suffix(".key"))))
+    with pytest.raises(EtcdError, match=f"{access.endpoints[0]} answers HTTP 400.*without a CommonName"):
+        answer(client.read, [EtcdRange(b"/argosy/a")])
+    client.close()
