@@ -50,6 +50,7 @@ COMMANDS: dict[str, Definition[Any]] = {
     "host.processes": Definition(ADMINISTER, listings.list_processes, UnitArguments, is_logged=False),
     "unit.logs": Definition(READ, logs.show_logs, logs.LogsArguments),
     "host.log": Definition(ADMINISTER, logs.read_log, logs.LogArguments, is_logged=False),
+    "host.find-logs": Definition(ADMINISTER, logs.find_logs, UnitsArguments, is_logged=False),
     "unit.enter": Definition(ENTER, sessions.enter, sessions.EnterArguments),
     "unit.exchange": Definition(ENTER, sessions.exchange, sessions.ExchangeArguments, is_logged=False),
     "host.enter": Definition(ADMINISTER, sessions.enter_here, sessions.EnterArguments),
