@@ -67,6 +67,7 @@ from .replica.messages import (
     WatchProgress,
 )
 from .replica.metrics import replica_metrics
+from .replica.problems import report_problems
 from .replica.proposals import Proposals
 from .replica.reads import ASK_S, Reads
 from .replica.snapshots import Snapshots
@@ -81,7 +82,7 @@ DISK_STALL_S = 1.0
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
 SAVE_S = 5.0
-#: Seconds between two measurements of the round trips.
+#: Seconds between two measurements of the round trips, and checks for problems.
 MEASURE_S = 1.0
 #: Error codes of the leader that a follower returns unchanged.
 REFUSALS = ("config_busy", "not_caught_up", "missing", "config_change", "no_space", "overloaded", CORRUPT)
@@ -204,17 +205,17 @@ class RaftPeer(Actor):
             self.membership.tick(now)
         self.expiry.tick(gap)
         self._check_disk(now)
-        self._follow_round_trip(now)
+        if now - self._measured_at >= MEASURE_S:
+            self._measured_at = now
+            self._follow_round_trip()
+            report_problems(self.system.problems, self.replica, self.log_writer.stalled_for(now))
         self.proposals.fail_overdue(now)
         self.reads.fail_overdue(now)
         self.snapshots.abandon_idle(now)
         self.kick()
 
-    def _follow_round_trip(self, now: float) -> None:
+    def _follow_round_trip(self) -> None:
         """Adapt the timings to the leader's distance; the leader and candidates take the farthest voter."""
-        if now - self._measured_at < MEASURE_S:
-            return
-        self._measured_at = now
         raft = self.replica.raft
         peers = {raft.leader} if raft.leader and not self.replica.leads else raft.config.hosts - {raft.id}
         round_trip = max(map(self._ports.net.round_trip_s, peers), default=0.0)

@@ -36,7 +36,7 @@ _MEMBER_COLUMNS: show.Columns = [
     ("ID", show.short("id")),
     ("ADDRESS", "address"),
     ("ROLE", "role"),
-    ("STATE", "state"),
+    ("STATE", lambda row: "cannot-write" if _only_answers(row) else row["state"]),
     ("CERTIFICATE ENDS", lambda row: show.day(row["certificate_end"])),
 ]
 _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
@@ -47,17 +47,24 @@ def cluster() -> None:
     """Add hosts, back the cluster up, and see how it is."""
 
 
+def _only_answers(member: dict[str, Any]) -> bool:
+    """Whether a member cannot write, though it is not known to be unreachable."""
+    return bool(member.get("cannot_write")) and member["state"] != "unreachable"
+
+
 def quorum(status: dict[str, Any]) -> str:
     """How many more voters may be lost."""
     margin = status["quorum_margin"]
-    return f"tolerates {margin} more" if margin >= 0 else "NO QUORUM"
+    if margin >= 0:
+        return f"tolerates {margin} more"
+    return "NO QUORUM THAT CAN WRITE" if any(map(_only_answers, status.get("members", ()))) else "NO QUORUM"
 
 
 @cluster.command("status")
 @lists
 @pass_session
 def cluster_status(session: Session) -> Answer:
-    """Show the members, the leader, and how many may fail."""
+    """Show the members, the leader, how many may fail, and problems."""
     status = session.ask("cluster.status")
     head = (
         f"cluster {status['name'][:8]}  leader {status['leader'] or '-'}  term {status['term']}  "
@@ -66,6 +73,7 @@ def cluster_status(session: Session) -> Answer:
     parts: list[str | Table] = [head, Table(status["members"], _MEMBER_COLUMNS)]
     if status.get("authority_end"):  # an older host may leave it out
         parts.append(f"the cluster's authority ends {show.day(status['authority_end'])}; its successor is ready before")
+    parts += show.problems([(row["machine"], row["text"]) for row in status.get("problems", ())])
     differing = status.get("drift", [])
     parts += [show.cell(f"machine {row['machine']} {row['reason']}") for row in differing[:DRIFT_SHOWN]]
     if len(differing) > DRIFT_SHOWN:

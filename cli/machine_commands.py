@@ -31,9 +31,9 @@ def machine() -> None:
 @lists
 @pass_session
 def machine_list(session: Session) -> Answer:
-    """List all machines and their states."""
+    """List all machines, their states and their problems."""
     rows = session.ask("machine.list")
-    return Answer(rows, Table(rows, show.MACHINE_COLUMNS), warnings=show.outdated(rows))
+    return Answer(rows, Table(rows, show.MACHINE_COLUMNS), warnings=show.outdated(rows) + show.machine_problems(rows))
 
 
 @machine.command("show")
@@ -44,7 +44,9 @@ def machine_show(session: Session, name: str) -> Answer:
     """Show one machine, by its name, its id, or the beginning of it."""
     found = session.ask("machine.show", machine=name)
     width = max(map(len, found))
-    return Answer(found, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in found.items()])
+    fields = [(key, value) for key, value in found.items() if key != "problems" or not value]
+    fields += [("problems", text) for text in found.get("problems", ())]
+    return Answer(found, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in fields])
 
 
 @machine.command("add")

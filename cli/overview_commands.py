@@ -14,7 +14,7 @@ from rich.live import Live
 from rich.markup import escape
 from rich.text import Text
 
-from fleet.severity import severity
+from fleet.severity import severity, up_and_wanted
 
 from . import screen, show
 from .cluster_commands import quorum
@@ -136,17 +136,19 @@ def _look(session: Session) -> Overview:
 
 
 def _severity(row: dict[str, Any]) -> tuple[int, str]:
-    return severity(row["active"], row["health"], row.get("waits", False)), row["unit"]
+    return severity(row["active"], row["health"], row.get("waits", False), row.get("completed", False)), row["unit"]
 
 
 def _picture(seen: Overview) -> Group:
-    running = sum(row["active"] == "active" for row in seen.units)
-    wanted = sum(row["desired"] == "launched" for row in seen.units)
+    running, wanted = up_and_wanted(seen.units)
+    completed = sum(row.get("completed", False) for row in seen.units)
     head = (
         f"leader {seen.cluster['leader'] or '-'}   revision {seen.cluster['revision']}   {quorum(seen.cluster)}   "
-        f"units {running} of {wanted} up"
+        f"units {running} of {wanted} up{f', {completed} completed' if completed else ''}"
     )
     parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(seen.machines, show.MACHINE_COLUMNS))]
+    problems = show.machine_problems(seen.machines)
+    parts += [Text(line, "bold red") for line in problems]
     rollouts = [row for row in seen.rollouts if not row["ended"]]
     if rollouts:
         parts += [Text(), screen.table(show.lines(rollouts, show.ROLLOUT_COLUMNS))]
@@ -160,7 +162,7 @@ def _picture(seen: Overview) -> Group:
     units = sorted(seen.units, key=_severity)
     room = len(units)
     if screen.console.is_terminal:
-        room = max(5, screen.console.height - len(seen.machines) - len(rollouts) - 8)
+        room = max(5, screen.console.height - len(seen.machines) - len(problems) - len(rollouts) - 8)
     parts += [Text(), screen.table(show.lines(units[:room], show.UNIT_COLUMNS))]
     if len(units) > room:
         parts.append(Text(f"and {len(units) - room} more", "dim"))

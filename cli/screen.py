@@ -18,11 +18,11 @@ from rich.text import Text
 from .terminal import terminal_of, visible
 
 _WORDS = {
-    "green": "active ready passing running idle create start done good current",
+    "green": "active ready passing running idle create start done good current resolved",
     "yellow": "unknown trial draining rebooting activating deactivating reloading auto-restart update paused waiting "
     "rolling-back",
-    "red": "failing refused destroy bad rolled-back",
-    "bold red": "failed lost unreachable halted",
+    "red": "failing problem refused destroy bad rolled-back",
+    "bold red": "failed lost unreachable cannot-write halted",
     "cyan": "downloading drained rolling canary",
     "bold cyan": "leader",
     "dim": "inactive dead none",

@@ -14,6 +14,8 @@ import click
 from .session import print_json, warn
 from .terminal import visible_line
 
+#: Problems of machines that a command prints in full.
+PROBLEMS_SHOWN = 10
 #: Titles of a table, and for each the key of its value in a row, or a function of the row.
 Columns: TypeAlias = Sequence[tuple[str, str | Callable[[Any], Any]]]
 
@@ -175,6 +177,7 @@ MACHINE_COLUMNS: Columns = [
     ("SLOT", "slot"),
     ("SYSTEM", short("system")),
     ("METADATA", "metadata"),
+    ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ())})),
 ]
 ROLLOUT_COLUMNS: Columns = [
     ("UNIT", "unit"),
@@ -182,6 +185,19 @@ ROLLOUT_COLUMNS: Columns = [
     ("CHANGED", lambda row: f"{row['changed']}/{row['targets']}" if "phase" in row else None),
     ("DETAIL", "reason"),
 ]
+
+
+def problems(found: Sequence[tuple[str, str]]) -> list[str]:
+    """A line for each (machine, problem), up to a limit."""
+    shown = [cell(f"machine {machine}: {text}") for machine, text in found[:PROBLEMS_SHOWN]]
+    if len(found) > PROBLEMS_SHOWN:
+        shown.append(f"{len(found) - PROBLEMS_SHOWN} more problems; `argosy machine list --json` has all")
+    return shown
+
+
+def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
+    """The same for the rows of ``machine list``; those of an older host have none."""
+    return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
 
 
 def outdated(rows: Iterable[Mapping[str, Any]]) -> list[str]:

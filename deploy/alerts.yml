@@ -30,6 +30,31 @@ groups:
             Host {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors
           description: "Raise LimitNOFILE= of the host's service, or find the client that leaks connections."
 
+      - alert: ArgosyMachineCannotWrite
+        expr: argosy_machine_cannot_write > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Machine {{ $labels.instance }} cannot write"
+          description: >-
+            It gets no new units, and does not count for the quorum margin. 'argosy machine list' names the cause.
+
+      - alert: ArgosyMachineProblem
+        expr: argosy_machine_problem > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Machine {{ $labels.instance }} reports a problem: {{ $labels.source }}"
+          description: "'argosy machine list' and the host's log have the cause and the remedy."
+
+      - alert: ArgosyDiskNearlyFull
+        expr: min by (cluster, instance) (argosy_disk_free_bytes) < 268435456
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Machine {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
+          description: "Free some: on a full disk, units lose lines of their logs and a voter stores no entries."
+
   - name: argosy-store
     rules:
       - alert: ArgosyNoLeader
@@ -51,10 +76,13 @@ groups:
           description: >-
             It is cut off from the quorum, or has fallen behind; 'argosy cluster status' from another host.
 
-      # Voters that say they follow (or are) a leader, less the majority: how many more may go.
+      # Voters that say they follow (or are) a leader and can write, less the majority: how many more may go.
+      # Hosts before version 0.3.0 have only argosy_raft_disk_full.
       - alert: ArgosyQuorumMarginLost
         expr: |-
-          sum by (cluster) (argosy_raft_is_voter * argosy_raft_has_leader)
+          sum by (cluster) (
+            argosy_raft_is_voter * argosy_raft_has_leader * (1 - (argosy_machine_cannot_write or argosy_raft_disk_full))
+          )
           - floor(max by (cluster) (argosy_raft_voters) / 2) - 1 < 1
           and
           max by (cluster) (argosy_raft_voters) > 2
@@ -62,7 +90,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.cluster }} cannot lose another voter (margin {{ $value }})"
-          description: "Bring the missing voter back, or remove it and add another: 'argosy cluster status'."
+          description: >-
+            A voter is missing or cannot write: 'argosy cluster status'. Repair it, or remove it and add another.
 
       - alert: ArgosyFrequentLeaderChanges
         expr: |-

@@ -1,12 +1,22 @@
-"""Which units an operator has to look at first: the same order on the web page and in ``top``."""
+"""Which units an operator has to look at first, and how many are up: the same on the web page and in ``top``."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
 
 _OF_STATE = {"failed": 0, "unknown": 1, "activating": 2, "deactivating": 2, "reloading": 2, "inactive": 3, "active": 4}
 
 
-def severity(active: str, health: str, waits: bool) -> int:
+def severity(active: str, health: str, waits: bool, completed: bool = False) -> int:
     """From 0, trouble, to 4, all is well.  ``waits``: the unit is to run, and no machine runs it."""
+    if completed:
+        return _OF_STATE["active"]
     if waits or health == "failing":
         return min(1, _OF_STATE.get(active, 1))
     return _OF_STATE.get(active, 3)
+
+
+def up_and_wanted(rows: Iterable[Mapping[str, object]]) -> tuple[int, int]:
+    """How many rows of ``unit list`` are up, of those that should be; completed jobs are neither."""
+    wanted = [row for row in rows if row["desired"] == "launched" and not row.get("completed")]
+    return sum(row["active"] == "active" and row["health"] != "failing" for row in wanted), len(wanted)

@@ -1,6 +1,6 @@
 """The HTTP server of an agent, which forwards requests to a voter.
 
-Its own metrics are answered here.  When a voter is gone before it answered a read, another is
+Its own metrics and problems are answered here.  When a voter is gone before it answered a read, another is
 asked; a write is refused then, for nobody knows whether it was done.
 """
 
@@ -14,7 +14,7 @@ from actors.agent.agent import Voters
 from metrics.exporter import CONTENT_TYPE, Exporter
 from transport.router import BULK, Router
 
-from .door import Doors, FleetAccess
+from .door import EXCLUDE_MACHINE, Doors, FleetAccess, is_scrape
 from .http.request import Request
 from .relay import WAIT_S_MAX, RelayBody, RelayClose, RelayMore, RelayOpen
 
@@ -48,9 +48,12 @@ class AgentDoor(Doors):
 
     def _dispatch(self, request: Request) -> None:
         self.requests[request.method] = self.requests.get(request.method, 0) + 1
-        if request.path == "/metrics" and request.method in ("GET", "HEAD"):
+        if is_scrape(request):
             request.answer(200, self._exporter.render(), CONTENT_TYPE)
-        else:
+        elif (request.method, request.path) != ("GET", "/health"):
+            _Passage(self, request).begin()
+        elif not self.fails_health(request):
+            request.query = EXCLUDE_MACHINE  # the voter's own disk says nothing about this machine
             _Passage(self, request).begin()
 
     def voters(self) -> list[str]:

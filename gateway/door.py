@@ -51,6 +51,10 @@ logger = logging.getLogger("argosy.door")
 
 #: Seconds a health check waits for a quorum.
 HEALTH_S_MAX = 2.0
+#: In the query of ``/health``: only the store counts, not the problems of the machine that answers.
+EXCLUDE_MACHINE = "exclude=MACHINE"
+#: It has no details, because ``/health`` needs no authentication.
+_CANNOT_WRITE = b'{"health":"false","reason":"this machine cannot write; see argosy machine list"}'
 #: Threads that verify passwords; more would only take the processor from the store.
 PASSWORD_THREADS = 1
 ETCD_VERSION = {"etcdserver": "3.4.23", "etcdcluster": "3.4.0"}
@@ -80,6 +84,11 @@ class FleetAccess:
     locksmith_clients: bool = False
     #: whether callers without a name may read and write keys
     open_keys: bool = True
+
+
+def is_scrape(request: Request) -> bool:
+    """Whether a request reads this host's metrics."""
+    return request.path == "/metrics" and request.method in ("GET", "HEAD")
 
 
 class Doors(Actor):
@@ -142,8 +151,11 @@ class Doors(Actor):
             yield Sample("grpc_server_handled", count, outcome)
 
     def _receive(self, request: Request) -> None:
-        """Answer a request, unless another web site may have sent it."""
-        if self.fleet is not None and not request.caller.administrator:
+        """Answer a request, unless another web site may have sent it.
+
+        Prometheus calls a host by whatever name its service discovery has, so metrics are served under any name.
+        """
+        if self.fleet is not None and not request.caller.administrator and not is_scrape(request):
             host, origin = request.header("host"), request.header("origin")
             refusal = foreign(request.method, host, origin, self.fleet.names)
             if refusal:
@@ -153,6 +165,13 @@ class Doors(Actor):
             command_door.answer(self.fleet.control, request)
             return
         self._answer(request)
+
+    def fails_health(self, request: Request) -> bool:
+        """Answer a request for ``/health`` if this machine cannot write; whether it was answered."""
+        if not self.system.problems.cannot_write or EXCLUDE_MACHINE in request.query.split("&"):
+            return False
+        request.answer(503, _CANNOT_WRITE, "text/plain; charset=utf-8", CORS)
+        return True
 
     def on_stop(self) -> None:
         """Close the sockets."""
@@ -400,7 +419,9 @@ class Gateway(Doors):
         request.answer(200, convert.dumps(ETCD_VERSION)[:-1], headers=CORS)
 
     def _health(self, request: Request) -> None:
-        """Healthy when a quorum confirms a read, and there is room to write."""
+        """Healthy when this machine can write, a quorum confirms a read, and the store is within its quota."""
+        if self.fails_health(request):
+            return
 
         def done(full: Any, error: BaseException | None) -> None:
             if error is None and not full:

@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from actors.operator.command import Command
-from fleet.severity import severity
+from fleet.severity import severity, up_and_wanted
 from kernel.errors import code_of, outcome_of
 
 from .http.request import Request
@@ -51,7 +51,20 @@ _HEADERS = {
     "Cache-Control": "no-cache",
 }
 #: What of a unit's row the page shows; ages and process ids would make every look another one.
-_SHOWN = ("unit", "machine", "desired", "active", "sub", "health", "restarts", "hash", "result", "ports", "waits")
+_SHOWN = (
+    "unit",
+    "machine",
+    "desired",
+    "active",
+    "sub",
+    "health",
+    "restarts",
+    "hash",
+    "result",
+    "ports",
+    "waits",
+    "completed",
+)
 
 
 def is_page(path: str) -> bool:
@@ -62,24 +75,34 @@ def is_page(path: str) -> bool:
 def picture(parts: dict[str, Any]) -> dict[str, Any]:
     """What the page shows, of the answers to all :data:`PARTS`; None where one was not had."""
     units = parts["units"] or []
-    order = sorted(units, key=lambda row: (severity(row["active"], row["health"], row["waits"]), row["unit"]))
-    counts = Counter(
-        "failing" if row["health"] == "failing" else "waiting" if row["waits"] else row["active"] for row in units
-    )
+    order = sorted(units, key=_urgency)
+    counts = Counter(map(_counted_as, units))
+    up, wanted = up_and_wanted(units)
     cluster = parts["cluster"]
     return {
         "cluster": None
         if cluster is None
         else {key: cluster[key] for key in ("name", "leader", "term", "revision", "quorum_margin", "members")},
         "machines": [{k: v for k, v in row.items() if k != "last_seen_s"} for row in parts["machines"] or []],
-        "units": [{key: row[key] for key in _SHOWN} for row in order[:ROWS_MAX]],
+        "units": [{key: row[key] for key in _SHOWN if key in row} for row in order[:ROWS_MAX]],
         "units_in_all": len(units),
         "counts": dict(counts),
-        "wanted": sum(row["desired"] == "launched" for row in units),
+        "up": up,
+        "wanted": wanted,
         "locks": [row for row in parts["locks"] or [] if row["holders"] or row["queue"]],
         "rollouts": [row for row in parts["rollouts"] or [] if not row["ended"]],
         "trouble": sorted(name for name in PARTS if parts[name] is None),
     }
+
+
+def _urgency(row: dict[str, Any]) -> tuple[int, str]:
+    return severity(row["active"], row["health"], row["waits"], row.get("completed", False)), row["unit"]
+
+
+def _counted_as(row: dict[str, Any]) -> str:
+    if row.get("completed"):
+        return "completed"
+    return "failing" if row["health"] == "failing" else "waiting" if row["waits"] else str(row["active"])
 
 
 class Look:

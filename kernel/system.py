@@ -124,7 +124,10 @@ class System:
         return [self._by_path[path] for path in sorted(self._by_path)]
 
     def metrics(self) -> Iterator[Sample]:
-        """What all actors measure, and what is measured of each class of them."""
+        """The host's problems, what all actors measure, and what is measured of each class of them."""
+        yield Sample("argosy_machine_cannot_write", self.problems.cannot_write)
+        for source, has_problem in self.problems.sources().items():
+            yield Sample("argosy_machine_problem", has_problem, (source,))
         for mailbox in self.mailboxes():
             if mailbox.actor is not None:
                 yield Sample("argosy_actors", 1, (type(mailbox.actor).__name__,))

@@ -103,6 +103,7 @@ class Electorate(LeaderActor):
             item = self.items(MACHINES).get(key_of(MACHINES, member))
             index = status.match.get(member, 0)
             has_log = index > 0 and status.commit_index - index <= CAUGHT_UP_ENTRIES
-            is_ready = has_log and item is not None and MachineRecord.load(item.value).role == "voter"
+            record = MachineRecord.load(item.value) if item is not None else None
+            is_ready = has_log and record is not None and record.role == "voter" and not record.cannot_write
             members.append(Member(member, member in status.voters, silent, is_ready))
         return members

@@ -14,6 +14,7 @@ from brain.store import Event, Item
 from fleet.records import (
     ALIVE,
     LOCKS,
+    MACHINES,
     ORDERS,
     PLACES,
     ROLLOUTS,
@@ -22,6 +23,7 @@ from fleet.records import (
     UNITS,
     AliveRecord,
     Desired,
+    MachineRecord,
     Orders,
     PlaceRecord,
     RolloutRecord,
@@ -127,6 +129,13 @@ def _alive(machine: str, now: AliveRecord | None, before: AliveRecord | None) ->
         yield "", machine, "ready", "the machine holds its lease"
 
 
+def _machine(machine: str, now: MachineRecord | None, before: MachineRecord | None) -> Told:
+    if now is not None:
+        earlier = before.problems if before is not None else ()
+        yield from (("", machine, "resolved", f"resolved: {text}") for text in earlier if text not in now.problems)
+        yield from (("", machine, "problem", text) for text in now.problems if text not in earlier)
+
+
 def _order(machine: str, now: Orders | None, before: Orders | None) -> Told:
     now, before = now or Orders(), before or Orders()
     if now.drain is not None and before.drain is None:
@@ -167,6 +176,7 @@ _KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[[str, Any, Any], Told
     PLACES: (PlaceRecord.load, _place),
     STATES: (StateRecord.load, _state),
     ALIVE: (AliveRecord.load, _alive),
+    MACHINES: (MachineRecord.load, _machine),
     ORDERS: (Orders.load, _order),
     LOCKS: (partial(locks.load, group=""), _lock),
     ROLLOUTS: (RolloutRecord.load, _rollout),

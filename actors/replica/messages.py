@@ -206,6 +206,8 @@ class ReplicaStatus(Record, frozen=True):
     active: list[str]  # members that have answered lately; on the leader only
     match: dict[str, int]  # index up to which a member has the log; on the leader only
     external: bool = False  # whether an external store votes; the voters are then the hosts that may lead
+    problems: list[str] | None = None  # of its machine, in the answer to ``raft.status``; None: it does not say
+    cannot_write: bool = False  # because of one of them
 
     def name_of(self, member: str) -> str:
         """A member's name, or its id if it has none."""

@@ -28,6 +28,7 @@ function each(parent, rows, keyOf, create, fill) {
 function put(node, text) { if (node.textContent !== text) node.textContent = text; }
 
 function toneOf(unit) {
+  if (unit.completed) return "off";
   if (unit.health === "failing" || unit.active === "failed" || unit.waits) return "bad";
   if (["activating", "deactivating", "reloading", "unknown"].includes(unit.active)) return "busy";
   return unit.active === "active" ? "ok" : "off";
@@ -37,19 +38,23 @@ const MACHINE_TONES = { ready: "ok", draining: "busy", drained: "busy", rebootin
 
 function inTrouble(look) { return (look.counts.failing || 0) + (look.counts.failed || 0) + (look.counts.waiting || 0); }
 
+function withProblems(look) { return look.machines.filter((m) => m.problems.length).length; }
+
 function facts(look) {
-  const c = look.cluster, active = look.counts.active || 0;
+  const c = look.cluster, active = look.counts.active || 0, completed = look.counts.completed || 0;
   const rows = c ? [
     ["cluster", c.name.slice(0, 8), ""], ["leader", c.leader || "none", c.leader ? "" : "bad"], ["term", c.term, ""], ["revision", c.revision, ""],
-    ["quorum", c.quorum_margin < 0 ? "lost" : `tolerates ${c.quorum_margin} more`, c.quorum_margin < 0 ? "bad" : c.quorum_margin ? "ok" : "busy"],
+    ["quorum", c.quorum_margin < 0 ? (c.members.some((m) => m.cannot_write) ? "too few voters can write" : "lost") : `tolerates ${c.quorum_margin} more`, c.quorum_margin < 0 ? "bad" : c.quorum_margin ? "ok" : "busy"],
   ] : [["cluster", "does not answer", "bad"]];
-  rows.push(["units", `${active} of ${look.wanted} up`, active >= look.wanted ? "ok" : "busy"]);
+  rows.push(["units", `${look.up} of ${look.wanted} up` + (completed ? `, ${completed} completed` : ""), look.up >= look.wanted ? "ok" : "busy"]);
+  const ailing = withProblems(look);
+  if (ailing) rows.push(["machines with problems", ailing, "bad"]);
   each($("facts"), rows, (row) => row[0], (row) => make("div", {}, make("dt", {}, row[0]), make("dd")), (node, row) => {
     put(node.lastChild, String(row[1]));
     node.lastChild.className = row[2];
   });
-  const failing = inTrouble(look);
-  const parts = [["ok", active], ["busy", look.units_in_all - active - failing - (look.counts.inactive || 0)], ["bad", failing], ["off", look.counts.inactive || 0]];
+  const failing = inTrouble(look), resting = (look.counts.inactive || 0) + completed;
+  const parts = [["ok", active], ["busy", look.units_in_all - active - failing - resting], ["bad", failing], ["off", resting]];
   each($("bar"), parts, (part) => part[0], (part) => make("span", { class: part[0] }), (node, part) => { node.style.flexGrow = part[1]; });
 }
 
@@ -61,7 +66,7 @@ function units(node, rows) {
   }, (chip, unit) => {
     const tone = toneOf(unit), ports = Object.entries(unit.ports || {}).map(([name, port]) => `${name} ${port}`).join(", ");
     chip.className = `unit ${tone}`;
-    chip.title = `${unit.unit}: ${unit.active} (${unit.sub}), health ${unit.health}` + (unit.restarts ? `, ${unit.restarts} restarts` : "") + (ports ? `, ${ports}` : "");
+    chip.title = `${unit.unit}: ${unit.completed ? "completed" : unit.active} (${unit.sub}), health ${unit.health}` + (unit.restarts ? `, ${unit.restarts} restarts` : "") + (ports ? `, ${ports}` : "");
   });
 }
 
@@ -81,8 +86,10 @@ function machines(look) {
   if (at.has("")) rows.unshift({ name: "nowhere", place: "", note: "waiting for a machine", tone: "bad", metadata: {} });
   if (at.has(TIMERS)) rows.push({ name: "timers", place: TIMERS, note: "run by the leader", tone: "ok", metadata: {} });
   each($("machines"), rows, (m) => m.id || m.name, () => make("article", {},
-    make("h3", {}, make("span"), make("span", { class: "tag" }), make("span", { class: "tag" })), make("div", { class: "tags" }), make("div", { class: "units" }), make("footer")), (card, m) => {
-    const [head, metadata, inside, foot] = card.children, tone = m.id ? MACHINE_TONES[m.state] || "off" : m.tone;
+    make("h3", {}, make("span"), make("span", { class: "tag" }), make("span", { class: "tag" })), make("ul", { class: "problems" }), make("div", { class: "tags" }), make("div", { class: "units" }), make("footer")), (card, m) => {
+    const [head, list, metadata, inside, foot] = card.children, problems = m.problems || [];
+    const tone = problems.length ? "bad" : m.id ? MACHINE_TONES[m.state] || "off" : m.tone;
+    each(list, [...new Set(problems)], (text) => text, () => make("li"), put);
     card.className = tone;
     const leads = look.cluster && m.id && look.cluster.leader === m.name;
     put(head.children[0], m.name);
@@ -116,7 +123,7 @@ function notes(look) {
 function show(look) {
   seen = look;
   facts(look); machines(look); notes(look);
-  document.title = look.trouble.length || inTrouble(look) ? "⚠ Argosy" : "Argosy";
+  document.title = look.trouble.length || inTrouble(look) || withProblems(look) ? "⚠ Argosy" : "Argosy";
 }
 
 async function ask(path, headers = {}) {

@@ -31,7 +31,15 @@ UNIT = {
     "pid_or_container": 1,
     "since_s": 1,
 }
-MACHINE = {"name": HOSTILE, "id": "1", "address": HOSTILE, "state": "ready", "metadata": {HOSTILE: HOSTILE}, "units": 1}
+MACHINE = {
+    "name": HOSTILE,
+    "id": "1",
+    "address": HOSTILE,
+    "state": "ready",
+    "metadata": {HOSTILE: HOSTILE},
+    "units": 1,
+    "problems": [HOSTILE],
+}
 MEMBER = {**MACHINE, "role": "voter", "certificate_end": 0}
 EVENT = {"revision": 1, "time": 0, "kind": "failed", "unit": HOSTILE, "machine": HOSTILE, "text": HOSTILE}
 KEY = {"key": HOSTILE, "value": HOSTILE, "mod_revision": 1}
@@ -78,6 +86,7 @@ ANSWERS: dict[str, Any] = {
         "members": [MEMBER],
         "name": HOSTILE,
         "authority_end": 0,
+        "problems": [{"machine": HOSTILE, "text": HOSTILE}],
     },
     "lock.status": [LOCK],
     "kv.get": {"value": HOSTILE},

@@ -22,6 +22,7 @@ import pytest
 from brain import wal
 
 from .cluster import wait_until
+from .disks import small_disk
 from .load import SOON_S, Load, Members, b64, exchange, members_up, prefix
 
 #: A value that fills a log quickly.
@@ -268,15 +269,7 @@ class _Disks:
     def mount(self, stack: ExitStack) -> None:
         """Mount them; skips where that is not permitted."""
         for place in self.folders.values():
-            place.mkdir()
-            words = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MB}m", "argosy-faults", str(place)]
-            try:
-                done = subprocess.run(words, capture_output=True, text=True, timeout=10, check=False)
-            except OSError as error:
-                pytest.skip(f"no small disk can be made: {error}")
-            if done.returncode:
-                pytest.skip(f"no small disk can be made: {done.stderr.strip()}")
-            stack.callback(subprocess.run, ["umount", str(place)], check=True, timeout=10)
+            stack.enter_context(small_disk(place, f"size={DISK_MB}m"))
 
     def homes(self) -> dict[int, Path]:
         """The members' data directories."""

@@ -20,6 +20,7 @@ from ...leader.electorate import size_of
 from ...replica.messages import NO_LEADER, ChangeConfig, MemberInfo, ReplicaStatus, Save, TransferLeadership
 from ..arguments import Arguments, MachineArguments
 from ..call import Call
+from ..conditions import Condition, conditions
 
 #: What can keep the log, and seconds in which another store must have caught up.
 STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
@@ -47,10 +48,18 @@ class Member(Struct):
     state: str  # active, unreachable, or unknown without a leader
     seen: bool
     certificate_end: float  # seconds since 1970
+    cannot_write: bool = False
+
+
+class Problem(Struct):
+    """A problem, and the name of the machine that has it."""
+
+    machine: str
+    text: str
 
 
 class ClusterStatus(Struct):
-    """The members; ``quorum_margin``: voters that may still be lost."""
+    """The members; ``quorum_margin``: how many of the voters that answer and can write may still be lost."""
 
     name: str
     members: list[Member]
@@ -62,6 +71,7 @@ class ClusterStatus(Struct):
     quorum_margin: int
     store: str  # what keeps the log: one of STORES
     drift: list[Drift]
+    problems: list[Problem] = []  # of all machines, those of members first
 
 
 async def show_status(call: Call, _: Arguments) -> ClusterStatus:
@@ -74,17 +84,21 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
             status = replace(msgspec.convert(answer, ReplicaStatus), leader=leader)
         except Exception:  # it does not answer: it may lead no more
             status = replace(status, leader="")
-    return _status(call, status)
+    members = {*status.voters, *status.learners}
+    answering = members & {*status.active, status.id} if status.leader == status.id else members
+    return _status(call, status, await conditions(call, answering))
 
 
 async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:
-    """The cluster as this host's Raft peer sees it."""
-    return await call.status()
+    """The cluster as this host's Raft peer sees it, and the problems of this machine."""
+    status, problems = await call.status(), call.actor.system.problems
+    return replace(status, problems=list(problems.texts), cannot_write=problems.cannot_write)
 
 
-def _status(call: Call, status: ReplicaStatus) -> ClusterStatus:
+def _status(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> ClusterStatus:
     voters, leader, authority = status.voters, status.leader, call.host.authority
     active = {*status.active, status.id} if leader == status.id else {status.id}
+    cannot_write = {machine for machine, condition in found.items() if condition.cannot_write}
     members, machines = [], call.fleet.machines()
     for member in sorted({*voters, *status.learners}):
         info = status.info.get(member, MemberInfo("", "", ""))
@@ -97,6 +111,7 @@ def _status(call: Call, status: ReplicaStatus) -> ClusterStatus:
                 state="unknown" if not leader else "active" if member in active else "unreachable",
                 seen=status.match.get(member, 0) > 0,
                 certificate_end=machines[member].certificate_end if member in machines else 0.0,
+                cannot_write=member in cannot_write,
             )
         )
     quorum = 1 if status.external else len(voters) // 2 + 1
@@ -108,10 +123,21 @@ def _status(call: Call, status: ReplicaStatus) -> ClusterStatus:
         commit_index=status.commit_index,
         revision=status.revision,
         authority_end=authority.ends()["authority"] if authority is not None else 0.0,
-        quorum_margin=len(active & set(voters)) - quorum if leader else -1,
+        quorum_margin=max(-1, len(active.intersection(voters) - cannot_write) - quorum) if leader else -1,
         store=STORES[0] if status.external else STORES[1],
         drift=drift.find(machines.values()),
+        problems=_problems(call, status, found),
     )
+
+
+def _problems(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> list[Problem]:
+    names = {
+        machine: status.name_of(machine) if machine in status.info else call.fleet.machine_name(machine)
+        for machine, condition in found.items()
+        if condition.problems
+    }
+    ordered = sorted(names, key=lambda machine: (machine not in status.info, names[machine]))
+    return [Problem(names[machine], text) for machine in ordered for text in found[machine].problems]
 
 
 async def promote(call: Call, args: MachineArguments) -> Any:

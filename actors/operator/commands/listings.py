@@ -13,8 +13,9 @@ from kernel.errors import Missing
 
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
+from ..completion import Completion
 from ..fleet_mirror import FleetMirror
-from .edits import finished_run, is_timer
+from .edits import is_timer
 from .explanations import Explanation, explain
 from .logs import LogArguments, LogLine, LogPage
 
@@ -43,6 +44,7 @@ class UnitRow(Struct):
     fence: int = 0
     waits: bool = False  # it is to run, and no machine runs it
     last_seen_s: float = 0.0
+    completed: bool = False  # it has done its work, and is not expected to run
 
 
 def list_units(call: Call, _: Arguments) -> list[UnitRow]:
@@ -53,7 +55,8 @@ def list_units(call: Call, _: Arguments) -> list[UnitRow]:
 
 def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
     """One row for each unit and machine."""
-    found = [row for unit in units for row in _rows_of(fleet, unit)]
+    completion = Completion(fleet)
+    found = [row for unit in units for row in _rows_of(fleet, unit, completion)]
     for row in found:
         row.last_seen_s = fleet.last_seen_s
         if fleet.is_outdated and row.machine:
@@ -61,10 +64,12 @@ def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
     return found
 
 
-def _rows_of(fleet: FleetMirror, unit: str) -> list[UnitRow]:
+def _rows_of(fleet: FleetMirror, unit: str, completion: Completion) -> list[UnitRow]:
     record = fleet.unit(unit) or UnitRecord("", "", Desired.INACTIVE)
     states = fleet.states_of(unit)
     found = [_row(fleet, unit, machine, record, state) for machine, state in states.items()]
+    for row, state in zip(found, states.values(), strict=True):
+        row.completed = completion.is_completed(unit, record, state)
     found.sort(key=lambda row: row.machine)
     for machine in sorted(fleet.places_of(unit).keys() - states.keys()):
         found.append(UnitRow(unit, fleet.machine_name(machine), record.desired, hash=record.hash))
@@ -74,7 +79,8 @@ def _rows_of(fleet: FleetMirror, unit: str) -> list[UnitRow]:
         if key_of(TIMERS, unit) in fleet.items(TIMERS):
             found[-1].active, found[-1].sub = "active", "waiting"
     elif record.desired is Desired.LAUNCHED and not states:
-        found[-1].waits = finished_run(fleet, unit, record) is None
+        found[-1].completed = completion.is_completed(unit, record, None)
+        found[-1].waits = not found[-1].completed
     return found
 
 

@@ -26,13 +26,14 @@ from fleet.records import (
     name_in,
 )
 from fleet.spec import UnitSpec
-from kernel.errors import BadRequest, Failed
+from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 
 from ...leader.inventory import orders
 from ...replica.messages import ChangeConfig
 from ..arguments import Arguments, MachineArguments
 from ..call import Call
+from ..conditions import Condition, conditions
 from ..fleet_mirror import FleetMirror
 
 #: Seconds after which what is left on a machine that is drained is stopped, unless it is said.
@@ -66,6 +67,8 @@ class MachineRow(Struct):
     system: str
     last_seen_s: float | None  # None: it is lost
     endpoint: str
+    problems: list[str]  # of a lost machine: those that it reported last
+    cannot_write: bool
 
 
 class MachineDetails(MachineRow, kw_only=True):
@@ -92,13 +95,28 @@ async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
         voters = set((await call.status()).voters)
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
+    found = await conditions(call, _members(fleet, fleet.machines()))
     units = Counter(machine for places in fleet.places().values() for machine in places)
-    records = fleet.machines()
-    found = [_row(fleet, machine, record, machine in voters, units[machine]) for machine, record in records.items()]
-    return sorted(found, key=lambda row: row.name)
+    rows = [
+        _row(fleet, machine, record, machine in voters, units[machine], found[machine])
+        for machine, record in fleet.machines().items()
+    ]
+    return sorted(rows, key=lambda row: row.name)
 
 
-def _row(fleet: FleetMirror, machine: str, record: MachineRecord, is_voter: bool | UnsetType, units: int) -> MachineRow:
+def _members(fleet: FleetMirror, records: dict[str, MachineRecord]) -> list[str]:
+    """Those of these machines that are alive and have a copy of the store."""
+    return [machine for machine, record in records.items() if record.role != "agent" and fleet.is_alive(machine)]
+
+
+def _row(
+    fleet: FleetMirror,
+    machine: str,
+    record: MachineRecord,
+    is_voter: bool | UnsetType,
+    units: int,
+    condition: Condition,
+) -> MachineRow:
     return MachineRow(
         id=machine,
         name=record.name,
@@ -113,6 +131,8 @@ def _row(fleet: FleetMirror, machine: str, record: MachineRecord, is_voter: bool
         system=record.system,
         last_seen_s=fleet.last_seen_s if fleet.is_alive(machine) else None,
         endpoint=record.endpoint,
+        problems=condition.problems,
+        cannot_write=condition.cannot_write,
     )
 
 
@@ -130,15 +150,19 @@ def state_of(fleet: FleetMirror, machine: str) -> str:
     return "draining" if fleet.units_on(machine) else "drained"
 
 
-def show(call: Call, args: MachineArguments) -> MachineDetails:
+async def show(call: Call, args: MachineArguments) -> MachineDetails:
     """One machine."""
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
-    record, drain = fleet.machines()[machine], fleet.orders(machine).drain
+    record = fleet.machines()[machine]
+    found = await conditions(call, _members(fleet, {machine: record}))
+    if machine not in found:
+        raise Missing(f"machine {record.name} has just been removed")
+    drain = fleet.orders(machine).drain
     running = sorted(unit for unit, places in fleet.places().items() if machine in places)
     cpus, memory = fleet.placements().reserved(machine)
     details = MachineDetails(
-        **asdict(_row(fleet, machine, record, UNSET, len(running))),
+        **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])),
         architecture=record.architecture,
         systemd=record.systemd,
         supervisor=record.supervisor,

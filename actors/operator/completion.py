@@ -1,0 +1,45 @@
+"""Tells units that have done their work from those that are down."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from fleet import unitfile
+from fleet.records import Desired, StateRecord, UnitRecord
+
+from .commands.edits import finished_run, is_timer
+from .fleet_mirror import FleetMirror
+
+
+class Completion:
+    """For one listing."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+
+    def is_completed(self, unit: str, record: UnitRecord, state: StateRecord | None) -> bool:
+        """Whether a started unit has ended well and was meant to: a oneshot, a timer's service, or a skipped one.
+
+        Any other service that exits with status 0 is down.
+        """
+        if record.desired is not Desired.LAUNCHED:
+            return False
+        if state is None or not state.is_over:
+            return (state is None or not state.is_busy) and finished_run(self._fleet, unit, record) is not None
+        if not state.is_well(record.run_id):
+            return False
+        if state.result == "exec-condition" or not state.last_exit:
+            return True
+        spec = self._fleet.stored_units().spec(unit)
+        return (spec is not None and spec.type == "oneshot") or unit in self._timed
+
+    @cached_property
+    def _timed(self) -> set[str]:
+        """The services that timers start."""
+        stored, found = self._fleet.stored_units(), set()
+        for timer in filter(is_timer, stored):
+            try:
+                found.add(stored.canonical(unitfile.load_timer(timer, stored[timer].record.content).unit))
+            except ValueError:
+                continue
+        return found

@@ -1,0 +1,54 @@
+"""The problems of machines, for listings.
+
+A machine writes its problems into its record, but that takes a quorum that can write.  So voters and learners
+are also asked directly, and their answers replace their records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from kernel.problems import PROBLEM_CHARS_MAX
+
+from ..replica.messages import ReplicaStatus
+from ..replica.problems import damaged_store
+from .arguments import Arguments
+from .call import Call
+
+#: Seconds that a member has to answer; then its record counts.
+ASK_S = 1.0
+#: Problems that are shown of one machine.
+PROBLEMS_MAX = 20
+
+
+class Condition(NamedTuple):
+    """What is wrong with a machine."""
+
+    problems: list[str]
+    cannot_write: bool
+
+
+def _condition(problems: Sequence[str], cannot_write: bool) -> Condition:
+    return Condition([text[:PROBLEM_CHARS_MAX] for text in problems[:PROBLEMS_MAX]], cannot_write)
+
+
+def of_status(status: ReplicaStatus) -> Condition:
+    """What a member says of itself; before version 0.3.0 that is only the state of its log and its store."""
+    if status.problems is not None:
+        return _condition(status.problems, status.cannot_write)
+    known = [text for text in (status.disk_full, damaged_store(status.quarantine)) if text]
+    return _condition(known, bool(known))
+
+
+async def conditions(call: Call, members: Iterable[str]) -> dict[str, Condition]:
+    """By id, those of all machines; ``members`` are asked.  Of a lost machine: what it reported last."""
+    asked = sorted(members)
+    answers = await call.on_all([(member, "raft.status", Arguments()) for member in asked], ASK_S)
+    found = {machine: _condition(r.problems, r.cannot_write) for machine, r in call.fleet.machines().items()}
+    for member, answer in zip(asked, answers, strict=True):
+        if not isinstance(answer, Exception):
+            found[member] = of_status(msgspec.convert(answer, ReplicaStatus))
+    return found

@@ -1,0 +1,29 @@
+"""Reports what is wrong with a voter's log and store as problems of its machine.  A part of the Raft peer."""
+
+from __future__ import annotations
+
+from kernel.problems import Problems
+
+from .state import Replica
+
+#: Seconds after which a write to the log that has not finished is a problem.
+STALL_S = 10.0
+
+
+def damaged_store(quarantine: str) -> str:
+    """The problem of a peer in quarantine; empty for any other."""
+    return quarantine and f"store damaged: {quarantine}"
+
+
+def report_problems(problems: Problems, replica: Replica, stalled_s: float) -> None:
+    """``stalled_s``: how long the current write to the log has taken."""
+    log = replica.disk_full
+    if not log and stalled_s > STALL_S:
+        log = f"disk stalled: a write to the log has taken more than {STALL_S:g} s; see the kernel's log"
+    problems.report("log", log, cannot_write=True)
+    problems.report("store", damaged_store(replica.quarantine), cannot_write=True)
+    quota = replica.settings.quota_bytes
+    if replica.store.size > quota:
+        problems.report("quota", f"store full: it exceeds its quota of {quota} bytes; delete keys or compact")
+    else:
+        problems.clear("quota")
