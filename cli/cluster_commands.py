@@ -25,6 +25,7 @@ from .inviting import (
     tunnel_of,
     wireguard_option,
 )
+from .machine_commands import machine_remove
 from .options import answers, lists, pass_session
 from .session import FAILED, USAGE, Session, die
 from .show import Answer, Table
@@ -159,10 +160,10 @@ def cluster_user_data(
 
 @cluster.command("remove")
 @click.argument("name")
-@pass_session
-def cluster_remove(session: Session, name: str) -> None:
+@click.pass_context
+def cluster_remove(context: click.Context, name: str) -> None:
     """Remove a lost machine for good, like `machine remove`."""
-    session.ask("machine.remove", machine=name)
+    context.invoke(machine_remove, name=name)
 
 
 @cluster.command("voters")

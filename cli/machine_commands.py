@@ -133,7 +133,9 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
 @pass_session
 def machine_remove(session: Session, name: str, force: bool) -> None:
     """Remove a lost machine from the cluster for good."""
-    session.ask("machine.remove", machine=name, force=force)
+    found = session.ask("machine.show", machine=name)  # the name may be a prefix of an id
+    session.ask("machine.remove", machine=found["id"], force=force)
+    click.echo(f"{found['name']} ({found['id']}): removed")
 
 
 @machine.command("drain")
