@@ -208,6 +208,8 @@ class ReplicaStatus(Record, frozen=True):
     external: bool = False  # whether an external store votes; the voters are then the hosts that may lead
     problems: list[str] | None = None  # of its machine, in the answer to ``raft.status``; None: it does not say
     cannot_write: bool = False  # because of one of them
+    log_end: tuple[int, int] = (0, 0)  # term and index of its last entry; hosts of 0.2.0 do not say
+    is_current: bool = True  # whether it has caught up with a leader since it started
 
     def name_of(self, member: str) -> str:
         """A member's name, or its id if it has none."""

@@ -198,4 +198,6 @@ class Replica:
             active=sorted(peer for peer, progress in raft.progress.items() if progress.active and peer in members),
             match={peer: progress.match for peer, progress in raft.progress.items()},
             external=EXTERNAL in raft.config.voters,
+            log_end=(raft.log.last_term, raft.log.last_index),
+            is_current=self.is_current,
         )
