@@ -9,10 +9,15 @@ from pathlib import Path
 from typing import Any
 
 import click
+from msgspec import to_builtins
+
+from fleet import names
+from fleet.pruning import set_name
 
 from . import show
 from .options import answers, as_json_option, lists, no_block_option, pass_session
-from .session import FAILED, TIMED_OUT, USAGE, Session, die, print_json
+from .origins import origin_of
+from .session import FAILED, TIMED_OUT, USAGE, Session, die, print_json, warn
 from .show import Answer, Table
 from .unit_arguments import as_name
 from .unit_commands import read_file, unit
@@ -158,8 +163,13 @@ def _outcome(
 def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The files that `plan` and `apply` read, and what they make up."""
     for option in (
-        click.option("--prune", is_flag=True, help="Destroy units of the set whose files are gone."),
-        click.option("--set", "group", default="", help="The set that these files make up; default: the directory."),
+        click.option("--prune", is_flag=True, help="Destroy this application's units whose files are gone."),
+        click.option(
+            "--set",
+            "group",
+            default="",
+            help="The set that these files make up, from wherever they are applied; default: the directory's name.",
+        ),
         click.argument("paths", nargs=-1, required=True, type=click.Path(exists=True)),
     ):
         command = option(command)
@@ -167,7 +177,7 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> dict[str, Any]:
-    """What hosts take for a plan: unit files, those in directories too, and the name of the set."""
+    """What hosts take for a plan: unit files, those in directories too, the name of the set, and its origin."""
     found: list[dict[str, Any]] = []
     for path in map(Path, paths):
         inside = sorted(file for pattern in _PATTERNS for file in path.glob(pattern)) if path.is_dir() else [path]
@@ -175,8 +185,24 @@ def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> dict[str, Any
             die(f"{path}: there are no unit files ({', '.join(_PATTERNS)})", USAGE)
         found += [read_file(str(file)) for file in inside]
     folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
-    name = group or "".join(char if char.isalnum() or char in "._-" else "-" for char in folder)[:64]
-    return {"files": found, "set": name, "prune": prune}
+    origin = origin_of([Path(path) for path in paths], named=bool(group))
+    return {"files": found, "set": group or set_name(folder), "prune": prune, "origin": to_builtins(origin)}
+
+
+def _plan(session: Session, arguments: dict[str, Any], needs_origin: bool) -> dict[str, Any]:
+    """Ask for a plan.  ``needs_origin``: it prunes without ``--set``, which hosts before 0.3.0 do by name alone."""
+    plan: dict[str, Any] = session.ask("unit.plan", **arguments)
+    if needs_origin and "application" not in plan:
+        given = {names.parse(file["name"]).full for file in arguments["files"]}
+        destroyed = [row["unit"] for row in plan["rows"] if row["change"] == "destroy"]
+        if pruned := [unit for unit in destroyed if names.parse(unit).template not in given]:
+            die(
+                f"--prune: nothing was changed, because this host's version cannot tell whether {', '.join(pruned)} "
+                "belong to another application. If they do, give each application its own set with --set NAME; "
+                f"if not, '--set {arguments['set']}' destroys them",
+                USAGE,
+            )
+    return plan
 
 
 @unit.command("plan")
@@ -190,7 +216,7 @@ def unit_plan(session: Session, paths: tuple[str, ...], group: str, prune: bool,
     """
     arguments = _arguments(paths, group, prune)
     try:
-        plan = session.ask("unit.plan", **arguments)
+        plan = _plan(session, arguments, prune and not group)
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     print_json(plan) if as_json else _show_plan(plan)
@@ -241,16 +267,23 @@ def unit_apply(
 
     New units are started, existing ones are updated by rollouts, and templates get the number of instances
     in their Replicas=.  Units that a timer starts are only stored.
+
+    --prune refuses to act if units of the set may belong to another application; --set settles that.
     """
-    arguments = _arguments(paths, group, prune)
-    if not token and not yes and not as_json and sys.stdout.isatty():
-        plan = session.ask("unit.plan", **arguments)
+    arguments, needs_origin = _arguments(paths, group, prune), prune and not group
+    asks = not token and not yes and not as_json and sys.stdout.isatty()
+    if asks:
+        plan = _plan(session, arguments, needs_origin)
         _show_plan(plan)
         if not plan["changes"]:
             return
         click.confirm("Apply these changes?", abort=True)
         token = plan["token"]
+    elif needs_origin and "application" not in (plan := _plan(session, arguments, needs_origin)):
+        token = token or plan["token"]  # an older host makes only the changes that were checked here
     answer = session.ask("unit.apply", **arguments, plan=token)
+    for warning in () if asks else answer["warnings"]:
+        warn(warning)
     new = [row["unit"] for row in answer["rows"] if row["change"] in ("create", "start") and row["machine"]]
     if new and not no_block:
         session.ask("unit.start", session.timeout + 5, units=new, within=session.timeout)

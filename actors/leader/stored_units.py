@@ -153,6 +153,10 @@ class StoredUnits(Mapping[str, StoredUnit]):
         found = [names.parse(unit) for unit in self._items if unit.startswith(start)]
         return sorted(n.full for n in found if n.template == template and not n.instance.startswith("surge-"))
 
+    def created(self, unit: str) -> int:
+        """The revision that created a unit."""
+        return self._items[unit].create
+
     def guard(self, unit: str) -> list[Any]:
         """The condition that a unit has not changed since it was read."""
         item = self._items.get(unit)

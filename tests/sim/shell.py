@@ -66,11 +66,12 @@ def open_shell(size: int = 1) -> Iterator[Shell]:
         shell = Shell(world, size)
 
         def try_ask(_: Session, verb: str, timeout: float | None = None, **args: Any) -> Any:
+            world.run(0.05)  # so that a command which polls sees progress
             try:
                 return shell.relay(verb, args)
             except ArgosyError as error:
                 raise RemoteError(error.code, str(error)) from None
 
         patch.setattr(Session, "try_ask", try_ask)
-        patch.setattr("cli.deploy_commands.LOOK_S", 0)  # virtual time passes with each request
+        patch.setattr("cli.deploy_commands.LOOK_S", 0)
         yield shell

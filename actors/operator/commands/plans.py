@@ -8,14 +8,15 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
+from pathlib import PurePosixPath
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import names, placement, unitfile
+from fleet import names, placement, pruning, unitfile
 from fleet.placement import Placements
-from fleet.records import ROLLOUTS, UNITS, Desired, RolloutPhase, UnitRecord, key_of
+from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
 from kernel.errors import BadRequest, Failed
 
 from ...leader.stored_units import StoredUnits, new_record
@@ -27,13 +28,19 @@ from .rollouts import Begun, Change, Stored, begin, read_stored, surplus, transa
 
 #: Lines of a difference that a plan shows for one unit.
 DIFF_LINES_MAX = 200
+#: Units that are named when a set has those of another application.
+KEPT_SHOWN_MAX = 10
 
 
 class PlanArguments(FilesArguments, frozen=True):
-    """``set``: the name under which these files are applied; ``prune``: destroy units whose files are gone from it."""
+    """``set``: the name under which these files are applied; ``prune``: destroy units whose files are gone from it.
+
+    ``origin``: where the files come from.
+    """
 
     set: str = ""
     prune: bool = False
+    origin: Origin | None = None
 
 
 class ApplyArguments(PlanArguments, frozen=True):
@@ -59,6 +66,7 @@ class Planned(Struct, frozen=True):
     token: str
     changes: int
     warnings: list[str]
+    application: str  # that the files belong to; hosts before 0.3.0 know only the names of sets
 
 
 class Applied(Struct, frozen=True):
@@ -89,6 +97,8 @@ class Plan:
     timed: set[str]  # services that these files' timers start
     counts: dict[str, int]  # the instances that templates shall have, where the files say it
     seen: dict[str, Seen]
+    origin: Origin  # with its application; without a place if the client did not say it
+    warnings: list[str]
 
     def names(self, *changes: str) -> list[str]:
         """The units with these changes."""
@@ -116,16 +126,19 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
         elif row.change == "none" and unit not in timed and not names.parse(unit).is_template:
             if units[unit].record.desired is not Desired.LAUNCHED:
                 row.change = "start"
+    origin = _origin(args)
+    verdict = _judge(units, files, group, origin)
+    warnings = _about_kept(units, verdict, group) if args.prune else []
     if args.prune:
         mentioned = {row.unit for row in rows}
-        gone = [unit for unit in _left_behind(units, group, files) if unit not in mentioned]
+        gone = [unit for unit in verdict.gone if unit not in mentioned]
         rows += [Row(unit, "destroy", reason="its file is not there any more") for unit in gone]
     _predict(fleet, [row for row in rows if row.unit not in timed], files, fleet.placements())
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
     hashes = [[unit, unitfile.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
-    return Plan(rows, token, files, timed, counts, seen)
+    return Plan(rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings)
 
 
 def _seen(stored: Stored, unit: str) -> Seen:
@@ -168,14 +181,44 @@ def _instance_rows(units: StoredUnits, template: str, count: int) -> list[Row]:
     return rows + [Row(unit, "destroy", reason=f"Replicas={count}") for unit in surplus(units, template, count)]
 
 
-def _left_behind(units: StoredUnits, group: str, files: dict[str, str]) -> list[str]:
-    """Units from an earlier apply of the same set whose files, or whose templates' files, are gone."""
-    gone = {
-        unit
-        for unit, stored in units.items()
-        if stored.record.set == group and unit not in files and names.parse(unit).template not in files
-    }
-    return sorted(gone.union(unit for unit in units if names.parse(unit).template in gone))
+def _origin(args: PlanArguments) -> Origin:
+    """Where the files come from.
+
+    Clients before 0.3.0 do not say it, nor whether they took the set's name from a folder: their paths show if they
+    may have.
+    """
+    if args.origin is not None:
+        if not 0 < len(args.origin.place) <= pruning.PLACE_CHARS_MAX or args.origin.kind not in pruning.KINDS:
+            raise BadRequest(
+                f"origin: a place of 1 to {pruning.PLACE_CHARS_MAX} characters, and a kind: {', '.join(pruning.KINDS)}"
+            )
+        return args.origin
+    folders = {pruning.set_name(PurePosixPath(file.path).parent.name) for file in args.files if file.path}
+    return Origin("", pruning.PATH, named=folders.isdisjoint({"", "..", args.set}) and _group(args) != "default")
+
+
+def _judge(units: StoredUnits, files: dict[str, str], group: str, origin: Origin) -> pruning.Verdict:
+    stored = {unit: pruning.Stored(units[unit].record, units.created(unit)) for unit in units}
+    return pruning.judge(stored, {unit: unitfile.content_hash(text) for unit, text in files.items()}, group, origin)
+
+
+def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str) -> list[str]:
+    """A warning if the set has units that are not pruned; raises :class:`BadRequest` if that may be wrong."""
+    if not verdict.kept:
+        return []
+    shown = []
+    for unit in verdict.kept[:KEPT_SHOWN_MAX]:
+        origin = units[unit].record.origin
+        shown.append(f"{unit} (from {origin.place})" if origin is not None else unit)
+    if len(verdict.kept) > KEPT_SHOWN_MAX:
+        shown.append(f"and {len(verdict.kept) - KEPT_SHOWN_MAX} more")
+    text = (
+        f"the set {group!r} also has units that may belong to another application: {', '.join(shown)}. "
+        f"If they do, give each application its own set with --set NAME; if not, '--set {group}' destroys them"
+    )
+    if not verdict.is_certain:
+        raise BadRequest(f"--prune: nothing was changed, because {text}")
+    return [f"--prune: {text}"]
 
 
 def _predict(fleet: FleetMirror, rows: list[Row], files: dict[str, str], picture: Placements) -> None:
@@ -222,7 +265,8 @@ async def plan(call: Call, args: PlanArguments) -> Planned:
     """Show what ``unit.apply`` would change."""
     files, warnings = check_files(args.files, call.fleet.has_systemd())
     made = _make(call.fleet, await read_stored(call), files, args)
-    return Planned(made.rows, made.token, sum(row.change != "none" for row in made.rows), warnings)
+    changes = sum(row.change != "none" for row in made.rows)
+    return Planned(made.rows, made.token, changes, warnings + made.warnings, made.origin.application)
 
 
 # -- applying it ------------------------------------------------------------------------------------
@@ -250,7 +294,8 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
     units = sorted({*files, *made.names("create", "start", "destroy")})
     await call.fleet.catch_up(UNITS, await change_units(call, units, edit))
     begun = [await transact(call, partial(update, unit=unit)) for unit in made.names("update")]
-    return Applied(made.rows, made.token, warnings, [one.unit for one in begun if one.change == "rollout"])
+    rollouts = [one.unit for one in begun if one.change == "rollout"]
+    return Applied(made.rows, made.token, warnings + made.warnings, rollouts)
 
 
 def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:
@@ -269,6 +314,7 @@ def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> E
         changed = replace(
             record,
             set=group,
+            origin=made.origin if made.origin.place else record.origin if record.set == group else None,
             replicas=made.counts.get(unit, record.replicas),
             desired=Desired.LAUNCHED if runs else record.desired,
         )
