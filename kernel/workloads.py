@@ -321,10 +321,11 @@ class LogLine(NamedTuple):
 
 
 class LogPage(NamedTuple):
-    """Lines of a log, and the position after them."""
+    """Lines of a log, the position after them, and sentences about lines that are missing."""
 
     position: str
     lines: list[LogLine]
+    notices: tuple[str, ...] = ()
 
 
 class Credentials(Protocol):
@@ -372,6 +373,9 @@ class Processes(Runner, Protocol):
 
     def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
         """The last ``lines`` since a Unix time, or what follows the position ``after``."""
+
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        """Those of the units that have a log on this machine."""
 
 
 class Containers(Runner, Protocol):

@@ -21,7 +21,7 @@ from .facts import boottime, descendants, parent_of, start_time
 from .fence import Fence
 from .groups import Group
 from .link import Link
-from .log import READ_BYTES, Log
+from .log import READ_BYTES, open_log
 
 #: Runs of the unit that can be told apart in its log.
 RUNS_MAX = 1000
@@ -61,7 +61,7 @@ class Shim:
         self.quit_deadline = 0.0
         self.was_empty = True
         self.lonely_since = boottime()
-        self.log = Log("log")
+        self.log = open_log(".")
         with open("/proc/sys/kernel/random/boot_id") as f:
             self.boot_id = f.read().strip()
         self.me = {"pid": os.getpid(), "start": start_time(os.getpid()), "boot_id": self.boot_id}

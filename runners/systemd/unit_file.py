@@ -20,6 +20,9 @@ _DIRECTORIES = {
 }
 #: Limits of the control group, by the shim's names.
 _LIMITS = {"memory_max": "MemoryMax", "memory_high": "MemoryHigh", "memory_swap_max": "MemorySwapMax"}
+#: journald reports the lines that its rate limit drops only if the unit prints again later.  Older versions of
+#: systemd take 0 for "not set".
+_NO_RATE_LIMIT = ("LogRateLimitBurst", "100000000")
 #: Control characters; systemd ends a line at some of them.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 #: Characters of an EnvironmentFile= that need a backslash in double quotes.
@@ -96,6 +99,7 @@ def text(command: Process, place: Place) -> str:
         *([("SuccessExitStatus", " ".join(native.success))] if native.success else []),
         *_execution(setup),
         *_streams(setup),
+        *([] if any(key.startswith("LogRateLimit") for key, _ in native.keys) else [_NO_RATE_LIMIT]),
         *_resources(setup),
         *((key, _plain(value)) for key, value in native.keys if not (is_session and key.startswith("StandardInput"))),
         *(("LoadCredential", _plain(credential)) for credential in place.credentials),
