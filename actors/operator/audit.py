@@ -6,19 +6,21 @@ An entry is written in the transaction that makes the change where there is one,
 from __future__ import annotations
 
 import logging
+from itertools import count
 from typing import Any
 
 from msgspec.structs import replace
 
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Store, prefix_end
-from fleet.records import AUDIT, AuditEntry
+from fleet.records import AUDIT, AuditEntry, key_of
 from kernel.errors import code_of
 
 from ..replica.messages import Propose, Query
 from ..store_client import StoreClient
 from .access import JOIN_TOKEN, EtcdRequest, Principal
 from .command import Command
+from .refusals import RefusalLog
 
 logger = logging.getLogger("argosy.audit")
 
@@ -26,6 +28,8 @@ logger = logging.getLogger("argosy.audit")
 ENTRIES_MAX, TRIM_EVERY = 10_000, 100
 #: Codes of errors in the command itself: it changed nothing, so it is not logged.
 _WRONG = ("bad_request", "missing", "unit_file")
+#: The result of a command that the caller's role does not allow.
+FORBIDDEN = "forbidden"
 #: Characters that describe what a command was about.
 ABOUT_CHARS_MAX = 200
 #: Arguments that are logged; others may be secret.
@@ -79,19 +83,28 @@ class AuditLog:
         self._actor = actor
         self._machine = machine
         self._written = 0
+        self._numbers = count(1)  # keep the entries of one millisecond in order
+        self._refusals = RefusalLog(actor)
 
     def begin(self, who: Principal, command: Command, host: str, now: float) -> Logged:
         """The entry of a command that ``host`` carries out."""
         if self._written % TRIM_EVERY == 0:
             self._actor.start_task(self._trim())
         self._written += 1
-        key = f"{int(now * 1000):015d}-{self._machine[:12]}-{self._written:06d}"
-        entry = AuditEntry(round(now, 3), who.name, who.proof, who.address, host, command.verb, about(command))
-        return Logged(AUDIT + key.encode(), entry)
+        return Logged(key_of(AUDIT, self._name(now)), _entry(who, command, host, now))
+
+    def forbidden(self, who: Principal, command: Command, host: str, now: float) -> None:
+        """Store that the caller's role does not allow a command."""
+        self._refusals.add(self._name(now), replace(_entry(who, command, host, now), result=FORBIDDEN))
+
+    def _name(self, now: float) -> str:
+        return f"{int(now * 1000):015d}-{self._machine[:12]}-{next(self._numbers):06d}"
 
     def refused(self, logged: Logged, error: Exception) -> None:
         """Store that a command failed, unless the command itself was wrong; the refusal does not wait for it."""
         result = code_of(error)
+        if result == FORBIDDEN and not logged.is_stored:
+            return  # see forbidden()
         if result not in _WRONG and logged.entry.proof != JOIN_TOKEN:  # strangers could push everything else out
             logged.entry = replace(logged.entry, result=result)
             self._actor.start_task(self.store(logged))
@@ -122,13 +135,17 @@ class AuditLog:
             logger.info("the audit log is trimmed later: %s", error)
 
 
+def _entry(who: Principal, command: Command, host: str, now: float) -> AuditEntry:
+    return AuditEntry(round(now, 3), who.name, who.proof, who.address, host, command.verb, about(command))
+
+
 def about(command: Command) -> str:
     """What a command is about: names, never contents."""
     words = []
     for key in _ABOUT:
         value = command.args.get(key)
         if isinstance(value, list | tuple):
-            value = ", ".join(str(one["name"]) if isinstance(one, dict) else str(one) for one in value)
+            value = ", ".join(str(one.get("name", "")) if isinstance(one, dict) else str(one) for one in value)
         if isinstance(value, str | int) and value not in ("", False):
             words.append(f"{key} {value}")
     text = "; ".join(words)

@@ -135,7 +135,15 @@ class Control(StoreClient):
     # -- commands ---------------------------------------------------------------------------
 
     async def _carry_out(self, who: Principal, command: Command) -> Any:
-        """Carry out a command from outside as far as the caller's role allows, and log it if it changes something."""
+        """Carry out a command from outside as far as the caller's role allows, and log it if the role does not."""
+        try:
+            return await self._check_and_run(who, command)
+        except rights.Forbidden:
+            self._audit.forbidden(who, command, self._name(), self.fleet.wall())
+            raise
+
+    async def _check_and_run(self, who: Principal, command: Command) -> Any:
+        """Check the caller's role, carry out the command, and log it if it changes something."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
         right = definition.required(arguments)

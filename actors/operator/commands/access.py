@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
-from fleet.records import ACCESS, AUDIT, MACHINES, Access, AuditEntry, Role, key_of, name_in
+from fleet.records import ACCESS, AUDIT, MACHINES, REFUSALS, Access, AuditEntry, Role, key_of, name_in
 from fleet.version import KNOWS_ROLES, older_voters
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
@@ -18,6 +18,7 @@ from ..access import FOUNDER, TOKEN_PREFIX, digest, granted_in
 from ..arguments import Arguments
 from ..audit import ENTRIES_MAX
 from ..call import Call
+from ..refusals import REFUSALS_MAX
 
 #: Names that may have access at a time, and patterns of units of one of them.
 GRANTS_MAX, PATTERNS_MAX = 1_000, 100
@@ -163,10 +164,11 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
 
 
 class LogArguments(Arguments, frozen=True):
-    """The last ``lines`` entries, or all those written after a revision."""
+    """The last ``lines`` entries, or all those written after a revision; ``refused``: also what roles refused."""
 
     lines: int = 50
     since: int | None = None
+    refused: bool = True
 
 
 class AuditLines(Struct):
@@ -179,12 +181,17 @@ class AuditLines(Struct):
 async def show_log(call: Call, args: LogArguments) -> AuditLines:
     """The audit log."""
     lines, since = args.lines or 50, args.since
-    if not 0 < lines <= ENTRIES_MAX:
-        raise BadRequest(f"--lines: 1 to {ENTRIES_MAX}, not {lines}")
+    if not 0 < lines <= ENTRIES_MAX + REFUSALS_MAX:
+        raise BadRequest(f"--lines: 1 to {ENTRIES_MAX + REFUSALS_MAX}, not {lines}")
 
     def read(store: Store) -> AuditLines:
-        found = [item for _, item in store.range(AUDIT, prefix_end(AUDIT)) if since is None or item.mod > since]
+        found = sorted(
+            (key.rpartition(b"/")[2], item.value)  # the last part of a key begins with the time
+            for prefix in ((AUDIT, REFUSALS) if args.refused else (AUDIT,))
+            for key, item in store.range(prefix, prefix_end(prefix))
+            if since is None or item.mod > since
+        )
         kept = found[-lines:] if since is None else found
-        return AuditLines([AuditEntry.load(item.value) for item in kept], store.revision)
+        return AuditLines([AuditEntry.load(value) for _, value in kept], store.revision)
 
     return await call.read(read)
