@@ -100,14 +100,15 @@ def access_list(session: Session) -> Answer:
 @access.command("log")
 @click.option("--follow", "-f", "--watch", "-w", "following", is_flag=True, help="Print new entries until Ctrl-C.")
 @click.option("--lines", "-n", default=50, show_default=True, help="How many of the last entries.")
+@click.option("--no-refused", is_flag=True, help="Leave out the commands that a role refused.")
 @as_json_option
 @pass_session
-def access_log(session: Session, following: bool, lines: int, as_json: bool) -> None:
-    """List the commands that changed something, oldest first.
+def access_log(session: Session, following: bool, lines: int, as_json: bool, no_refused: bool = False) -> None:
+    """List the commands that changed something or were refused, oldest first.
 
     Each line says when, who, from where, what, and the result.  With --follow and --json, one object a line.
     """
-    answer = session.ask("access.log", lines=lines)
+    answer = session.ask("access.log", lines=lines, refused=not no_refused)
     if as_json and not following:
         print_json(answer["rows"])
         return
@@ -118,7 +119,7 @@ def access_log(session: Session, following: bool, lines: int, as_json: bool) -> 
             return
         sys.stdout.flush()
         time.sleep(LOOK_S)
-        answer = session.ask("access.log", since=answer["revision"])
+        answer = session.ask("access.log", since=answer["revision"], refused=not no_refused)
 
 
 def _line(row: dict[str, Any]) -> str:

@@ -7,8 +7,10 @@ from pathlib import Path
 
 import click
 
+from fleet import secrets
+
 from .options import answers, lists, pass_session
-from .session import FAILED, USAGE, Session, die
+from .session import FAILED, USAGE, Session, die, warn
 from .show import Answer, Table
 
 #: Seconds that encrypting all secrets anew may take.
@@ -100,17 +102,54 @@ def registry() -> None:
 @registry.command("login")
 @click.argument("host")
 @click.option("--username", "-u", required=True)
-@click.option("--password-stdin", is_flag=True, help="Read the password from standard input.")
+@click.option(
+    "--password-stdin", is_flag=True, help="Read the password, or a key of several lines, from standard input."
+)
+@click.option("--no-check", is_flag=True, help="Store the login without asking the registry.")
 @pass_session
-def registry_login(session: Session, host: str, username: str, password_stdin: bool) -> None:
-    """Store a login for all machines.
+def registry_login(session: Session, host: str, username: str, password_stdin: bool, no_check: bool = False) -> None:
+    """Check a login with the registry, and store it for all machines.
 
-    HOST is the registry; images without one come from docker.io.
+    HOST is the registry; images without one come from docker.io.  A login that the registry rejects is not
+    stored; if the registry cannot be reached from here, the login is stored with a warning.
     """
-    if not password_stdin and not sys.stdin.isatty():
-        die("give the password with --password-stdin", USAGE)
-    password = sys.stdin.readline().rstrip("\n") if password_stdin else click.prompt("Password", hide_input=True)
+    from .registry_check import LoginRejected, LoginUnchecked, check_login
+
+    try:
+        secrets.login_of(host)
+    except ValueError as error:
+        die(str(error), USAGE)
+    password, outcome = _password(password_stdin), "stored"
+    try:
+        if not no_check:
+            check_login(host, username, password)
+            outcome = "checked and stored"
+    except LoginRejected as error:
+        die(
+            f"{host} rejects the login of {username} ({error}); nothing was stored. --no-check stores it anyway", FAILED
+        )
+    except LoginUnchecked as error:
+        warn(f"warning: the login was not checked with {host}: {error}")
     session.ask("secret.set", registry=host, username=username, password=password)
+    click.echo(f"{host}: login {outcome}")
+
+
+def _password(from_stdin: bool) -> str:
+    """All of standard input without the line breaks at its end, or what is typed at a prompt."""
+    if not from_stdin:
+        if not sys.stdin.isatty():
+            die("give the password with --password-stdin", USAGE)
+        return str(click.prompt("Password", hide_input=True))
+    data = sys.stdin.buffer.read(secrets.SECRET_BYTES_MAX + 1)
+    if len(data) > secrets.SECRET_BYTES_MAX:
+        die(f"--password-stdin: secret_bytes_max: a password has at most {secrets.SECRET_BYTES_MAX} bytes", USAGE)
+    try:
+        password = data.decode().rstrip("\r\n")
+    except UnicodeDecodeError:
+        die("--password-stdin: the password is not text in UTF-8", USAGE)
+    if not password:
+        die("--password-stdin: standard input is empty", USAGE)
+    return password
 
 
 @registry.command("list")

@@ -287,6 +287,7 @@ def test_the_login_of_a_registry(cluster: Cluster) -> None:
             "--password-stdin",
         ]
         subprocess.run(run, input=b"p4ss\n", check=True, env=environment(cluster.home), timeout=30)
+        seen.clear()  # what follows comes from the engine
         cluster.submit("r.service", f"[Container]\nImage={host}/some/thing:1\nRetry=0\n[X-Argosy]\n")
         refused = cluster.argosy("unit", "start", "r")
         assert refused.returncode == 1, refused.stderr
