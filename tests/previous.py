@@ -1,18 +1,22 @@
-"""Argosy's previous version, from the repository's history, for tests that run it beside this one."""
+"""Argosy's earlier versions, from the repository's history, for tests that run them beside this one."""
 
 from __future__ import annotations
 
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
 
 from .test_tidy import ROOT
 
-#: The last commit of the previous version.  At each release, put the commit of the release before it here
-#: (``git rev-parse TAG^{commit}``), and its version into tests/real/test_upgrade.py.
-PREVIOUS = "957ea6accf9893bbedf3725f8be601ef95cdc012"
-#: A build of this version from before its stored records had types: what it left on disks is read, too.
+#: The commit of the previous release, 0.2.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
+PREVIOUS = "b95273d28566c889f650affd6a6794c41aa51f04"
+#: The last commit of version 0.1.0.
+LAST_OF_0_1 = "957ea6accf9893bbedf3725f8be601ef95cdc012"
+#: An earlier build of version 0.1.0, whose data on disks defines that format.
+FORMAT_0_1 = "77778e60e7ece050c7b283c5dd467f9dc5e295a8"
+#: A build of version 0.2.0 from before its stored records had types: what it left on disks is read, too.
 UNTYPED = "abdd20a91024603fafe6fd4ca586f93ad9ea32d4"
 
 
@@ -24,3 +28,8 @@ def unpack_previous(folder: Path, commit: str = PREVIOUS) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=done.stdout, check=True)
     return folder
+
+
+def version_of(source: Path) -> str:
+    """The version of a source tree."""
+    return str(tomllib.loads((source / "pyproject.toml").read_text())["project"]["version"])

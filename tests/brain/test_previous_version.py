@@ -7,7 +7,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ..previous import unpack_previous
+import pytest
+
+from fleet.version import VERSION, is_older
+
+from ..previous import LAST_OF_0_1, PREVIOUS, unpack_previous, version_of
 from ..test_tidy import ROOT
 
 
@@ -23,7 +27,10 @@ def applied(source: Path) -> list[str]:
     return done.stdout.splitlines()
 
 
-def test_the_previous_version_comes_to_the_same_state(tmp_path: Path) -> None:
-    now, before = applied(ROOT), applied(unpack_previous(tmp_path))
+@pytest.mark.parametrize("commit", [PREVIOUS, LAST_OF_0_1], ids=["previous", "0.1.0"])
+def test_an_earlier_version_comes_to_the_same_state(tmp_path: Path, commit: str) -> None:
+    source = unpack_previous(tmp_path, commit)
+    assert is_older(version_of(source), VERSION)
+    now, before = applied(ROOT), applied(source)
     different = next((pair for pair in zip(now, before, strict=True) if pair[0] != pair[1]), None)
-    assert different is None, "a command has another outcome than in the previous version"
+    assert different is None, "a command has another outcome than in the earlier version"

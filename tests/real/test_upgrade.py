@@ -13,12 +13,31 @@ import pytest
 from cli.session import Session
 from fleet.version import VERSION
 
-from ..previous import PREVIOUS, UNTYPED, unpack_previous
+from ..previous import FORMAT_0_1, LAST_OF_0_1, PREVIOUS, UNTYPED, unpack_previous, version_of
 from ..waiting import wait_until
 from .cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
 VOTERS, AGENT = ("m1", "m2", "m3"), "m4"
 UNIT = f"[Service]\nExecStart=/bin/sleep 100000\n[X-Fleet]\nMachineID=%s\n[X-Argosy]\n{STAYS}\n"
+#: Commands that only read, and a part of what each prints about a cluster after :func:`fill`, with the unit "talks".
+LISTINGS = {
+    "cluster status": "leader",
+    "machine list": AGENT,
+    "machine show m1": "m1",
+    "unit list": "on-m1.service",
+    "unit files": "on-m1.service",
+    "unit cat on-m1": "/bin/sleep",
+    "unit status on-m1": "running",
+    "unit why on-m1": "m1",
+    "unit history on-m1": "m1",
+    "unit logs talks": "good morning",
+    "unit logs --all talks": "good morning",
+    "volume list --json": "[]",
+    "secret list": "db",
+    "lock status --group db": "somebody",
+    "access log": "unit",
+    "events": "on-m1",
+}
 
 
 class MixedCluster(Cluster):
@@ -72,7 +91,7 @@ class MixedCluster(Cluster):
         self.stop_host(machine)
         self.by_previous("local", "boot", machine, "--dir", str(self.dir))
         self.upgraded.discard(machine)
-        self.await_started(machine, "0.1.0")
+        self.await_started(machine, version_of(self.previous))
 
     def await_started(self, machine: str, version: str) -> None:
         def versions() -> dict[str, str]:
@@ -138,6 +157,19 @@ def fill(cluster: MixedCluster) -> Callable[[], None]:
     return check
 
 
+def start_with_a_secret(cluster: MixedCluster, name: str, machine: str) -> Callable[[], None]:
+    """Start a unit that needs a secret, with commands of this version; returns what checks that it keeps its process."""
+    cluster.ok("secret", "set", name, "--file", str(cluster.home / "secret"))
+    text = UNIT % machine + f"Secret={name}\n"
+    cluster.ok("unit", "start", str(cluster.write_unit(f"{name}.service", text)))
+    pid = cluster.pids()[f"{name}.service"]
+
+    def check() -> None:
+        assert cluster.pids().get(f"{name}.service") == pid, f"{name} was restarted"
+
+    return check
+
+
 def read_by_name(port: int) -> int:
     """Read a key at a door whose machine has a name that only its clients know; the status."""
     connection = HTTPConnection("127.0.0.1", port, timeout=10)
@@ -167,7 +199,8 @@ def operate(cluster: MixedCluster, name: str, machine: str) -> None:
 
 
 @pytest.mark.thorough
-def test_a_cluster_of_the_previous_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
+@pytest.mark.parametrize("mixed", [PREVIOUS, LAST_OF_0_1], ids=["previous", "0.1.0"], indirect=True)
+def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
     """No unit is restarted, no acknowledged write lost; an old leader works with new hosts, and the reverse."""
     check = fill(mixed)
     mixed.lead("m1")
@@ -179,7 +212,8 @@ def test_a_cluster_of_the_previous_version_is_upgraded_machine_by_machine(mixed:
         check()
         mixed.upgrade("m1")
         mixed.upgrade("m3")
-        assert read_by_name(mixed.client_port(4)) == 200
+        if version_of(mixed.previous) == "0.1.0":  # its agents do not check the name, and pass it on to the voters
+            assert read_by_name(mixed.client_port(4)) == 200
         mixed.upgrade(AGENT)
         writer.await_more(10)
     mixed.assert_kept(writer, "/during")
@@ -192,8 +226,55 @@ def test_a_cluster_of_the_previous_version_is_upgraded_machine_by_machine(mixed:
 
 
 @pytest.mark.thorough
-def test_an_upgrade_that_begins_with_the_leader_can_be_taken_back(mixed: MixedCluster) -> None:
-    """Until secrets are encrypted, which waits for the last voter, a host can return to the previous version."""
+def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: MixedCluster) -> None:
+    """The previous version takes over the units that this one has started, and reads what this one has stored."""
+    check = fill(mixed)
+    first = mixed.leader()
+    second, last = (machine for machine in VOTERS if machine != first)
+    with mixed.writer("/during") as writer:
+        for machine in (AGENT, first, second):
+            mixed.upgrade(machine)
+        mixed.lead(first)
+        check_halfway = start_with_a_secret(mixed, "begun-halfway", first)
+        start_with_a_secret(mixed, "on-old", last)
+        for machine in (first, AGENT):
+            mixed.roll_back(machine)
+            check()
+            check_halfway()
+        for machine in (AGENT, first, last):
+            mixed.upgrade(machine)
+        check_at_the_end = start_with_a_secret(mixed, "begun-at-the-end", AGENT)
+        for machine in (*VOTERS, AGENT):
+            mixed.roll_back(machine)
+            check()
+        check_halfway()
+        check_at_the_end()
+        operate(mixed, "on-old-again", AGENT)
+        writer.await_more(10)
+    mixed.assert_kept(writer, "/during")
+
+
+@pytest.mark.thorough
+def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCluster) -> None:
+    """Operators upgrade their own machines before or after the hosts."""
+    fill(mixed)
+    talks = UNIT.replace("/bin/sleep 100000", "/bin/sh -c 'echo good morning; exec sleep 100000'") % AGENT
+    mixed.by_previous("unit", "start", str(mixed.write_unit("talks.service", talks)))
+    wait_until(
+        "the unit to have written its line", lambda: "good morning" in mixed.by_previous("unit", "logs", "talks")
+    )
+    for words, expected in LISTINGS.items():
+        assert expected in mixed.ok(*words.split()), words
+    for machine in (*VOTERS, AGENT):
+        mixed.upgrade(machine)
+    for words, expected in LISTINGS.items():
+        assert expected in mixed.by_previous(*words.split()), words
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("mixed", [LAST_OF_0_1], ids=["0.1.0"], indirect=True)
+def test_an_upgrade_from_the_first_version_can_be_rolled_back_halfway(mixed: MixedCluster) -> None:
+    """Until secrets are encrypted, which waits for the last voter, a host can return to version 0.1.0."""
     check = fill(mixed)
     first = mixed.leader()
     others = [machine for machine in VOTERS if machine != first]
@@ -223,7 +304,7 @@ def test_an_upgrade_that_begins_with_the_leader_can_be_taken_back(mixed: MixedCl
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [UNTYPED], indirect=True)
+@pytest.mark.parametrize("mixed", [FORMAT_0_1, UNTYPED], ids=["0.1.0", "untyped"], indirect=True)
 def test_data_directories_from_before_typed_records_are_read(mixed: MixedCluster) -> None:
     """Orders and a rollout survive as well; the units keep their processes."""
     check = fill(mixed)
