@@ -60,6 +60,7 @@ from .introduction import ask, check_agent, follow_voters, publish_addresses
 from .joining import join_cluster
 from .listeners import container_endpoint, host_names, listen_addresses, published, resolve, socket_paths
 from .membership import HostError, Membership, found_cluster, lock_directory
+from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, prepare_restart, reboot, transfer_leadership
 
 logger = logging.getLogger("argosy.host")
@@ -106,6 +107,7 @@ class Host:
         self._is_system_damaged = False
         self._keeps_units = False  # for the next host process
         self._keeper: CertificateKeeper | None = None  # None in a cluster without TLS
+        self._self_check: SelfCheck | None = None  # None where only the store runs
         self._etcd: EtcdClient | None = None
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -168,6 +170,9 @@ class Host:
         if self.config.efi:
             self._run(self._watch_system())
         if self._store_only is None:
+            problems = self.company.system.problems
+            self._self_check = SelfCheck(problems, self.folder, not self._is_agent, self._certificate_end)
+            self._run(self._self_check.run())
             await self._serve_clients(addresses)
             self._run(self._introduce())
         else:  # as etcd: no client is served before this member's addresses are known
@@ -214,8 +219,11 @@ class Host:
                 self._is_system_damaged = await asyncio.to_thread(verity.is_damaged)
             except (OSError, subprocess.SubprocessError) as error:
                 logger.warning("the state of the system partition is unknown: %s", error)
-        logger.error("the system partition does not match its hash: install a release, or reinstall this machine")
-        self._record_changed()
+        text = "system damaged: its partition does not match its hash; install a release, or reinstall this machine"
+        self.company.system.problems.report("system", text)
+
+    def _certificate_end(self) -> float:
+        return self._keeper.certificate_end() if self._keeper is not None else 0.0
 
     def _record_changed(self) -> None:
         if self.company.machine is not None:
@@ -292,7 +300,7 @@ class Host:
             slot=ports.slots.running if ports.slots else "",
             system=running_hash(_COMMAND_LINE.read_text()) if config.efi else image.manifest,
             is_system_damaged=lambda: self._is_system_damaged,
-            certificate_end=self._keeper.certificate_end if self._keeper is not None else lambda: 0.0,
+            certificate_end=self._certificate_end,
         )
         if self._is_agent:
             return boot_agent(environment, identity, member.seeds)
@@ -378,7 +386,7 @@ class Host:
             return net.metrics(company.raft.view.names())
 
         sources = [company.system.metrics, company.router.metrics, of_net, process_metrics]
-        return Exporter(*sources, *([self._keeper.metrics] if self._keeper is not None else []))
+        return Exporter(*sources, *[part.metrics for part in (self._keeper, self._self_check) if part is not None])
 
 
 def _cloud_labels() -> dict[str, str]:
