@@ -40,9 +40,8 @@ def _remove_earlier_demo(folder: Path) -> None:
     """Remove the cluster that a demo has left in a folder, and nothing else that is there."""
     if not local.cluster_of(folder):
         return
-    if (
-        not (folder / local.DEMO_MARK).exists() and not (folder / f"image-{NEW}").is_dir()
-    ):  # version 0.2.0 leaves no mark
+    signs_of_a_demo = (local.DEMO_MARK, f"image-{NEW}")  # version 0.2.0 leaves only the second
+    if not any((folder / name).exists() for name in signs_of_a_demo):
         raise DemoFailed(f"{folder} holds a cluster that is not a demo's; use another --dir")
     local.down(folder)
     for made in (*local.homes(folder), folder / RELEASES):
