@@ -29,6 +29,7 @@ from .leader.etcd_keys import EtcdKeys
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
 from .leader.timers import Timers
+from .leader.volume_operations import VolumeOperations
 from .lock_manager import LockManager
 from .machine import Identity, Machine
 from .operator.call import Authority
@@ -40,6 +41,7 @@ from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 from .secret_keys import SecretKeys
 from .update.updater import Updater
+from .volume_worker import WORKER, VolumeWorker
 
 #: Supervision of a host's own actors: a chaos test may kill one now and then, a bug loops.
 LIMIT = RestartLimit(restarts=10, within=10.0, backoff=0.05)
@@ -123,6 +125,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     company.electorate = system.spawn(Electorate, ports, raft, name="electorate", limit=LIMIT)
     company.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     company.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
+    system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     return company
 
 
@@ -162,6 +165,8 @@ def _start_machine(company: Company, ports: Ports, identity: Identity) -> None:
     company.machine = system.spawn(Machine, identity, ports, raft, company.secret_keys, name="machine", limit=LIMIT)
     company.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
     company.updater = system.spawn(Updater, identity, ports, raft, company.router, name="updater", limit=LIMIT)
+    if ports.volumes is not None:
+        system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, company.router, name=WORKER, limit=LIMIT)
 
 
 #: Messages that are accepted from a machine which this one does not know as a member.

@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
 import click
+import msgspec
 
 from fleet import backups
+from kernel.errors import outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
 
-from . import show
-from .options import answers, lists, pass_session
-from .session import FAILED, USAGE, Session, die
-from .show import Answer, Table
+from . import volume_progress
+from .options import answers, lists, no_block_option, pass_session
+from .session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, Session, die
+from .show import Answer, Columns, Table
 
-#: Seconds that one piece of a copy, or its end, may take.
-PIECE_S = 250.0
+if TYPE_CHECKING:
+    from actors.operator.commands.volume_operations import OperationRow
+
+#: Seconds in which a machine opens a repository.
+REPOSITORY_S = 190.0
 _COLUMNS = [
     ("VOLUME", "volume"),
     ("MACHINE", "machine"),
@@ -20,6 +30,9 @@ _COLUMNS = [
     ("MOVING TO", "moving_to"),
     ("UNITS", "units"),
 ]
+_source_option = click.option(
+    "--from", "source", default="", help="The machine that has it, if several have a volume of that name."
+)
 
 
 @click.group()
@@ -33,7 +46,8 @@ def volume() -> None:
 def volume_list(session: Session) -> Answer:
     """List volumes, their machines, and the units that use them."""
     rows = session.ask("volume.list")
-    return Answer(rows, Table(rows, _COLUMNS))
+    operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
+    return Answer(rows, Table(rows, _COLUMNS + operations))
 
 
 @volume.command("show")
@@ -48,7 +62,8 @@ def volume_show(session: Session, name: str) -> Answer:
     for row in rows:
         row["why"] = {unit: session.ask("unit.why", unit=unit)["reason"] for unit in row["units"]}
     reasons = [f"{unit}: {reason}" for row in rows for unit, reason in row["why"].items()]
-    return Answer(rows, Table(rows, _COLUMNS[:-1]), *reasons)
+    operations = [row["operation"] for row in rows if row.get("operation")]
+    return Answer(rows, Table(rows, _COLUMNS[:-1]), *operations, *reasons)
 
 
 @volume.command("forget")
@@ -60,6 +75,7 @@ def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
     """Give up the data of a volume on a machine.
 
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
+    To start them with the data of a backup instead, use `argosy volume restore --machine`.
     """
     answer = session.ask("volume.forget", volume=name, machine=machine)
     return Answer(answer, f"{name} on {answer['machine']} is forgotten")
@@ -68,24 +84,33 @@ def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
 @volume.command("move")
 @click.argument("name")
 @click.argument("machine")
-@click.option("--from", "source", default="", help="The machine that has it, if several have a volume of that name.")
+@_source_option
+@no_block_option
 @answers
 @pass_session
-def volume_move(session: Session, name: str, machine: str, source: str) -> Answer:
-    """Move a volume, and the units that use it, to MACHINE.
+def volume_move(session: Session, name: str, machine: str, source: str, no_block: bool) -> Answer:
+    """Move a volume to MACHINE, with the units that use it and their other volumes.
 
-    The units are stopped while it is copied.  After an interruption, the same command starts over, and a move
-    to the old machine cancels it.
+    The units are stopped while the data is copied.  The cluster completes the move without this command; if it
+    fails, the units start again where they were.
     """
-    move = session.ask("volume.move", volume=name, machine=machine, source=source, within=session.timeout - 1)
-    ends = {"source": move["source"], "target": move["target"]}
-    if ends["source"] != ends["target"]:
-        copy = session.ask("volume.begin", PIECE_S, volume=name, **ends)
-        with show.progress(name, copy["bytes"]) as advance:
-            while copy["session"] and (size := session.ask("volume.copy", PIECE_S, session=copy["session"], **ends)):
-                advance(size)
-        session.ask("volume.finish", PIECE_S, volume=name, session=copy["session"], **ends)
-    return Answer({"volume": name, "machine": machine, "units": move["units"]}, f"{name} is on {machine}")
+    row = volume_progress.read(session.ask("volume.start-move", volume=name, machine=machine, source=source))
+    if no_block:
+        return _begun(row)
+    cancels = row.canceled  # it is a move to the machine that has the volume
+    row = volume_progress.follow(session, row)
+    moved = [f"{one} is on {row.machine}" for one in dict.fromkeys((name, *row.volumes))]
+    return _ended(row, moved, is_failure_wanted=cancels)
+
+
+@volume.command("cancel")
+@click.argument("name")
+@answers
+@pass_session
+def volume_cancel(session: Session, name: str) -> Answer:
+    """End a move or a restore; the units run on with the old data."""
+    row = volume_progress.follow(session, volume_progress.read(session.ask("volume.cancel", volume=name)))
+    return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
 
 @volume.command("backup")
@@ -100,54 +125,102 @@ def volume_backup(session: Session, name: str, repository: str, every: str, keep
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
     """
-    backup = _backup(session, name, repository)
+    try:
+        backup = backups.Backup(name, session.ask("volume.path", volume=name), repository)
+    except ValueError as error:
+        die(backups.without_password(str(error)), USAGE)
+    _initialize(session, name, repository)
     files = {f"{backup.name}.service": backup.unit(keep)}
     if every:
         files[f"{backup.name}.timer"] = backup.timer(every)
-    _run(session, backup.name, files)
-    if every:
+    session.ask(
+        "unit.submit", files=[{"name": n, "content": text, "path": n} for n, text in files.items()], replace=True
+    )
+    if every:  # first, because the backup may outlast this command
         session.ask("unit.start", units=[f"{backup.name}.timer"])
+    session.ask("unit.restart", units=[backup.name], within=session.timeout - 1)
     click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
+
+
+@volume.command("backups")
+@click.argument("name")
+@click.argument("repository", required=False)
+@click.option("--machine", help="The machine that opens the repository; by default the one with the volume.")
+@lists
+@pass_session
+def volume_backups(session: Session, name: str, repository: str | None, machine: str | None) -> Answer:
+    """List the backups of a volume, the newest last.
+
+    REPOSITORY is by default the one of the last `argosy volume backup`.
+    """
+    rows = session.ask("volume.backups", REPOSITORY_S, volume=name, repository=repository, machine=machine)
+    rows = [{"snapshot": row["id"][:8], "id": row["id"], "volume": row["volume"], "time": row["time"]} for row in rows]
+    columns: Columns = [("SNAPSHOT", "snapshot"), ("VOLUME", "volume"), ("TIME", lambda row: _utc(row["time"]))]
+    return Answer(rows, Table(rows, columns))
 
 
 @volume.command("restore")
 @click.argument("name")
-@click.argument("repository")
-@click.option("--snapshot", default="latest", show_default=True, help="An id that `restic snapshots` shows.")
+@click.argument("repository", required=False)
+@click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows.")
+@click.option("--machine", help="Restore it there and move its units there, as when its own machine is lost.")
+@_source_option
+@click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
+@no_block_option
+@answers
 @pass_session
-def volume_restore(session: Session, name: str, repository: str, snapshot: str) -> None:
+def volume_restore(
+    session: Session,
+    name: str,
+    repository: str | None,
+    snapshot: str,
+    machine: str | None,
+    source: str,
+    overwrite: bool,
+    no_block: bool,
+) -> Answer:
     """Replace the data of a volume with a backup.
 
-    The units that use it are stopped meanwhile.
+    The units that use it are stopped once the whole backup has arrived, and start with it.  The cluster completes the
+    restore without this command; if it fails, they run on with the old data.  REPOSITORY is by default the one of
+    the last `argosy volume backup`.
     """
-    backup = _backup(session, name, repository)
+    given = {"repository": repository, "snapshot": snapshot, "machine": machine, "source": source}
+    row = volume_progress.read(session.ask("volume.restore", None, volume=name, overwrite=overwrite, **given))
+    if no_block:
+        return _begun(row)
+    return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
+
+
+def _initialize(session: Session, name: str, repository: str) -> None:
+    """Check a repository, and create it; with a host of version 0.2.0, the first backup does both."""
     try:
-        file = backup.restoring(snapshot)
-    except ValueError as error:
-        die(f"--snapshot: {error}", USAGE)
-    [row] = [row for row in session.ask("volume.list") if row["volume"] == name]
-    rows = [one for one in session.ask("unit.list") if one["unit"] in row["units"] and one["desired"] == "launched"]
-    units = [one["unit"] for one in rows if not one["unit"].startswith("backup-")]
-    if units:
-        session.ask("unit.stop", units=units)
-    restoring = f"restore-{backup.name}"
-    _run(session, restoring, {f"{restoring}.service": file})
-    session.ask("unit.destroy", units=[restoring])
-    if units:
-        session.ask("unit.start", units=units)
-    click.echo(f"{name} is restored")
+        session.try_ask("volume.init-repository", REPOSITORY_S, volume=name, repository=repository)
+    except RemoteError as error:
+        if not str(error).startswith("no command is called"):
+            die(str(error), outcome_of(error).exit)
+    except (ClientTimeout, UnreachableError) as error:
+        die(f"the repository could not be checked: {error}", UNREACHABLE)
 
 
-def _backup(session: Session, name: str, repository: str) -> backups.Backup:
-    place = session.ask("volume.path", volume=name)
-    try:
-        return backups.Backup(name, place, repository)
-    except ValueError as error:
-        die(str(error), USAGE)
+def _begun(row: OperationRow) -> Answer:
+    said = f"{row.volume}: {row.summary}" if row.id else f"{row.volume} is on {row.machine}"
+    return Answer(msgspec.to_builtins(row), said, hint="'argosy volume list' shows how far it is")
 
 
-def _run(session: Session, unit: str, files: dict[str, str]) -> None:
-    """Submit units, and run one of them to its end."""
-    listed = [{"name": name, "content": content, "path": name} for name, content in files.items()]
-    session.ask("unit.submit", files=listed, replace=True)
-    session.ask("unit.restart", units=[unit], within=session.timeout - 1)
+def _ended(row: OperationRow, lines: list[str], is_failure_wanted: bool = False) -> Answer:
+    """What became of an operation and of its units."""
+    data = msgspec.to_builtins(row)
+    down = "; ".join(row.failing or row.starting)
+    if row.phase == "failed" and not is_failure_wanted:
+        units = f"; not running: {down}" if down else ""
+        error = f"{row.volume}: {row.summary}; the data is unchanged{units}"
+        return Answer(data, warnings=row.notes, error=error, status=FAILED)
+    if down:
+        status = FAILED if row.failing else TIMED_OUT
+        return Answer(data, *lines, warnings=row.notes, error=f"not running: {down}", status=status)
+    return Answer(data, *lines, warnings=row.notes)
+
+
+def _utc(moment: float) -> str:
+    return datetime.fromtimestamp(moment, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

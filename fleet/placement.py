@@ -20,7 +20,7 @@ from .members import Members, keep
 from .native import needs_systemd
 from .records import PlannedMove
 from .spec import UnitSpec
-from .volumes import Volumes
+from .volumes import Links, Volumes
 
 #: If more than this share of the machines is lost at once, the network is probably at fault: no unit moves.
 BRAKE_SHARE = 0.5
@@ -30,6 +30,8 @@ PREEMPT_BY = 10
 SERIES_FROM, SERIES_MAX = 1_000, 20
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
+#: Why a machine takes no units except those whose data it has.
+CANNOT_WRITE = "it cannot write to its disk"
 #: Why a machine is refused for a container, and the advice when all are.
 NO_ENGINE = "it has no engine for containers"
 NO_ENGINE_ANYWHERE = (
@@ -73,6 +75,10 @@ class Candidate:
     draining: bool = False
     #: whether it was lost repeatedly, so that others are preferred
     flapping: bool = False
+    #: whether its disk is full or fails
+    cannot_write: bool = False
+    #: when its drain stops the units that are left, in seconds since 1970
+    drain_deadline: float = 0.0
 
     @property
     def facts(self) -> dict[str, str]:
@@ -95,6 +101,10 @@ class Placements:
     #: by unit, machines on which it failed lately: others are preferred
     failed_on: dict[str, set[str]] = field(default_factory=dict)
     volumes: Volumes = field(default_factory=Volumes)
+    #: seconds since 1970
+    now: float = 0.0
+    #: made on first use
+    _links: Links | None = None
     #: (number of units, id) of each machine; made on first use
     _by_load: SortedList[tuple[int, str]] | None = None
     #: by machine, units whose rules affect others there (Conflicts=, Replaces=); made on first use
@@ -139,10 +149,15 @@ class Placements:
 
     def set_spec(self, unit: str, spec: UnitSpec | None) -> None:
         """Set a unit's rules; None: there is no such unit, or its file cannot be read."""
+        before = self.units.get(unit)
         if spec is None:
             self.units.pop(unit, None)
         else:
             self.units[unit] = spec
+        if self._links is not None and before is not None:
+            self._links.remove(before)
+        if self._links is not None and spec is not None:
+            self._links.add(spec)
         for machine in self.where.get(unit, ()):
             self._binding.pop(machine, None)
 
@@ -152,6 +167,14 @@ class Placements:
             self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
         for _, machine in self._by_load:  # compiled, a generator expression would list all machines
             yield machine
+
+    def linked(self, spec: UnitSpec) -> set[str]:
+        """Live machines on which a unit should create its volumes, so that other units find all of theirs together."""
+        if not spec.volumes:
+            return set()
+        if self._links is None:
+            self._links = Links(self.units.values())
+        return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
 
     def binding(self, machine: str) -> set[str]:
         """Units on a machine whose rules affect which others may run there."""
@@ -181,7 +204,10 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     """
     is_here = spec.name.full in state.on.get(machine.id, ())
     if machine.draining and not is_here:
-        return "it is being drained"
+        if state.now >= machine.drain_deadline or not state.volumes.returns(spec, machine.id, state.now):
+            return "it is being drained"
+    if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
+        return CANNOT_WRITE
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
         return "its engine for containers does not answer"
     return _rules_refusal(spec, machine, state) or ("" if is_here else room_refusal(spec, machine, state))
@@ -347,6 +373,8 @@ class Series:
         state, template = self._state, spec.name.template
         if waiting < SERIES_FROM or not template or _has_preferences(spec) or spec.name.full in state.failed_on:
             return choose(spec, state)
+        if state.linked(spec):
+            return choose(spec, state)
         if self._left > 0 and template == self._template and not refusal(spec, state.machines[self._machine], state):
             self._left -= 1
             return Choice(self._machine, {})
@@ -363,6 +391,9 @@ def _has_preferences(spec: UnitSpec) -> bool:
 
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     """Machines from the best to the worst for a unit; without preferences, the order is kept up to date."""
+    linked = state.linked(spec)
+    if linked:
+        yield from sorted(linked, key=_ranking(spec, state))
     if _has_preferences(spec):
         yield from sorted(state.machines, key=_ranking(spec, state))
         return
@@ -412,6 +443,8 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
     found: list[tuple[int, int, Eviction]] = []
     for machine, candidate in state.machines.items():
         if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
+            continue
+        if candidate.cannot_write and not state.volumes.is_home(spec, machine):
             continue
         if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
             return Eviction(machine, [])  # room is being made

@@ -328,11 +328,12 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     began: float
     since: float  # in this phase
     repository: str = ""
-    snapshot: str = ""  # as it was asked for; its id after the check
+    snapshot: str = ""  # as it was asked for
+    snapshot_id: str = ""  # as the check has found it
     replaces: bool = False  # data on the target is replaced
     private: tuple[str, ...] = ()  # state directories of units with DynamicUser=
     shared: tuple[str, ...] = ()  # volumes that are the same directory on both machines
-    paths: dict[str, str] = {}  # of the volumes on the target
+    paths: dict[str, str] = {}  # of the engine's volumes on the target
     done_bytes: int = 0
     total_bytes: int = 0
     canceled: bool = False
@@ -610,6 +611,7 @@ PLACES = b"/_argosy/place/"  # PlaceRecord by machine and unit
 STATES = b"/_argosy/state/"  # StateRecord by machine and unit
 VOLUMES = b"/_argosy/volumes/"  # VolumeCopy by machine and volume
 VOLUME_OPERATIONS = b"/_argosy/volume-operations/"  # VolumeOperation by id
+LAST_VOLUME_OPERATION = b"/_argosy/last-volume-operation"  # its id; written with it, so that one begins at a time
 DONE = b"/_argosy/done/"  # JobEnd
 TIMERS = b"/_argosy/timers/"  # TimerRecord
 MOVES = b"/_argosy/moves/"  # a list of Move

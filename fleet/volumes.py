@@ -7,17 +7,31 @@ same machine; an instance of the same template may start a copy of its own elsew
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
+
 from . import names
-from .records import VolumeCopy
+from .records import VolumeCopy, VolumeOperation
 from .spec import DIRECTORY_ROOTS, UnitSpec
 
+#: Where state directories are.
+STATE_ROOT = DIRECTORY_ROOTS["state"]
 #: Machines that one refusal names.
 _NAMED_MAX = 3
+#: Seconds after an operation in which the units that it stopped may return to a machine that is being drained.
+_RETURN_S = 60.0
+_NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
+
+
+def check_name(volume: str) -> None:
+    """Raises ``ValueError`` unless this can be the name of a volume."""
+    if not _NAME.fullmatch(volume):
+        raise ValueError(f"{volume!r} is no volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
 
 
 def used(spec: UnitSpec) -> list[str]:
     """The named volumes and state directories of a unit, including shared ones."""
-    found = [f"{DIRECTORY_ROOTS['state']}/{name}" for name in spec.directories.get("state", ())]
+    found = [f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())]
     if spec.container is not None:
         found += [bind.partition(":")[0] for bind in spec.container.binds if not bind.startswith("/")]
         mounts = spec.container.mounts
@@ -25,12 +39,18 @@ def used(spec: UnitSpec) -> list[str]:
     return list(dict.fromkeys([*found, *spec.with_volumes]))
 
 
+def contains(outer: str, inner: str) -> bool:
+    """Whether a volume is another one, or a state directory that has the other inside."""
+    return inner == outer or inner.startswith(outer + "/")
+
+
 class Volumes:
-    """Which machines have which volumes."""
+    """Which machines have which volumes, and what is being done to them."""
 
     def __init__(self) -> None:
         self._copies: dict[str, dict[str, VolumeCopy]] = {}  # by volume, then by machine
         self._homes: dict[tuple[str, str], str] = {}  # by volume and unit: the machine with that unit's data
+        self._operations: dict[str, list[VolumeOperation]] = {}  # by volume
 
     def copies(self, volume: str) -> dict[str, VolumeCopy]:
         """A volume's copies by the machines that have them; to be read, not changed."""
@@ -39,6 +59,17 @@ class Volumes:
     def home(self, volume: str, unit: str) -> str:
         """The machine that has a unit's data in a volume; empty if there is none yet."""
         return self._homes.get((volume, unit), "")
+
+    def on(self, machine: str) -> list[str]:
+        """The volumes that a machine has."""
+        return [volume for volume, copies in self._copies.items() if machine in copies]
+
+    def would_join(self, spec: UnitSpec, volume: str, machine: str) -> bool:
+        """Whether a unit without data in a volume has to use a machine's copy of it."""
+        copies = self.copies(volume)
+        return (
+            not self.home(volume, spec.name.full) and list(copies) == [machine] and not _is_of_instances(spec, copies)
+        )
 
     def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
@@ -54,23 +85,99 @@ class Volumes:
             del self._copies[volume]
         return {unit for one in (before, copy) if one is not None for unit in one.units}
 
+    def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
+        """Take over all stored operations."""
+        self._operations = {}
+        for operation in sorted(operations, key=lambda operation: operation.began):
+            for volume in operation.volumes:
+                self._operations.setdefault(volume, []).append(operation)
+
+    def operations(self, volume: str) -> list[VolumeOperation]:
+        """The stored operations on a volume, the newest last."""
+        return self._operations.get(volume, [])
+
+    def is_home(self, spec: UnitSpec, machine: str) -> bool:
+        """Whether a unit has data on a machine."""
+        return any(self.home(volume, spec.name.full) == machine for volume in spec.volumes)
+
+    def has_left(self, spec: UnitSpec, machine: str) -> bool:
+        """Whether a unit's data is on other machines than this one."""
+        return any(self.home(volume, spec.name.full) for volume in spec.volumes) and not self.is_home(spec, machine)
+
+    def returns(self, spec: UnitSpec, machine: str, now: float) -> bool:
+        """Whether an operation has just ended that took a unit off the machine with its data."""
+        return self.is_home(spec, machine) and any(
+            operation.phase.is_over and now - operation.since < _RETURN_S and spec.name.full in operation.units
+            for volume in spec.volumes
+            for operation in self.operations(volume)
+        )
+
     def refusal(self, spec: UnitSpec, machine: str) -> str:
-        """Why a unit may not run on a machine: its data is elsewhere, or is being moved; empty if it may."""
+        """Why a unit may not run on a machine: its data is elsewhere, or is being written; empty if it may."""
         for volume in spec.volumes:
             copies = self.copies(volume)
             home = self.home(volume, spec.name.full)
-            if not copies or (not home and _is_of_instances(spec, copies)):
-                continue
-            homes = {home: copies[home]} if home else copies
-            if machine not in homes:
-                there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
-                return f"its volume {volume} is on {', '.join(there)}"
-            if homes[machine].target:
-                return f"its volume {volume} is being moved to {homes[machine].target}"
+            if copies and (home or not _is_of_instances(spec, copies)):
+                homes = {home: copies[home]} if home else copies
+                if machine not in homes:
+                    there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
+                    return f"its volume {volume} is on {', '.join(there)}"
+            if why := self._busy(volume, machine):
+                return f"its volume {volume} {why}"
         return ""
+
+    def _busy(self, volume: str, machine: str) -> str:
+        """What keeps units from using a volume on a machine, or from creating it there."""
+        copies, operations = self.copies(volume), self.operations(volume)
+        running = [operation for operation in operations if not operation.phase.is_over]
+        does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
+        if machine in copies:
+            return f"{does} {copies[machine].target}" if copies[machine].target else ""
+        for operation in running:
+            if not copies or machine == operation.target:
+                return f"{does} {operation.target_name}"
+        return "is being deleted there" if any(machine in operation.leftovers for operation in operations) else ""
 
 
 def _is_of_instances(spec: UnitSpec, copies: dict[str, VolumeCopy]) -> bool:
     """Whether the first user of a volume was an instance of the unit's template."""
     first = next(iter(copies.values())).units
     return bool(spec.name.template and first) and names.parse(first[0]).template == spec.name.template
+
+
+class Links:
+    """Volumes that belong on one machine, because a unit uses them together."""
+
+    def __init__(self, specs: Iterable[UnitSpec]) -> None:
+        self._users: dict[str, dict[str, UnitSpec]] = {}  # by volume and name: units with several volumes
+        for spec in specs:
+            self.add(spec)
+
+    def add(self, spec: UnitSpec) -> None:
+        """Note a unit."""
+        for volume in spec.volumes if len(spec.volumes) > 1 else ():
+            self._users.setdefault(volume, {})[spec.name.full] = spec
+
+    def remove(self, spec: UnitSpec) -> None:
+        """Forget a unit."""
+        for volume in spec.volumes if len(spec.volumes) > 1 else ():
+            del self._users[volume][spec.name.full]
+            if not self._users[volume]:
+                del self._users[volume]
+
+    def machines(self, spec: UnitSpec, volumes: Volumes) -> set[str]:
+        """The machines with volumes that other units need beside those that this unit is about to create."""
+        found: set[str] = set()
+        todo = [volume for volume in spec.volumes if not volumes.copies(volume)]
+        seen = set(todo)
+        while todo:
+            for user in self._users.get(todo.pop(), {}).values():
+                if spec.name.template and spec.name.template in (user.name.template, user.name.full):
+                    continue  # instances keep apart what they have in common
+                for volume in set(user.volumes) - seen:
+                    seen.add(volume)
+                    home = volumes.home(volume, user.name.full)
+                    found.update([home] if home else volumes.copies(volume))
+                    if not volumes.copies(volume):
+                        todo.append(volume)
+        return found

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kernel.errors import ArgosyError
 
+from .backups import Repository, Snapshot
 from .boot_record import BootRecord
 from .workloads import Containers, Processes
 
@@ -108,10 +109,20 @@ class VolumeError(ArgosyError):
     code = "volume"
 
 
-class Volumes(Protocol):
-    """Volumes of this machine, copied piece by piece; all but ``call`` may take long, and are done by it.
+class Room(NamedTuple):
+    """What new data of a volume needs on a machine."""
 
-    ``session`` names a copy that is under way.  Every method raises :class:`VolumeError`.
+    size: int  # bytes
+    source: str = ""  # the identity of the directory that it comes from
+    replaces: bool = False  # whether other data may be there
+    is_private: bool = False  # whether it belongs where systemd keeps the state of dynamic users
+
+
+class Volumes(Protocol):
+    """This machine's volumes and their backups.  ``call`` runs the methods, unless they say "at once".
+
+    ``session`` names a stream.  ``operation`` names a staging directory, which takes new data until all of it is there;
+    each method with that argument can be repeated after a crash.  Every method raises :class:`VolumeError`.
     """
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
@@ -120,23 +131,59 @@ class Volumes(Protocol):
     def path(self, volume: str) -> str:
         """Where the data of a volume is."""
 
+    def measure(self, volume: str) -> tuple[int, str]:
+        """The bytes of a volume, and what tells its directory from all others."""
+
     def send(self, volume: str, session: str) -> tuple[int, str]:
-        """Begin to read a volume: its bytes, and what tells its directory from all others."""
+        """Measure a volume, and begin to read it."""
 
     def read(self, session: str) -> bytes:
         """The next piece; empty at the end."""
 
     def receive(self, volume: str, session: str, source: str) -> bool:
-        """Begin to make a volume; False if its directory is ``source`` already."""
+        """Begin to make a volume that takes its place when it is finished; False if its directory is ``source``."""
+
+    def prepare(self, volume: str, operation: str, room: Room) -> bool:
+        """Check that new data fits, and make the staging directory; False if the volume is ``room.source``."""
+
+    def stage(self, volume: str, operation: str, session: str) -> None:
+        """Begin to write a stream to the staging directory."""
 
     def write(self, session: str, piece: bytes) -> None:
         """One more piece."""
 
     def finish(self, session: str) -> None:
-        """That was all: the volume takes its place."""
+        """That was all: the data is on the disk."""
+
+    def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
+        """Write a backup to the staging directory."""
+
+    def fetched(self, volume: str) -> int:
+        """At once: the bytes that :meth:`fetch` has written."""
+
+    def interrupt(self, volume: str) -> None:
+        """At once: end the streams of a volume, and make a :meth:`fetch` fail."""
+
+    def switch(self, volume: str, operation: str, replaces: bool) -> None:
+        """Exchange the data of a volume for the staged data."""
+
+    def undo(self, volume: str, operation: str) -> None:
+        """Take back :meth:`switch`, however far it got."""
+
+    def clean(self, volume: str, operation: str) -> None:
+        """Delete the staging directory, with the data that was replaced."""
+
+    def discard(self, volume: str, operation: str) -> None:
+        """Leave the machine as it was before :meth:`prepare`."""
 
     def delete(self, volume: str) -> None:
-        """Remove the data of a volume."""
+        """Remove a volume with its data, if it is there."""
+
+    def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
+        """The backups in a repository, the newest last; ``create``: initialize a repository that does not exist."""
+
+    def snapshot_size(self, repository: Repository, snapshot: str) -> int:
+        """The bytes of a backup's files."""
 
 
 class Image(Protocol):

@@ -1,59 +1,147 @@
-"""The volumes port in the simulator: each volume is a few bytes, copied in one piece."""
+"""The volumes port in the simulator: each volume is a few bytes, and each step takes some time."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from dataclasses import dataclass
+from typing import TypeVar
 
-from kernel.ports import VolumeError, Volumes
+from kernel.backups import Repository, Snapshot
+from kernel.ports import Room, VolumeError, Volumes
 from kernel.sim import SimMachine
 
 T = TypeVar("T")
+#: Bytes of one piece of a stream, and seconds of one step.
+PIECE_BYTES, STEP_S = 4, 0.05
+
+
+@dataclass(slots=True)
+class _Stream:
+    volume: str
+    data: bytes  # what is left, or what has arrived
+    operation: str = ""
 
 
 class SimVolumes(Volumes):
-    """See the module docstring."""
+    """Staged and replaced data is kept beside the volumes, under the keys ``OPERATION:VOLUME:new`` and ``:old``."""
 
-    def __init__(self, machine: SimMachine, data: dict[str, bytes]) -> None:
-        """``data``: by volume; it outlives the host."""
+    def __init__(
+        self,
+        machine: SimMachine,
+        data: dict[str, bytes],
+        repositories: dict[str, list[tuple[Snapshot, bytes]]] | None = None,
+    ) -> None:
+        """``data``: by volume; ``repositories``: by address.  Both outlive the host."""
         self._machine = machine
         self._data = data
-        self._open: dict[str, list[Any]] = {}  # by copy: the volume, and what is left or has arrived
+        self._repositories = repositories if repositories is not None else {}
+        self._streams: dict[str, _Stream] = {}
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """At once."""
-        try:
-            done(work(), None)
-        except VolumeError as error:
-            done(None, error)
+        """The host may end before the work, or between the work and its answer."""
+
+        def run() -> None:
+            value, failure = None, None
+            try:
+                value = work()
+            except Exception as error:
+                failure = error
+            self._machine.later(STEP_S / 2, lambda: done(value, failure))
+
+        self._machine.later(STEP_S / 2, run)
 
     def path(self, volume: str) -> str:
         """It is in no directory."""
         return f"/volumes/{volume}"
 
-    def send(self, volume: str, session: str) -> tuple[int, str]:
+    def measure(self, volume: str) -> tuple[int, str]:
         if volume not in self._data:
             raise VolumeError(f"volume {volume}: No such file or directory")
-        self._open[session] = [volume, self._data[volume]]
         return len(self._data[volume]), f"{self._machine.name}:{volume}"
 
+    def send(self, volume: str, session: str) -> tuple[int, str]:
+        found = self.measure(volume)
+        self._streams[session] = _Stream(volume, self._data[volume])
+        return found
+
     def read(self, session: str) -> bytes:
-        """All of it, then nothing."""
-        piece, self._open[session][1] = self._open[session][1], b""
-        return bytes(piece)
+        stream = self._stream(session)
+        piece, stream.data = stream.data[:PIECE_BYTES], stream.data[PIECE_BYTES:]
+        return piece
 
     def receive(self, volume: str, session: str, source: str) -> bool:
-        if self._data.get(volume):
-            raise VolumeError(f"volume {volume}: there is other data in its place; move that away first")
-        self._open[session] = [volume, b""]
+        self.prepare(volume, "", Room(0))
+        self.stage(volume, "", session)
         return True
 
+    def prepare(self, volume: str, operation: str, room: Room) -> bool:
+        if self._data.get(volume) and not room.replaces:
+            raise VolumeError(f"volume {volume}: there is other data in its place; move that away first")
+        return True
+
+    def stage(self, volume: str, operation: str, session: str) -> None:
+        self._streams[session] = _Stream(volume, b"", operation)
+
     def write(self, session: str, piece: bytes) -> None:
-        self._open[session][1] += piece
+        self._stream(session).data += piece
 
     def finish(self, session: str) -> None:
-        volume, data = self._open.pop(session)
-        self._data[volume] = data
+        stream = self._stream(session)
+        del self._streams[session]
+        self._data[f"{stream.operation}:{stream.volume}:new" if stream.operation else stream.volume] = stream.data
+
+    def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
+        self._data[f"{operation}:{volume}:new"] = self._backup(repository, snapshot)
+
+    def fetched(self, volume: str) -> int:
+        return 0
+
+    def interrupt(self, volume: str) -> None:
+        self._streams = {session: stream for session, stream in self._streams.items() if stream.volume != volume}
+
+    def switch(self, volume: str, operation: str, replaces: bool) -> None:
+        new, old = f"{operation}:{volume}:new", f"{operation}:{volume}:old"
+        if old not in self._data:
+            self.prepare(volume, operation, Room(0, replaces=replaces))
+            if new not in self._data:
+                raise VolumeError("the staged data is missing")
+            self._data[old], self._data[volume] = self._data.get(volume, b""), self._data.pop(new)
+
+    def undo(self, volume: str, operation: str) -> None:
+        old = self._data.pop(f"{operation}:{volume}:old", None)
+        if old:
+            self._data[volume] = old
+        elif old is not None:
+            del self._data[volume]
+
+    def clean(self, volume: str, operation: str) -> None:
+        for kind in ("new", "old"):
+            self._data.pop(f"{operation}:{volume}:{kind}", None)
+
+    def discard(self, volume: str, operation: str) -> None:
+        self.undo(volume, operation)
+        self.clean(volume, operation)
 
     def delete(self, volume: str) -> None:
-        del self._data[volume]
+        self._data.pop(volume, None)
+
+    def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
+        if create:
+            self._repositories.setdefault(repository.address, [])
+        if repository.address not in self._repositories:
+            raise VolumeError(f"restic: Is there a repository at the following location? {repository.address}")
+        return [snapshot for snapshot, _ in self._repositories[repository.address]]
+
+    def snapshot_size(self, repository: Repository, snapshot: str) -> int:
+        return len(self._backup(repository, snapshot))
+
+    def _backup(self, repository: Repository, snapshot: str) -> bytes:
+        for found, data in self._repositories.get(repository.address, []):
+            if found.id == snapshot:
+                return data
+        raise VolumeError(f"restic: no matching ID found for prefix {snapshot}")
+
+    def _stream(self, session: str) -> _Stream:
+        if session not in self._streams:
+            raise VolumeError("this copy was given up; begin it again")
+        return self._streams[session]

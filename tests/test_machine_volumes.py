@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 import os
 import stat
 from collections.abc import Iterator
@@ -10,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from kernel.ports import VolumeError
+from kernel.ports import Room, VolumeError
 from runners.engine import Engine
 from runners.volumes import MachineVolumes
 
@@ -115,3 +117,102 @@ def test_a_copy_that_is_broken_off_leaves_nothing_in_place(
     assert not (tmp_path / "b/shop/data").exists()
     copy(source, target)
     assert (tmp_path / "b/shop/data/rows").read_text() == "1"
+
+
+def stage(source: MachineVolumes, target: MachineVolumes, room: Room) -> None:
+    assert target.prepare(VOLUME, "op", room)
+    source.send(VOLUME, "s")
+    target.stage(VOLUME, "op", "s")
+    while piece := source.read("s"):
+        target.write("s", piece)
+    target.finish("s")
+
+
+def tree(folder: Path) -> dict[str, object]:
+    """The mode of a directory, and its files."""
+    files = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*") if path.is_file()}
+    return {"mode": stat.S_IMODE(folder.stat().st_mode), **files}
+
+
+class PowerCut(BaseException):
+    pass
+
+
+def cut_power_at(monkeypatch: pytest.MonkeyPatch, renames: int) -> None:
+    real, count = os.rename, itertools.count()
+
+    def rename(*args, **kwargs) -> None:
+        if next(count) == renames:
+            raise PowerCut
+        real(*args, **kwargs)
+
+    monkeypatch.setattr(os, "rename", rename)
+
+
+@pytest.mark.parametrize("then", ["switch", "undo"])
+@pytest.mark.parametrize("renames", range(8))
+def test_a_switch_that_is_cut_off_can_be_finished_or_undone(
+    tmp_path: Path, machines, monkeypatch: pytest.MonkeyPatch, renames: int, then: str
+) -> None:
+    """At every rename; the next attempts are cut off, too, after one rename each."""
+    source, target = machines
+    new, old = tmp_path / "a/shop/data", tmp_path / "b/shop/data"
+    old.mkdir(0o710, parents=True)
+    for folder, names in ((new, ("both", "new")), (old, ("both", "old"))):
+        for name in names:
+            (folder / name).write_text(f"{name} in {folder}")
+    wanted = tree(new if then == "switch" else old)
+    stage(source, target, Room(0, replaces=True))
+    steps = {"switch": lambda: target.switch(VOLUME, "op", True), "undo": lambda: target.undo(VOLUME, "op")}
+    with monkeypatch.context() as patch, contextlib.suppress(PowerCut):
+        cut_power_at(patch, renames)
+        steps["switch"]()
+    for _ in range(10):
+        with monkeypatch.context() as patch, contextlib.suppress(PowerCut):
+            cut_power_at(patch, 1)
+            steps[then]()
+    target.clean(VOLUME, "op")
+    assert tree(old) == wanted and os.listdir(old.parent) == ["data"]
+
+
+def test_a_discarded_copy_leaves_the_machine_as_it_was(tmp_path: Path, machines) -> None:
+    """Also after the switch; data that has appeared in its place meanwhile is not touched."""
+    source, target = machines
+    (tmp_path / "a/shop/data/rows").write_text("1")
+    stage(source, target, Room(0))
+    target.switch(VOLUME, "op", False)
+    target.discard(VOLUME, "op")
+    assert os.listdir(tmp_path / "b/shop") == []
+    stage(source, target, Room(0))
+    (tmp_path / "b/shop/data/theirs").write_text("2")
+    with pytest.raises(VolumeError, match="there is other data in its place"):
+        target.switch(VOLUME, "op", False)
+    target.discard(VOLUME, "op")
+    assert os.listdir(tmp_path / "b/shop") == ["data"] and os.listdir(tmp_path / "b/shop/data") == ["theirs"]
+
+
+def test_a_volume_that_does_not_fit_is_refused(machines) -> None:
+    with pytest.raises(VolumeError, match=r"needs 4096T, and \S+ are free"):
+        machines[1].prepare(VOLUME, "op", Room(2**52))
+
+
+def test_the_state_of_a_dynamic_user_moves(tmp_path: Path, machines) -> None:
+    """systemd keeps it below private/, which only root may enter, and links to it."""
+    source, target = machines
+    (tmp_path / "a/private/shop").mkdir(parents=True)
+    (tmp_path / "a/shop/data").rename(tmp_path / "a/private/shop/data")
+    (tmp_path / "a/shop/data").symlink_to("../private/shop/data")
+    (tmp_path / "a/shop/data/rows").write_text("1")
+    stage(source, target, Room(0, is_private=True))
+    target.switch(VOLUME, "op", False)
+    target.clean(VOLUME, "op")
+    source.delete(VOLUME)
+    assert (tmp_path / "b/private/shop/data/rows").read_text() == "1"
+    assert stat.S_IMODE((tmp_path / "b/private").stat().st_mode) == 0o700
+    assert os.listdir(tmp_path / "a/shop") == os.listdir(tmp_path / "a/private/shop") == []
+
+
+@pytest.mark.parametrize("name", ["/etc", "/var/lib", "/var/lib/../../etc", "/var/lib/shop/.", "../x", ""])
+def test_a_name_cannot_lead_out_of_the_state_directories(machines, name: str) -> None:
+    with pytest.raises(VolumeError, match="is no volume: expected a name like pgdata"):
+        machines[1].prepare(name, "op", Room(0))

@@ -15,11 +15,13 @@ from fleet.records import (
     ORDERS,
     PLACES,
     STATES,
+    VOLUME_OPERATIONS,
     VOLUMES,
     MachineRecord,
     Move,
     Orders,
     VolumeCopy,
+    VolumeOperation,
     key_of,
     load_moves,
     name_in,
@@ -46,6 +48,12 @@ def moves_of(item: Item | None) -> list[Move]:
 def orders(item: Item | None) -> Orders:
     """The orders for a machine; empty ones if none are stored."""
     return Orders.load(item.value) if item is not None else Orders()
+
+
+def volume_operations(items: Items) -> list[VolumeOperation]:
+    """The stored moves and restores of volumes, the newest last."""
+    found = [VolumeOperation.load(item.value) for item in items(VOLUME_OPERATIONS).values()]
+    return sorted(found, key=lambda operation: operation.began)
 
 
 class Setbacks:
@@ -106,12 +114,14 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         about.memory,
         order.drain is not None,
         is_flapping,
+        about.cannot_write,
+        order.drain.deadline if order.drain is not None else 0.0,
     )
 
 
 def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -> Placements:
     """The live machines, the units, and which unit is where."""
-    found = Placements()
+    found = Placements(now=now)
     setbacks = Setbacks(items(MOVES))
     unsteady = setbacks.flapping(now)
     alive = items(ALIVE)
@@ -133,4 +143,5 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     for key, item in items(VOLUMES).items():
         machine, volume = names_in(VOLUMES, key)
         found.volumes.set(volume, machine, VolumeCopy.load(item.value))
+    found.volumes.set_operations(volume_operations(items))
     return found

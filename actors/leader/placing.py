@@ -87,7 +87,7 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
     if places and turn.losses.braking:
         return "more than half of the machines were lost at once: held"
     known = [machine for machine in places if turn.view.is_known(machine)]
-    if known:
+    if known and not turn.view.placements.volumes.has_left(spec, known[0]):
         left = spec.lost_after - min(turn.losses.age(machine) for machine in known)
         if left > 0:
             return f"the machine is lost; LostAfter= gives it {left:.0f} s more"

@@ -32,6 +32,7 @@ from fleet.records import (
     REBALANCE,
     STATES,
     UNITS,
+    VOLUME_OPERATIONS,
     VOLUMES,
     StateRecord,
     UnitRecord,
@@ -90,6 +91,7 @@ class Scheduler(LeaderActor):
         DONE,
         REBALANCE,
         VOLUMES,
+        VOLUME_OPERATIONS,
     )
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
@@ -158,7 +160,7 @@ class Scheduler(LeaderActor):
             return
         if key.startswith((MACHINES, ALIVE, ORDERS)):
             self._machines_changed = self._room_changed = True
-        elif item is None and key.startswith((PLACES, VOLUMES)):
+        elif key.startswith(VOLUME_OPERATIONS) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
         if item is not None and key.startswith(PLACES):
             self._just_placed.update(touched or ())

@@ -24,6 +24,7 @@ from fleet.records import (
     REACTED,
     STATES,
     UNITS,
+    VOLUME_OPERATIONS,
     VOLUMES,
     Desired,
     JobEnd,
@@ -39,7 +40,7 @@ from fleet.records import (
 )
 from fleet.spec import UnitSpec
 
-from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements
+from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
 from .stored_units import StoredUnits
 
 #: Prefixes of what is stored about a unit beside the unit itself.
@@ -138,7 +139,7 @@ class View:
 
     def begin(self, now: float) -> None:
         """Start another pass: drop what was assumed in the last one and is not stored."""
-        self.now = now
+        self.now = self.placements.now = now
         self._settle_stale()
         assumed_data, self._assumed_data = self._assumed_data, {}
         for machine, volume in assumed_data:
@@ -164,6 +165,9 @@ class View:
                 return {unit}
         if key.startswith(VOLUMES):
             return self._update_volume(*names_in(VOLUMES, key))
+        if key.startswith(VOLUME_OPERATIONS):
+            self.placements.volumes.set_operations(volume_operations(self._items))
+            return set()
         if key.startswith((MACHINES, ALIVE, ORDERS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(MOVES):

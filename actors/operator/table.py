@@ -24,6 +24,8 @@ from .commands import (
     secrets,
     sessions,
     units,
+    volume_backups,
+    volume_operations,
     volumes,
 )
 
@@ -78,6 +80,14 @@ COMMANDS: dict[str, Definition[Any]] = {
     # volumes
     "volume.list": Definition(LOOK, volumes.list_volumes, Arguments),
     "volume.forget": Definition(ADMINISTER, volumes.forget, volumes.VolumeArguments),
+    "volume.start-move": Definition(ADMINISTER, volume_operations.move, volume_operations.MoveArguments),
+    "volume.restore": Definition(ADMINISTER, volume_operations.restore, volume_operations.RestoreArguments),
+    "volume.cancel": Definition(ADMINISTER, volume_operations.cancel, volumes.VolumeArguments),
+    "volume.operation": Definition(LOOK, volume_operations.show, volume_operations.OperationArguments),
+    "volume.backups": Definition(
+        ADMINISTER, volume_backups.list_backups, volume_backups.BackupArguments, is_logged=False
+    ),
+    "volume.init-repository": Definition(ADMINISTER, volume_backups.initialize, volume_backups.BackupArguments),
     "volume.move": Definition(ADMINISTER, volumes.move, volumes.MoveArguments),
     "volume.begin": Definition(ADMINISTER, volumes.begin, volumes.BeginArguments, is_logged=False),
     "volume.copy": Definition(ADMINISTER, volumes.copy_piece, volumes.CopyArguments, is_logged=False),

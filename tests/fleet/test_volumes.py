@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleet import unitfile
-from fleet.placement import Candidate, Placements, choose, preempt
+from fleet.placement import Candidate, Placements, choose, preempt, refusal
 from fleet.records import VOLUME_UNITS_MAX, VolumeCopy
 from fleet.spec import UnitSpec
 
@@ -88,3 +88,49 @@ def test_the_units_of_a_volume_are_limited() -> None:
     copy = VolumeCopy("m1", tuple(f"job@{n}.service" for n in range(VOLUME_UNITS_MAX)))
     assert len(copy.with_unit("new.service").units) == VOLUME_UNITS_MAX
     assert copy.with_unit("new.service").units[-1] == "new.service"
+
+
+def test_no_instance_starts_with_a_volume_that_is_being_moved() -> None:
+    """A new instance would write to the copy that is being read."""
+    new = load("db@2.service", SERVICE)
+    state = cluster(new)
+    state.volumes.set("/var/lib/shop", "m1", VolumeCopy("m1", ("db@1.service",), target="m2"))
+    assert choose(new, state).refusals["m1"] == "its volume /var/lib/shop is being moved to m2"
+
+
+def with_volumes(name: str, *volumes: str) -> UnitSpec:
+    return load(name, f"[Service]\nExecStart=/bin/db\nStateDirectory={' '.join(volumes)}\n")
+
+
+def test_a_new_volume_is_created_beside_those_that_other_units_use_with_it() -> None:
+    """Also through a volume that nobody has used yet, and also if that machine has more units."""
+    writer = with_volumes("writer.service", "c")
+    state = cluster(writer, with_volumes("ab.service", "a", "b"))
+    state.volumes.set("/var/lib/a", "m3", VolumeCopy("m3", ("first.service",)))
+    state.place("first.service", "m3")
+    assert choose(writer, state).machine == "m1"
+    state.set_spec("bc.service", with_volumes("bc.service", "b", "c"))
+    assert choose(writer, state).machine == "m3"
+    state.set_spec("bc.service", None)
+    assert choose(writer, state).machine == "m1"
+
+
+def test_instances_with_several_volumes_are_not_drawn_together() -> None:
+    specs = [with_volumes(f"db@{n}.service", "common", "own%i") for n in ("", 1, 2)]
+    state = cluster(*specs)
+    for volume in specs[1].volumes:
+        state.volumes.set(volume, "m1", VolumeCopy("m1", ("db@1.service",)))
+    state.place("db@1.service", "m1")
+    assert choose(specs[2], state).machine == "m2"
+
+
+def test_a_machine_that_cannot_write_gets_only_units_whose_data_it_has() -> None:
+    """Units that are there stay."""
+    db, web = load("db.service", SERVICE), load("web.service", "[Service]\nExecStart=/bin/web\n")
+    state = cluster(db, web)
+    state.set_machine(Candidate("m1", "m1", cannot_write=True))
+    state.volumes.set("/var/lib/shop", "m1", VolumeCopy("m1", ("db.service",)))
+    assert choose(web, state) == ("m2", {"m1": "it cannot write to its disk"})
+    assert choose(db, state).machine == "m1"
+    state.place("web.service", "m1")
+    assert refusal(web, state.machines["m1"], state) == ""

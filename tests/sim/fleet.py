@@ -122,6 +122,7 @@ class Fleet:
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
         self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
+        self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.wanted: set[str] = set()
         #: whether some of its units run on without a lease
         self.keep = False
@@ -160,7 +161,7 @@ class Fleet:
     def _ports(self, machine: SimMachine) -> tuple[Ports, Identity, Callable[[BaseException], None]]:
         processes = SimProcesses(machine, machine.place)
         slots = self.slots_of(machine) if self.slots_of is not None else None
-        volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}))
+        volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}), self.repositories)
         containers = SimContainers(machine, machine.place) if self.has_engines else None
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes

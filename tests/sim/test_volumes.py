@@ -64,6 +64,7 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
     stage.fleet.do("unit.start", units=["db"])
     home = stage.where("db")
     [row] = stage.fleet.do("volume.list")
+    assert row.pop("operation") == ""
     assert row == {"volume": VOLUME, "machine": home, "state": "ready", "moving_to": "", "units": ["db.service"]}
     with pytest.raises(AssertionError, match="db.service uses it on m"):
         stage.fleet.do("volume.forget", volume=VOLUME)
@@ -80,7 +81,7 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
 
 
 def test_a_volume_moves_with_its_unit(world: World) -> None:
-    """The unit is stopped meanwhile, starts beside its data, and nothing is left on the old machine."""
+    """Driven by a client of version 0.2.0.  The unit is stopped meanwhile, starts beside its data, and nothing is left on the old machine."""
     stage = Stage(world, 1)
     stage.put(db=DATA)
     stage.fleet.do("unit.start", units=["db"])
@@ -134,3 +135,24 @@ def test_a_job_runs_where_the_volume_of_another_unit_is(world: World) -> None:
     stage.fleet.do("unit.start", units=["web0", "web1", "web2"])
     stage.fleet.do("unit.start", units=["job"])
     assert stage.where("job") == home
+
+
+def test_units_that_start_together_leave_room_for_one_that_uses_both_their_volumes(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(db=DATA, uploads="StateDirectory=uploads\n", zip="StateDirectory=db uploads\n")
+    stage.fleet.do("unit.start", units=["db", "uploads"])
+    stage.fleet.do("unit.start", units=["zip"])
+    assert len(set(stage.homes().values())) == 1
+
+
+def test_a_unit_whose_volumes_are_on_two_machines_is_told_how_to_join_them(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(db=DATA, uploads="StateDirectory=uploads\n")
+    stage.fleet.do("unit.start", units=["db", "uploads"])
+    home, other = stage.where("db"), stage.where("uploads")
+    stage.fleet.data[other]["/var/lib/uploads"] = b"pictures"
+    stage.put(zip="StateDirectory=db uploads\n")
+    stage.fleet.do("unit.start", units=["zip"], no_block=True)
+    assert stage.why("zip").endswith(f"argosy volume move /var/lib/uploads {home}")
+    stage.fleet.do("volume.start-move", volume="/var/lib/uploads", machine=home)
+    stage.wait(lambda: stage.homes() == dict.fromkeys(("db", "uploads", "zip"), home))

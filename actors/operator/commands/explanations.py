@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 from msgspec import Struct
 
-from fleet import names, placement, timer, unitfile
+from fleet import names, placement, timer, unitfile, volume_operations
 from fleet.placement import Placements
-from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord
+from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
 from fleet.spec import UnitSpec
 
 from ..arguments import UnitArguments
@@ -51,8 +51,13 @@ def explain(fleet: FleetMirror, unit: str) -> Explanation:
             may_run = "runs it" if machine in places else f"may run it ({len(picture.on.get(machine, ()))} units)"
             machines[candidate.name] = placement.refusal(spec, candidate, picture) or may_run
     alive = [machine for machine in places if machine in picture.machines]
+    operation, is_running = _volume_operation(spec, picture) if spec is not None else ("", False)
     if alive:
-        return Explanation(unit, _why_there(fleet, unit, alive, picture), machines)
+        return Explanation(
+            unit, "; ".join(filter(None, (_why_there(fleet, unit, alive, picture), operation))), machines
+        )
+    if is_running and finished_run(fleet, unit, record) is None:
+        return Explanation(unit, f"it waits for {operation}", machines)
     return Explanation(unit, _why_nowhere(fleet, unit, record, spec, picture, machines), machines)
 
 
@@ -109,8 +114,8 @@ def _why_nowhere(
     end = finished_run(fleet, unit, record)
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
-    if spec is not None and (lost := _lost_volume(spec, picture)):
-        return lost
+    if spec is not None and (why := _lost_volume(spec, picture) or _split_volumes(spec, picture)):
+        return why
     places = fleet.places_of(unit)
     if places:
         return _why_lost(fleet, list(places), picture)
@@ -121,6 +126,16 @@ def _why_nowhere(
     return placement.NO_ENGINE_ANYWHERE if set(machines.values()) == {placement.NO_ENGINE} else NOBODY
 
 
+def _volume_operation(spec: UnitSpec, picture: Placements) -> tuple[str, bool]:
+    """The last move or restore of the unit's data unless it is done, and whether it is still running."""
+    for volume in spec.volumes:
+        home = picture.volumes.home(volume, spec.name.full)
+        for last in [one for one in picture.volumes.operations(volume) if home in ("", one.source, one.target)][-1:]:
+            if last.phase is not VolumePhase.DONE:
+                return f"its volume {volume} ({volume_operations.summary(last)})", not last.phase.is_over
+    return "", False
+
+
 def _lost_volume(spec: UnitSpec, picture: Placements) -> str:
     """What the unit waits for if its data is on a lost machine."""
     for volume in spec.volumes:
@@ -129,7 +144,22 @@ def _lost_volume(spec: UnitSpec, picture: Placements) -> str:
             name = picture.volumes.copies(volume)[home].machine
             return (
                 f"its volume {volume} is on {name}, which is lost: it starts when {name} is back; "
-                f"to start it elsewhere without that data: argosy volume forget {volume} {name}"
+                f"to start it elsewhere from a backup: argosy volume restore {volume} --machine MACHINE; "
+                f"or with an empty volume: argosy volume forget {volume} {name}"
+            )
+    return ""
+
+
+def _split_volumes(spec: UnitSpec, picture: Placements) -> str:
+    """What to do if no machine has all volumes of the unit."""
+    copies = {volume: list(picture.volumes.copies(volume).values()) for volume in spec.volumes}
+    homes = [(volume, found[0].machine) for volume, found in copies.items() if len(found) == 1]
+    for volume, machine in homes[1:]:
+        first, home = homes[0]
+        if machine != home:
+            return (
+                f"its volume {first} is on {home}, and {volume} is on {machine}; "
+                f"to bring them together: argosy volume move {volume} {home}"
             )
     return ""
 

@@ -1,8 +1,8 @@
-"""Commands about volumes: the machine that has each one, and how they get to another machine.
+"""Commands about volumes: the machine that has each one, and copies that a client drives.
 
-A move has steps, so that the operator sees its progress: ``volume.move`` stops the units that use
-the volume, ``volume.begin`` opens it on both machines, each ``volume.copy`` copies one piece, and
-``volume.finish`` makes the other machine its home.  An interrupted move leaves the data where it was.
+``volume.move`` stops the units that use a volume, ``volume.begin`` opens it on both machines, each ``volume.copy``
+copies one piece, and ``volume.finish`` makes the other machine its home.  Clients of version 0.2.0 move volumes that
+way; the commands in ``volume_operations.py`` leave all of it to the cluster.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ from typing import Any, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet.records import VOLUMES, VolumeCopy, key_of, names_in
+from fleet import volume_operations
+from fleet.records import VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
+from ...leader import inventory
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -26,7 +28,7 @@ T = TypeVar("T")
 STEP_S = 120.0
 
 
-def _copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
+def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
     """All volumes, by volume and machine."""
     found = {}
     for key, item in fleet.items(VOLUMES).items():
@@ -35,9 +37,9 @@ def _copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
     return found
 
 
-def _find(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
+def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
     """The machine that has a volume, by its id, and what is known of it there; ``wanted``: its id or name."""
-    found = {machine: copy for (name, machine), copy in _copies(fleet).items() if name == volume}
+    found = {machine: copy for (name, machine), copy in all_copies(fleet).items() if name == volume}
     if not found:
         raise Missing(f"no machine has a volume {volume}; 'argosy volume list' shows them all")
     if wanted:
@@ -54,29 +56,56 @@ def _using(fleet: FleetMirror, machine: str, copy: VolumeCopy) -> list[str]:
     return [unit for unit in copy.units if machine in fleet.places_of(unit) or machine in fleet.states_of(unit)]
 
 
+def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
+    """The operations on a volume that are not over."""
+    return [one for one in inventory.volume_operations(fleet.items) if volume in one.volumes and not one.phase.is_over]
+
+
+def refuse_busy(operations: list[VolumeOperation]) -> None:
+    """Raises :class:`Failed` if there is an operation."""
+    for operation in operations:
+        volume = operation.volume
+        how = f"'argosy volume cancel {volume}' ends it" if volume_operations.may_cancel(operation) else "wait for it"
+        raise Failed(f"volume {volume} is busy ({volume_operations.summary(operation)}); {how}")
+
+
 class VolumeRow(Struct):
-    """A volume on a machine; ``moving_to``: the name of its next machine."""
+    """A volume on a machine.
+
+    ``state``: ready, lost, moving or restoring; ``moving_to``: the name of its next machine; ``operation``: a move or
+    restore that is under way, or the last one if that has failed.
+    """
 
     volume: str
     machine: str
     state: str
     moving_to: str
     units: list[str]
+    operation: str = ""
 
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
-    """All volumes, with the units that exist."""
-    fleet = call.fleet
-    return [
-        VolumeRow(
-            volume=volume,
-            machine=copy.machine,
-            state="ready" if fleet.is_alive(machine) else "lost",
-            moving_to=copy.target,
-            units=[unit for unit in copy.units if fleet.unit(unit) is not None],
-        )
-        for (volume, machine), copy in sorted(_copies(fleet).items())
-    ]
+    """All volumes, with the units that exist, and those that are being restored without a machine that has them."""
+    fleet, copies, last = call.fleet, all_copies(call.fleet), {}
+    for operation in inventory.volume_operations(fleet.items):
+        machine = operation.target if operation.phase is VolumePhase.DONE else operation.source or operation.target
+        last.update({(volume, machine): operation for volume in operation.volumes})
+        if not operation.source and not operation.phase.is_over:
+            copies.setdefault((operation.volume, machine), VolumeCopy(operation.target_name, ()))
+    return [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
+
+
+def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: VolumeOperation | None) -> VolumeRow:
+    state, target, text = "ready", copy.target, ""
+    if last is not None and not last.phase.is_over:
+        state, text = "moving" if last.kind == "move" else "restoring", volume_operations.summary(last)
+        target = last.target_name if last.target != machine else ""
+    elif copy.target:
+        state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"
+    elif last is not None and last.phase is VolumePhase.FAILED:
+        text = volume_operations.summary(last)
+    units = [unit for unit in copy.units if fleet.unit(unit) is not None]
+    return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, text)
 
 
 class VolumeArguments(Arguments, frozen=True):
@@ -96,7 +125,8 @@ class Forgotten(Struct):
 
 async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     """Let units start elsewhere without the data that a machine has; nothing is deleted there."""
-    machine, copy = _find(call.fleet, args.volume, args.machine)
+    machine, copy = find_copy(call.fleet, args.volume, args.machine)
+    refuse_busy([one for one in running_on(call.fleet, args.volume) if call.fleet.is_alive(one.target)])
     using = _using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
     if using:
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
@@ -104,7 +134,7 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     return Forgotten(args.volume, copy.machine, list(copy.units))
 
 
-# -- moving --------------------------------------------------------------------------------------------
+# -- copies that a client drives -----------------------------------------------------------------------
 
 
 class MoveArguments(Arguments, frozen=True):
@@ -128,12 +158,13 @@ class MoveBegun(Struct):
 async def move(call: Call, args: MoveArguments) -> MoveBegun:
     """Stop the units that use a volume, so that it can be copied; a move to its own machine ends an earlier one."""
     fleet, volume = call.fleet, args.volume
-    source, copy = _find(fleet, volume, args.source)
+    source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.machine)
+    refuse_busy(running_on(fleet, volume))
     for machine in (source, target):
         if not fleet.is_alive(machine):
             raise Failed(f"{fleet.machine_name(machine)} is lost: a volume is moved between machines that are there")
-    if target != source and (volume, target) in _copies(fleet):
+    if target != source and (volume, target) in all_copies(fleet):
         raise BadRequest(f"{fleet.machine_name(target)} has a volume {volume} of its own; 'volume forget' it first")
     key, units = key_of(VOLUMES, source, volume), _using(fleet, source, copy)
     changed = replace(copy, target="" if target == source else fleet.machine_name(target))
@@ -159,8 +190,9 @@ class BeginArguments(Arguments, frozen=True):
 async def begin(call: Call, args: BeginArguments) -> dict[str, int | str]:
     """Open a volume on both machines: the session of the copy, empty if they share the directory, and its bytes."""
     fleet, volume = call.fleet, args.volume
-    source, copy = _find(fleet, volume, args.source)
+    source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.target)
+    refuse_busy(running_on(fleet, volume))
     if copy.target != fleet.machine_name(target) or _using(fleet, source, copy):
         raise BadRequest(f"volume {volume} is not ready to be copied: 'argosy volume move' begins")
     session = call.host.ports.rng.token()
@@ -195,8 +227,9 @@ class FinishArguments(BeginArguments, frozen=True, kw_only=True):
 async def finish(call: Call, args: FinishArguments) -> Any:
     """Make the new machine the home of the volume, and delete the data on the old one."""
     fleet, volume = call.fleet, args.volume
-    source, copy = _find(fleet, volume, args.source)
+    source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.target)
+    refuse_busy(running_on(fleet, volume))
     if copy.target != fleet.machine_name(target):
         raise BadRequest(f"volume {volume} is not being moved to {fleet.machine_name(target)}")
     old, new = key_of(VOLUMES, source, volume), key_of(VOLUMES, target, volume)
@@ -211,7 +244,7 @@ async def finish(call: Call, args: FinishArguments) -> Any:
 
 async def show_path(call: Call, args: VolumeArguments) -> Any:
     """The directory of a volume on its machine."""
-    machine, _ = _find(call.fleet, args.volume, args.machine)
+    machine, _ = find_copy(call.fleet, args.volume, args.machine)
     return await call.on(machine, "host.volume-path", VolumeArguments(args.volume), STEP_S)
 
 

@@ -1,0 +1,196 @@
+"""Moves and restores volumes, beside the Raft leader.
+
+``fleet/volume_operations.py`` decides the next step.  This actor reads the facts, has the machines do the work, and
+stores the result.  Every phase can be begun again, so the next leader goes on from what is stored.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from msgspec.structs import replace
+
+from brain.store import Item
+from fleet import volume_operations
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
+from fleet.volume_operations import KEPT_MAX, KEPT_S, Update, Work
+from kernel.actor import Ref
+from kernel.errors import Missing
+from kernel.ports import Ports, VolumeError
+from transport.router import Router
+
+from ..replica.messages import Query
+from ..repositories import open_repository
+from ..volume_worker import Workers
+from . import volume_records
+from .inventory import volume_operations as stored_operations
+from .leader_actor import WRITE_S, LeaderActor, NotWritten
+from .volume_records import Stored
+from .volume_work import VolumeWork
+
+logger = logging.getLogger("argosy.volumes")
+
+#: Seconds between two looks at an operation that waits, and between two records of its progress.
+LOOK_S, PROGRESS_S = 0.25, 1.0
+#: Attempts at the work of a phase that may end without an answer, and seconds between them.
+ATTEMPTS_MAX, RETRY_S = 12, 2.0
+#: Seconds between two looks for operations to forget.
+FORGET_S = 600.0
+
+
+class _Outdated(Exception):
+    """The work is not due any more."""
+
+
+class VolumeOperations(LeaderActor):
+    """Has one task for each operation that is not finished."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS,)
+
+    def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
+        super().__init__(ports, raft_ref)
+        self.workers = Workers(self, router, machine)
+        self._runs: dict[str, _Run] = {}
+
+    def on_start(self) -> None:
+        """Wait for leadership."""
+        super().on_start()
+        self.every(FORGET_S, self.on_picture)
+
+    def on_lead(self) -> None:
+        """The tasks of another term end by themselves."""
+        self._runs = {}
+
+    def on_picture(self) -> None:
+        """Take up what is not finished, and forget what is old."""
+        finished = []
+        for operation in stored_operations(self.items):
+            if operation.phase.is_over and not operation.leftovers:
+                finished.append(operation)
+            elif operation.id not in self._runs:
+                self._runs[operation.id] = _Run(self, operation.id)
+                self.start_task(self._runs[operation.id].carry_out())
+        for number, operation in enumerate(reversed(finished)):
+            self._runs.pop(operation.id, None)
+            if number >= KEPT_MAX or self.wall() - operation.since > KEPT_S:
+                self.propose(["delete", key_of(VOLUME_OPERATIONS, operation.id)], term=self.term)
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """An operation may have begun or ended."""
+        if item is not None:
+            self.on_picture()
+
+    def is_current(self, run: _Run) -> bool:
+        """Whether a task is still to go on."""
+        return self._runs.get(run.id) is run
+
+    def wall(self) -> float:
+        """Seconds since 1970."""
+        return self._ports.clock.wall()
+
+
+class _Run:
+    """One operation, in one term."""
+
+    def __init__(self, actor: VolumeOperations, operation_id: str) -> None:
+        self.id = operation_id
+        self._actor = actor
+        self._term = actor.term
+        self._alive: frozenset[str] | None = None
+        self._alive_since = 0.0
+        self._attempts = 0
+        self._reported = actor.now()
+
+    async def carry_out(self) -> None:
+        """Until the operation is finished, or the term is over."""
+        while self._actor.is_current(self):
+            pause = LOOK_S
+            with suppress(NotWritten, _Outdated):
+                pause = await self._go_on()
+            if pause:
+                await self._actor.sleep(pause)
+
+    async def _go_on(self) -> float:
+        """Take one step; returns the seconds to wait before the next."""
+        stored = await self._read()
+        decision = volume_operations.decide(stored.operation, stored.facts)
+        if decision is Work.WAIT:
+            is_for_units = stored.operation.phase is VolumePhase.STOPPING
+            return LOOK_S if is_for_units else RETRY_S
+        update = await self._attempt(stored.operation, decision) if isinstance(decision, Work) else (stored, decision)
+        if update is None:
+            return RETRY_S
+        await self._write(*update)
+        self._attempts = 0
+        logger.info("volume %s: %s", stored.operation.volume, volume_operations.summary(update[1].operation))
+        return 0.0
+
+    async def _attempt(self, operation: VolumeOperation, work: Work) -> tuple[Stored, Update] | None:
+        """Have the machines work; returns what follows from it, or None if it is to be tried again."""
+        problem = ""
+        try:
+            reads_backup = operation.kind == "restore" and work in (Work.CHECK, Work.COPY)
+            repository = await open_repository(self._actor, operation.repository) if reads_backup else None
+            attempt = VolumeWork(operation, self._actor.workers, lambda size: self._report(work, size), repository)
+            learned = await attempt.do(work)
+        except (NotWritten, _Outdated):
+            raise
+        except Exception as error:
+            logger.warning("volume %s: could not %s: %s", operation.volume, work.value, error)
+            self._attempts += 1
+            is_final = isinstance(error, VolumeError | Missing) and not operation.phase.is_over
+            if not is_final and self._attempts < ATTEMPTS_MAX:
+                return None
+            problem = str(error) or type(error).__name__
+        stored = await self._still_due(work)
+        if operation.phase.is_over:
+            machine = operation.target if work is Work.TIDY_TARGET else operation.source
+            return stored, volume_operations.tidied(stored.operation, machine, problem)
+        if problem:
+            failure = volume_operations.fail(stored.operation, stored.facts, problem)
+            return (stored, failure) if failure is not None else None
+        return stored, volume_operations.advance(learned if work is Work.CHECK else stored.operation, stored.facts)
+
+    async def _report(self, work: Work, size: int) -> None:
+        """Confirm that the work is due, and store its progress from time to time."""
+        stored = await self._still_due(work)
+        if (
+            work is Work.COPY
+            and size != stored.operation.done_bytes
+            and self._actor.now() - self._reported >= PROGRESS_S
+        ):
+            self._reported = self._actor.now()
+            with suppress(NotWritten):
+                await self._write(stored, Update(replace(stored.operation, done_bytes=size)))
+
+    async def _still_due(self, work: Work) -> Stored:
+        stored = await self._read()
+        if volume_operations.decide(stored.operation, stored.facts) is not work:
+            raise _Outdated
+        return stored
+
+    async def _read(self) -> Stored:
+        """The operation as a quorum knows it."""
+        actor, now = self._actor, self._actor.wall()
+        query = Query(lambda store: volume_records.read(store, self.id, now), True)
+        try:
+            stored: Stored | None = await actor.ask(actor.raft_ref, query, WRITE_S)
+        except Exception as error:
+            raise NotWritten(str(error)) from None
+        if stored is None or not actor.is_current(self):
+            raise _Outdated
+        if stored.facts.alive != self._alive:
+            self._alive, self._alive_since = stored.facts.alive, actor.now()
+        facts = dataclasses.replace(stored.facts, absent_s=actor.now() - self._alive_since)
+        return dataclasses.replace(stored, facts=facts)
+
+    async def _write(self, stored: Stored, update: Update) -> None:
+        try:
+            result: dict[str, Any] = await self._actor.change(["txn", *stored.transaction(update), []], term=self._term)
+        except Exception as error:
+            raise NotWritten(str(error)) from None
+        if not result["succeeded"]:
+            raise NotWritten("the operation or its volumes have changed")

@@ -1,0 +1,123 @@
+"""What an operation on volumes reads from the store, and the transaction that takes it one step further."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from brain.store import Item, Store, prefix_end
+from fleet import backups, unitfile
+from fleet.records import (
+    ALIVE,
+    MACHINES,
+    PLACES,
+    STATES,
+    UNITS,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    PlaceRecord,
+    StateRecord,
+    UnitRecord,
+    VolumeCopy,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+    names_in,
+)
+from fleet.volume_operations import Facts, Update, holds
+
+from .leader_actor import Transaction
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """An operation and its facts, as of one revision."""
+
+    operation: VolumeOperation
+    facts: Facts
+    items: dict[bytes, Item | None]  # the keys that a step may write
+
+    def transaction(self, update: Update) -> Transaction:
+        """Store an update, unless any of these keys has changed."""
+        guards = [[key, "mod", "=", item.mod if item is not None else 0] for key, item in self.items.items()]
+        changes = [["put", key_of(VOLUME_OPERATIONS, self.operation.id), update.operation.dump()]]
+        for (machine, volume), copy in update.copies.items():
+            key = key_of(VOLUMES, machine, volume)
+            changes.append(["put", key, copy.dump()] if copy is not None else ["delete", key])
+        if update.operation.phase is VolumePhase.DONE and not self.operation.phase.is_over:
+            changes += [["put", key, record.dump()] for key, record in self._relocated_backups().items()]
+        return guards, changes
+
+    def _relocated_backups(self) -> dict[bytes, UnitRecord]:
+        """The services that back the volumes up, where the target's engine keeps its data at another path."""
+        found = {}
+        for volume, path in self.operation.paths.items():
+            item = self.items.get(_backup_key(volume))
+            if item is not None:
+                record = UnitRecord.load(item.value)
+                content = backups.relocated(record.content, path)
+                if content != record.content:
+                    found[_backup_key(volume)] = replace(record, content=content, hash=unitfile.content_hash(content))
+        return found
+
+
+def read(store: Store, operation_id: str, now: float) -> Stored | None:
+    """An operation; None if it is gone."""
+    own = key_of(VOLUME_OPERATIONS, operation_id)
+    if own not in store.live:
+        return None
+    operation = VolumeOperation.load(store.live[own].value)
+    machines = sorted({operation.source, operation.target} - {""})
+    keys = {(machine, volume): key_of(VOLUMES, machine, volume) for machine in machines for volume in operation.volumes}
+    items = {key: store.live.get(key) for key in (own, *keys.values(), *map(_backup_key, operation.copied))}
+    copies = {names: VolumeCopy.load(item.value) for names, key in keys.items() if (item := items[key]) is not None}
+    alive = frozenset(machine for machine in machines if key_of(ALIVE, machine) in store.live)
+    is_stopping = operation.phase is VolumePhase.STOPPING and operation.source in alive
+    facts = Facts(
+        now,
+        alive,
+        frozenset(machine for machine in machines if key_of(MACHINES, machine) in store.live),
+        copies,
+        _users(store, operation, {unit for copy in copies.values() for unit in copy.units}) if is_stopping else (),
+        _is_held_by_other(store, operation),
+    )
+    return Stored(operation, facts, items)
+
+
+def _backup_key(volume: str) -> bytes:
+    return key_of(UNITS, f"{backups.unit_stem(volume)}.service")
+
+
+def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:
+    return store.range(prefix, prefix_end(prefix))
+
+
+def _users(store: Store, operation: VolumeOperation, known: set[str]) -> tuple[str, ...]:
+    """Units that are placed on the source with its volumes, or that had them (``known``) and are still ending."""
+    places = {
+        names_in(PLACES, key)[1]: PlaceRecord.load(item.value)
+        for key, item in _below(store, key_of(PLACES, operation.source, ""))
+    }
+    found = {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
+    for key, item in _below(store, key_of(STATES, operation.source, "")):
+        unit = names_in(STATES, key)[1]
+        if unit in known and (unit not in places or places[unit].hash != StateRecord.load(item.value).hash):
+            found.add(unit)
+    return tuple(sorted(found))
+
+
+def _uses(unit: str, content: str, volumes: tuple[str, ...]) -> bool:
+    try:
+        return any(volume in volumes for volume in unitfile.load_shared(unit, content).volumes)
+    except ValueError:  # the scheduler removes a unit that it cannot read
+        return False
+
+
+def _is_held_by_other(store: Store, operation: VolumeOperation) -> bool:
+    others = (VolumeOperation.load(item.value) for _, item in _below(store, VOLUME_OPERATIONS))
+    return any(
+        holds(other) and other.source == operation.source and not set(other.volumes).isdisjoint(operation.volumes)
+        for other in others
+        if other.id != operation.id
+    )

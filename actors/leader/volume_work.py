@@ -1,0 +1,120 @@
+"""The work of one phase of an operation on volumes, as requests to the machines' workers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from msgspec.structs import replace
+
+from fleet.records import VolumeOperation, VolumePhase
+from fleet.volume_operations import Work, is_in_place
+from kernel.backups import Repository
+from kernel.errors import code_of
+from kernel.ports import Room, VolumeError
+
+from ..volume_worker import POLL_S, Action, Piece, Progress, Step, TakeTicket, Workers
+
+#: Seconds to wait for a machine's answer, and for one piece of a volume.
+ANSWER_S, PIECE_S = POLL_S + 4.0, 60.0
+
+
+class VolumeWork:
+    """One attempt.  It raises :class:`VolumeError` if a machine has failed; any other error leaves that open."""
+
+    def __init__(
+        self,
+        operation: VolumeOperation,
+        workers: Workers,
+        confirm: Callable[[int], Awaitable[None]],
+        repository: Repository | None,
+    ) -> None:
+        """``confirm(bytes copied)`` raises unless a quorum agrees that the work is still due."""
+        self._operation = operation
+        self._workers = workers
+        self._confirm = confirm
+        self._repository = repository
+        self._copied = 0
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Returns the operation with what has been learned."""
+        operation = self._operation
+        if work is Work.CHECK:
+            return await self._check()
+        action: Action = "clean" if operation.phase is VolumePhase.DONE else "discard"
+        for volume in operation.copied:
+            if volume in operation.shared:
+                continue
+            if work is Work.COPY and operation.kind == "move":
+                await self._copy(volume)
+            elif work is Work.COPY:
+                await self._step(operation.target, volume, "fetch")
+            elif work is Work.SWITCH:
+                await self._step(operation.target, volume, "switch", Room(0, replaces=operation.replaces))
+            elif work is Work.UNDO:
+                await self._step(operation.target, volume, "undo")
+            elif work is Work.TIDY_TARGET:
+                await self._step(operation.target, volume, action)
+            else:
+                await self._step(operation.source, volume, "delete")
+        return operation
+
+    async def _check(self) -> VolumeOperation:
+        operation, total, shared, paths, snapshot = self._operation, 0, [], {}, ""
+        for volume in operation.copied:
+            if operation.kind == "move":
+                found = await self._step(operation.source, volume, "measure")
+            else:
+                found = await self._step(operation.target, volume, "find")
+            room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)
+            prepared = await self._step(operation.target, volume, "prepare", room)
+            snapshot = found.snapshot
+            if not volume.startswith("/") and not is_in_place(operation):
+                paths[volume] = prepared.path
+            if prepared.is_shared:
+                shared.append(volume)
+            else:
+                total += found.size
+        return replace(operation, total_bytes=total, shared=tuple(shared), paths=paths, snapshot_id=snapshot)
+
+    async def _copy(self, volume: str) -> None:
+        """The data passes through this host, one piece at a time."""
+        source, target = self._operation.source, self._operation.target
+        reading, writing = await self._ticket(source, volume), await self._ticket(target, volume)
+        await self._step(source, volume, "send", ticket=reading)
+        await self._step(target, volume, "stage", ticket=writing)
+        offset = 0
+        while data := await self._piece(source, Piece(volume, reading, offset)):
+            await self._piece(target, Piece(volume, writing, offset, data))
+            offset += len(data)
+            self._copied += len(data)
+            await self._confirm(self._copied)
+        await self._step(target, volume, "finish", ticket=writing)
+
+    async def _ticket(self, machine: str, volume: str) -> str:
+        return await self._workers.ask(machine, TakeTicket(volume), str, ANSWER_S)
+
+    async def _piece(self, machine: str, piece: Piece) -> bytes:
+        try:
+            return await self._workers.ask(machine, piece, bytes, PIECE_S)
+        except Exception as error:
+            raise self._named(machine, error) from None
+
+    async def _step(
+        self, machine: str, volume: str, action: Action, room: Room = Room(0), ticket: str = ""
+    ) -> Progress:
+        operation, progress = self._operation, Progress(is_done=False)
+        ticket = ticket or await self._ticket(machine, volume)
+        snapshot = operation.snapshot_id or operation.snapshot
+        step = Step(volume, operation.id, action, operation.units, room, self._repository, snapshot, ticket)
+        while not progress.is_done:
+            await self._confirm(self._copied + progress.size)
+            try:
+                progress = await self._workers.ask(machine, step, Progress, ANSWER_S)
+            except Exception as error:
+                raise self._named(machine, error) from None
+        return progress
+
+    def _named(self, machine: str, error: Exception) -> Exception:
+        """A machine's failure with its name."""
+        name = self._operation.target_name if machine == self._operation.target else self._operation.source_name
+        return VolumeError(f"on {name}: {error}") if code_of(error) == VolumeError.code else error

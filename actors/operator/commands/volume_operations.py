@@ -1,0 +1,285 @@
+"""Commands that begin, show and cancel moves and restores of volumes; the leader carries those out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Literal
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet import backups, volume_operations, volume_plans
+from fleet.placement import Placements
+from fleet.records import (
+    LAST_VOLUME_OPERATION,
+    MACHINES,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    Desired,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+)
+from fleet.version import OPERATES_VOLUMES, older_voters
+from fleet.volume_operations import RUNNING_MAX, is_in_place, may_cancel
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...leader import inventory
+from ...repositories import open_repository
+from ..arguments import Arguments
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from .explanations import in_short
+from .volume_backups import is_too_old, repository_of
+from .volumes import VolumeArguments, all_copies, find_copy, refuse_busy, running_on
+
+#: Attempts to store a change while others change the same keys.
+ATTEMPTS_MAX = 5
+#: Units that are explained when they have not started.
+_EXPLAINED_MAX = 3
+
+_PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], volume_plans.Plan]] = {
+    "move": volume_plans.move,
+    "restore": volume_plans.restore,
+}
+
+
+class MoveArguments(Arguments, frozen=True):
+    """``machine``: the new one; ``source``: the present one, if several have the volume."""
+
+    volume: str
+    machine: str
+    source: str = ""
+
+
+class RestoreArguments(Arguments, frozen=True):
+    """``machine``: by default the one that has the volume; ``overwrite``: data there that belongs to no volume."""
+
+    volume: str
+    repository: str = ""
+    snapshot: str = "latest"
+    machine: str = ""
+    source: str = ""
+    overwrite: bool = False
+
+
+class OperationArguments(Arguments, frozen=True):
+    """An operation, by its id."""
+
+    id: str
+
+
+class OperationRow(Struct):
+    """An operation; ``id`` is empty if there was nothing to do.
+
+    ``cleaning``: live machines are deleting files; ``starting``, ``failing``: about units, once it is over.
+    """
+
+    id: str
+    volume: str
+    machine: str
+    phase: str = VolumePhase.DONE
+    summary: str = ""
+    activity: str = ""
+    volumes: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+    snapshot: str = ""
+    done_bytes: int = 0
+    total_bytes: int = 0
+    notes: tuple[str, ...] = ()
+    canceled: bool = False
+    cleaning: bool = False
+    starting: tuple[str, ...] = ()
+    failing: tuple[str, ...] = ()
+
+
+async def move(call: Call, args: MoveArguments) -> OperationRow:
+    """Begin to move a volume, or find the same move under way; a move to its own machine cancels one."""
+    fleet, volume = call.fleet, args.volume
+    target = fleet.find_machine(args.machine)
+    source, copy = find_copy(fleet, volume, args.source)
+    if source == target:
+        if copy.target or any(one.kind == "move" for one in running_on(fleet, volume)):
+            return await cancel(call, VolumeArguments(volume, source))
+        return OperationRow("", volume, copy.machine)
+    if not fleet.is_alive(source):
+        how = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
+        raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {how}")
+    return await _begin(call, _draft(call, "move", volume, source, target))
+
+
+async def restore(call: Call, args: RestoreArguments) -> OperationRow:
+    """Begin to restore a volume, or find the same restore under way."""
+    fleet, volume = call.fleet, args.volume
+    address = repository_of(fleet, volume, args.repository)
+    try:
+        backups.check_snapshot(args.snapshot)
+    except ValueError as error:
+        raise BadRequest(f"--snapshot: {error}") from None
+    homes = [machine for name, machine in all_copies(fleet) if name == volume]
+    target = fleet.find_machine(args.machine) if args.machine else ""
+    if not homes and not target:
+        raise Missing(f"no machine has a volume {volume}; --machine names one to restore it on")
+    source = target if target in homes else find_copy(fleet, volume, args.source)[0] if homes else ""
+    if not target and not fleet.is_alive(source):
+        raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
+    await open_repository(call.actor, address)
+    draft = _draft(call, "restore", volume, source, target or source)
+    replaces = args.overwrite or is_in_place(draft)
+    return await _begin(call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces))
+
+
+def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: str, target: str) -> VolumeOperation:
+    fleet, now = call.fleet, call.wall()
+    if not fleet.is_alive(target):
+        raise Failed(f"{fleet.machine_name(target)} is lost")
+    old = older_voters((item.value for item in fleet.items(MACHINES).values()), OPERATES_VOLUMES)
+    old += [fleet.machine_name(m) for m in (source, target) if fleet.is_alive(m) and is_too_old(fleet, m)]
+    if old:
+        names = ", ".join(sorted(set(old)))
+        raise Failed(f"a {kind} needs version {OPERATES_VOLUMES} on {names}: finish the upgrade first")
+    known = all_copies(fleet).get((volume, source))
+    return VolumeOperation(
+        id=call.host.ports.rng.token()[:16],
+        kind=kind,
+        volume=volume,
+        volumes=(),
+        copied=(),
+        units=(),
+        source=source,
+        source_name=known.machine if known is not None else "",
+        target=target,
+        target_name=fleet.machine_name(target),
+        phase=VolumePhase.CHECKING,
+        began=now,
+        since=now,
+    )
+
+
+async def _begin(call: Call, draft: VolumeOperation) -> OperationRow:
+    """Plan an operation and store it, unless another one is in its way."""
+    fleet = call.fleet
+    for _ in range(ATTEMPTS_MAX):
+        last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
+        await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
+        for other in running_on(fleet, draft.volume):
+            if _request(other) == _request(draft) and not other.canceled:
+                return _row(fleet, other)
+        operation = _planned(fleet, draft)
+        guard = [LAST_VOLUME_OPERATION, "mod", "=", last.mod if last is not None else 0]
+        record = ["put", key_of(VOLUME_OPERATIONS, operation.id), operation.dump()]
+        if revision := await call.transaction([guard], [record, ["put", LAST_VOLUME_OPERATION, operation.id.encode()]]):
+            await fleet.catch_up(VOLUME_OPERATIONS, revision)
+            return _row(fleet, operation)
+    raise Failed("other operations on volumes are beginning right now; try again")
+
+
+def _request(operation: VolumeOperation) -> tuple[str, ...]:
+    return operation.kind, operation.source, operation.target, operation.repository, operation.snapshot
+
+
+def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
+    stored = inventory.volume_operations(fleet.items)
+    # One that waits for a lost machine gives way to a restore on another.
+    running = [one for one in stored if not one.phase.is_over]
+    running = [one for one in running if not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)]
+    refuse_busy([one for one in running if draft.volume in one.volumes])
+    if len(running) >= RUNNING_MAX:
+        raise Failed(
+            f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
+        )
+    wanted = {unit for unit, record in fleet.units().items() if record.desired is not Desired.INACTIVE}
+    state = fleet.placements()
+    if draft.target not in state.machines:
+        raise Failed(f"{draft.target_name} is lost")
+    plan = _PLANNERS[draft.kind](state, wanted, draft.volume, draft.source, draft.target)
+    refuse_busy([one for one in running if not set(plan.volumes).isdisjoint(one.volumes)])
+    for one in stored:
+        if not set(plan.volumes).isdisjoint(one.volumes) and any(map(fleet.is_alive, one.leftovers)):
+            raise Failed(f"files of the last {one.kind} of {one.volume} are still being deleted; try again")
+    # Its place in the order of operations must not depend on this host's clock.
+    began = max([draft.began, *(one.began + 0.001 for one in stored)])
+    return replace(draft, volumes=plan.volumes, copied=plan.copied, units=plan.units, private=plan.private, began=began)
+
+
+async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
+    """End a move or restore that has not begun to put new data in place; the units run on with the old data."""
+    fleet = call.fleet
+    for _ in range(ATTEMPTS_MAX):
+        running = running_on(fleet, args.volume)
+        if not running:
+            return await _release(call, args)
+        key = key_of(VOLUME_OPERATIONS, running[-1].id)
+        item = await call.read(lambda store: store.live[key])  # noqa: B023 - it is called before the loop goes on
+        operation = VolumeOperation.load(item.value)
+        if not may_cancel(operation):
+            raise Failed(f"it is too late to cancel: {volume_operations.summary(operation)}")
+        changed = replace(operation, canceled=True)
+        if await call.transaction([[key, "mod", "=", item.mod]], [["put", key, changed.dump()]]):
+            return _row(fleet, changed)
+    raise Failed(f"volume {args.volume} is being changed right now; try again")
+
+
+async def _release(call: Call, args: VolumeArguments) -> OperationRow:
+    """End a move that a client drives."""
+    held = [machine for (name, machine), copy in all_copies(call.fleet).items() if name == args.volume and copy.target]
+    machine, copy = find_copy(call.fleet, args.volume, args.machine or next(iter(held), ""))
+    if not copy.target:
+        raise Failed(f"volume {args.volume} is neither being moved nor restored")
+    key = key_of(VOLUMES, machine, args.volume)
+    guard = [key, "mod", "=", call.fleet.items(VOLUMES)[key].mod]
+    if not await call.transaction([guard], [["put", key, replace(copy, target="").dump()]]):
+        raise Failed(f"volume {args.volume} is being changed right now; try again")
+    return OperationRow("", args.volume, copy.machine, units=copy.units)
+
+
+async def show(call: Call, args: OperationArguments) -> OperationRow:
+    """An operation as a quorum knows it."""
+    item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, args.id)))
+    if item is None:
+        raise Missing(f"unknown operation {args.id}; 'argosy volume list' shows the volumes")
+    await call.fleet.catch_up(VOLUME_OPERATIONS, item.mod)
+    return _row(call.fleet, VolumeOperation.load(item.value))
+
+
+def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
+    home = operation.target if operation.phase is VolumePhase.DONE else operation.source
+    starting, failing = (
+        _not_running(fleet, operation.units) if operation.phase.is_over and fleet.is_alive(home) else ([], [])
+    )
+    return OperationRow(
+        id=operation.id,
+        volume=operation.volume,
+        machine=fleet.machine_name(home) if operation.phase.is_over else operation.target_name,
+        phase=operation.phase,
+        summary=volume_operations.summary(operation),
+        activity=volume_operations.activity(operation),
+        volumes=operation.volumes,
+        units=operation.units,
+        snapshot=operation.snapshot_id,
+        done_bytes=min(operation.done_bytes, operation.total_bytes),
+        total_bytes=operation.total_bytes,
+        notes=operation.notes,
+        canceled=operation.canceled,
+        cleaning=any(map(fleet.is_alive, operation.leftovers)),
+        starting=tuple(in_short(fleet, unit) for unit in starting[:_EXPLAINED_MAX]),
+        failing=tuple(in_short(fleet, unit) for unit in failing[:_EXPLAINED_MAX]),
+    )
+
+
+def _not_running(fleet: FleetMirror, units: tuple[str, ...]) -> tuple[list[str], list[str]]:
+    """The services that are to run and are not up yet, and those that cannot come up without the operator."""
+    starting, failing = [], []
+    lost = {
+        unit for (_, machine), copy in all_copies(fleet).items() if not fleet.is_alive(machine) for unit in copy.units
+    }
+    for unit in units:
+        record, spec = fleet.unit(unit), fleet.stored_units().spec(unit)
+        if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
+            continue
+        states = fleet.states_of(unit).values()
+        if unit in lost or any(state.active == "failed" for state in states):
+            failing.append(unit)
+        elif not any(state.is_well(record.run_id) for state in states):
+            starting.append(unit)
+    return starting, failing

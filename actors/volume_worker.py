@@ -1,0 +1,273 @@
+"""Carries out the steps of moves and restores on this machine's volumes, for the leader.
+
+A step may take hours: the leader repeats its request until the answer says that the step has ended, and so does the
+next leader.  Every request carries the volume's latest ticket.  The leader gets a ticket first, and then confirms with
+a quorum that the step is still due, so a request that was delayed or comes from a former leader is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Literal, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from fleet import backups
+from kernel.actor import Actor, handles
+from kernel.backups import Repository, Snapshot
+from kernel.errors import ArgosyError, BadRequest
+from kernel.ports import Rng, Room, VolumeError, Volumes
+from transport.router import Router
+
+from .operator.command import Command
+
+T = TypeVar("T")
+#: The name of the actor on every machine.
+WORKER = "volumes"
+#: Seconds for which a request waits for the end of its step, and between two looks at it.
+POLL_S, _LOOK_S = 1.0, 0.02
+#: Seconds after its last use in which a ticket is valid.
+TICKET_S = 150.0
+#: Seconds to wait for the backups in a repository.
+LIST_S = 90.0
+
+Action = Literal[
+    "measure", "find", "prepare", "send", "stage", "finish", "fetch", "switch", "undo", "clean", "discard", "delete"
+]
+#: What needs the volume's units to have ended here, and what belongs to the stream of one ticket.
+_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete"), ("send", "stage", "finish")
+
+
+class NotNow(ArgosyError):
+    """A request is out of date, or early; nothing was done."""
+
+    code = "not_now"
+
+
+class TakeTicket(Struct, frozen=True, tag=True):
+    """Answer: a new ticket for a volume, which replaces the last one."""
+
+    volume: str
+
+
+class Step(Struct, frozen=True, tag=True):
+    """Begin a step, or go on waiting for it.  Answer: :class:`Progress`."""
+
+    volume: str
+    operation: str
+    action: Action
+    units: tuple[str, ...] = ()
+    room: Room = Room(0)
+    repository: Repository | None = None
+    snapshot: str = ""
+    ticket: str = ""
+
+
+class Piece(Struct, frozen=True, tag=True):
+    """Write the next piece of a stream; without data, read it.  ``offset`` exposes a lost or repeated request."""
+
+    volume: str
+    ticket: str
+    offset: int
+    data: bytes | None = None
+
+
+class ListBackups(Struct, frozen=True, tag=True):
+    """Answer: the snapshots in a repository.
+
+    Two ``restic init`` at once may leave keys that do not match.  So a request that may create the repository goes to
+    the leader's worker, which passes one at a time on to ``machine``.
+    """
+
+    repository: Repository
+    create: bool = False
+    machine: str = ""
+
+
+Request = TakeTicket | Step | Piece | ListBackups
+
+
+class Progress(Struct, frozen=True):
+    """How far a step is, and what it has found."""
+
+    is_done: bool = True
+    size: int = 0  # bytes
+    identity: str = ""  # of the volume's directory
+    snapshot: str = ""
+    is_shared: bool = False
+    path: str = ""
+
+
+@dataclass(slots=True)
+class _Job:
+    key: tuple[str, ...]
+    outcome: Progress | BaseException | None = None
+
+
+@dataclass(slots=True)
+class _Turn:
+    """Who may work on a volume, and what is being done."""
+
+    ticket: str = ""
+    used: float = 0.0
+    offset: int = 0
+    job: _Job | None = None
+
+
+class Workers:
+    """The workers of all machines, for an actor that asks them."""
+
+    def __init__(self, actor: Actor, router: Router, here: str) -> None:
+        self._actor = actor
+        self._router = router
+        self._here = here
+
+    async def ask(self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
+        """The answer of a machine's worker."""
+        ref = self._actor.system.find(WORKER) if machine == self._here else self._router.ref(machine, WORKER)
+        command = Command(WORKER, msgspec.to_builtins(request, builtin_types=(bytes,)))
+        return msgspec.convert(await self._actor.ask(ref, command, seconds), kind, builtin_types=(bytes,))
+
+    async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
+        """The snapshots in a repository, as a machine finds it."""
+        return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
+
+
+class VolumeWorker(Actor):
+    """Runs one step at a time on each volume."""
+
+    def __init__(self, machine: str, volumes: Volumes, rng: Rng, router: Router) -> None:
+        super().__init__()
+        self._volumes = volumes
+        self._rng = rng
+        self._others = Workers(self, router, machine)
+        self._turns: dict[str, _Turn] = {}
+        self._opening: set[str] = set()  # repositories
+
+    @handles(Command)
+    async def _on_command(self, command: Command) -> Any:
+        try:
+            request: Request = msgspec.convert(command.args, Request, builtin_types=(bytes,))
+        except msgspec.ValidationError as error:
+            raise BadRequest(f"a request about a volume cannot be read: {error}") from None
+        return msgspec.to_builtins(await self._answer(request), builtin_types=(bytes,))
+
+    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot]:
+        if isinstance(request, TakeTicket):
+            return self._new_ticket(request.volume)
+        if isinstance(request, Step):
+            return await self._step(request)
+        if isinstance(request, Piece):
+            return await self._piece(request)
+        if request.machine:
+            return await self._pass_on(request)
+        return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
+
+    async def _pass_on(self, request: ListBackups) -> list[Snapshot]:
+        address = request.repository.address
+        while address in self._opening:
+            await self.sleep(_LOOK_S)
+        self._opening.add(address)
+        try:
+            return await self._others.backups(request.machine, request.repository, request.create)
+        finally:
+            self._opening.discard(address)
+
+    def _new_ticket(self, volume: str) -> str:
+        job = self._turns.get(volume, _Turn()).job
+        running = job if job is not None and job.outcome is None else None
+        self._turns[volume] = _Turn(self._rng.token(), self.now(), job=running)
+        return self._turns[volume].ticket
+
+    def _turn(self, volume: str, ticket: str) -> _Turn:
+        turn = self._turns.get(volume)
+        if turn is None or turn.ticket != ticket or self.now() - turn.used > TICKET_S:
+            raise NotNow(f"the request about {volume} is out of date")
+        turn.used = self.now()
+        return turn
+
+    async def _step(self, step: Step) -> Progress:
+        key = (step.operation, step.action, step.ticket if step.action in _OF_STREAM else "")
+        answer_at = self.now() + POLL_S
+        while True:
+            turn = self._turn(step.volume, step.ticket)
+            job = turn.job
+            if job is None or (job.key != key and job.outcome is not None):
+                job = turn.job = self._begin(step, key)
+            elif job.key != key:
+                self._volumes.interrupt(step.volume)
+            if job.key == key and job.outcome is not None:
+                if isinstance(job.outcome, BaseException):
+                    raise VolumeError(str(job.outcome))
+                return job.outcome
+            if self.now() >= answer_at:
+                return Progress(is_done=False, size=self._volumes.fetched(step.volume))
+            await self.sleep(_LOOK_S)
+
+    def _begin(self, step: Step, key: tuple[str, ...]) -> _Job:
+        running = [unit for unit in step.units if self.system.find(f"units/{unit}") is not None]
+        if running and step.action in _EXCLUSIVE:
+            raise NotNow(f"{running[0]} has not ended")
+        if step.action != "finish":
+            self._volumes.interrupt(step.volume)
+        job = _Job(key)
+
+        def ended(progress: Progress | None, error: BaseException | None) -> None:
+            job.outcome = error or progress
+
+        self._volumes.call(lambda: _carry_out(self._volumes, step), self.in_turn(ended))
+        return job
+
+    async def _piece(self, piece: Piece) -> bytes:
+        turn, data = self._turn(piece.volume, piece.ticket), piece.data
+        if piece.offset != turn.offset:
+            raise NotNow(f"a piece of {piece.volume} is out of order")
+        turn.offset = -1
+        if data is None:
+            data = answer = await self._call(lambda: self._volumes.read(piece.ticket))
+        else:
+            answer = b""
+            await self._call(lambda: self._volumes.write(piece.ticket, data))
+        turn.offset = piece.offset + len(data)
+        return answer
+
+    async def _call(self, work: Callable[[], T]) -> T:
+        done: T = await self.outcome(lambda done: self._volumes.call(work, done))
+        return done
+
+
+def _carry_out(volumes: Volumes, step: Step) -> Progress:
+    """Do a step, off the actor's thread."""
+    volume, operation = step.volume, step.operation
+    match step.action:
+        case "measure":
+            size, identity = volumes.measure(volume)
+            return Progress(size=size, identity=identity)
+        case "find":
+            assert step.repository is not None
+            found = backups.choose(volumes.snapshots(step.repository), volume, step.snapshot)
+            return Progress(size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id)
+        case "prepare":
+            return Progress(is_shared=not volumes.prepare(volume, operation, step.room), path=volumes.path(volume))
+        case "send":
+            volumes.send(volume, step.ticket)
+        case "stage":
+            volumes.stage(volume, operation, step.ticket)
+        case "finish":
+            volumes.finish(step.ticket)
+        case "fetch":
+            assert step.repository is not None
+            volumes.fetch(volume, operation, step.repository, step.snapshot)
+        case "switch":
+            volumes.switch(volume, operation, step.room.replaces)
+        case "undo":
+            volumes.undo(volume, operation)
+        case "clean":
+            volumes.clean(volume, operation)
+        case "discard":
+            volumes.discard(volume, operation)
+        case "delete":
+            volumes.delete(volume)
+    return Progress()
