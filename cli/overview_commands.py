@@ -24,6 +24,8 @@ from .terminal import visible_line
 
 #: Seconds between looks for new events.
 LOOK_S = 0.3
+#: ``top`` prints problems in full, below the table.
+_MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "PROBLEMS"]
 
 
 # -- events -----------------------------------------------------------------------------------------
@@ -146,7 +148,7 @@ def _picture(seen: Overview) -> Group:
         f"leader {seen.cluster['leader'] or '-'}   revision {seen.cluster['revision']}   {quorum(seen.cluster)}   "
         f"units {running} of {wanted} up{f', {completed} completed' if completed else ''}"
     )
-    parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(seen.machines, show.MACHINE_COLUMNS))]
+    parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(seen.machines, _MACHINE_COLUMNS))]
     problems = show.machine_problems(seen.machines)
     parts += [Text(line, "bold red") for line in problems]
     rollouts = [row for row in seen.rollouts if not row["ended"]]

@@ -17,7 +17,8 @@ scrape_configs:
 
     # Real hosts: name the HTTP door of each (its 'client' address) instead of the above.
     # The door has to be bound to an address that Prometheus reaches; on every other than a
-    # loopback or docker0 address it needs TLS in front of it, or 'insecure = true'.
+    # loopback or docker0 address it needs TLS in front of it, or 'insecure = true'.  /metrics
+    # is served under any host name.
     #
     #   static_configs:
     #     - targets: ["node1.example:4001", "node2.example:4001", "node3.example:4001"]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cli import overview_commands, screen
+from cli import overview_commands, screen, show
+from cli.self_check import CERTIFICATE_S, certificate_problem
 
 ROW = {"machine": "m1", "desired": "launched", "active": "active", "sub": "running", "health": "none", "restarts": 0}
 CONTAINER = "4f1c9a7be0d2" + "0" * 52
@@ -22,3 +23,26 @@ def test_top_shows_a_unit_of_a_lost_machine_first_and_containers_in_short(capsys
     lines = [line.split() for line in capsys.readouterr().out.splitlines() if " m1 " in line]
     assert [line[0] for line in lines[1:]] == ["z", "stopped", "a"], "below the head"
     assert lines[1][2] == "waiting" and CONTAINER[:12] in lines[3]
+
+
+def test_top_names_problems_and_does_not_count_a_completed_job_as_down(capsys: pytest.CaptureFixture[str]) -> None:
+    units = [{**ROW, "unit": "web"}, {**ROW, "unit": "job", "active": "inactive", "completed": True}]
+    machines = [{"name": "m2", "problems": ["disk full: /data"]}]
+    cluster = {"leader": "m1", "revision": 1, "quorum_margin": 0}
+    screen.console.print(overview_commands._picture(overview_commands.Overview(cluster, machines, units, [], [])))
+    printed = capsys.readouterr().out
+    assert "units 1 of 1 up, 1 completed" in printed and "machine m2: disk full: /data" in printed
+
+
+def test_the_machine_table_summarizes_problems_and_the_full_texts_have_a_limit() -> None:
+    rows = [{"name": f"m{n}", "problems": ["disk full: /data", "engine down: start it"]} for n in range(6)]
+    table = show.lines([*rows, {"name": "of an older host"}], show.MACHINE_COLUMNS)
+    assert [line[-1] for line in (table[0], table[1], table[-1])] == ["PROBLEMS", "disk full,engine down", "-"]
+    assert show.machine_problems(rows)[show.PROBLEMS_SHOWN :] == [
+        "2 more problems; `argosy machine list --json` has all"
+    ]
+
+
+def test_a_certificate_is_a_problem_only_when_it_ends_soon() -> None:
+    assert certificate_problem(0, 5) == certificate_problem(CERTIFICATE_S + 6, 5) == ""
+    assert certificate_problem(86400, 5).startswith("certificate not renewed: it ends 1970-01-02")

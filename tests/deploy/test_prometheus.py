@@ -77,6 +77,34 @@ def _alert_rules() -> list[dict[str, Any]]:
     return [rule for group in groups for rule in group["rules"]]
 
 
+def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path: Path) -> None:
+    """Of three voters, ``old`` has version 0.2.0, and the disk of ``full`` fills up after ten minutes."""
+    _needs("promtool")
+    of_all = {"raft_is_voter": 1, "raft_has_leader": 1, "raft_voters": 3, "raft_disk_full": 0}
+    series = {(name, host): f"{value}x20" for name, value in of_all.items() for host in ("old", "new", "full")}
+    series["machine_cannot_write", "new"] = "0x20"
+    series["machine_cannot_write", "full"] = "0x10 1x10"
+    firing = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    raised = [
+        {"labels": f'{{alertname="Argosy{name}"}}', "value": 1} for name in ("MachineCannotWrite", "QuorumMarginLost")
+    ]
+    case = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f'argosy_{name}{{cluster="c", instance="{host}"}}', "values": values}
+            for (name, host), values in series.items()
+        ],
+        "promql_expr_test": [
+            {"expr": firing, "eval_time": "9m", "exp_samples": []},
+            {"expr": firing, "eval_time": "15m", "exp_samples": raised},
+        ],
+    }
+    path = tmp_path / "test.yml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
+    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def _panels() -> list[dict[str, Any]]:
     panels: list[dict[str, Any]] = json.loads(DASHBOARD.read_text())["panels"]
     return panels

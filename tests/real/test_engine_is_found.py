@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from actors.machine import ENGINE_DOWN
 from fleet.placement import NO_ENGINE_ANYWHERE
 
 from ..waiting import wait_until
@@ -43,7 +44,12 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         client = engine.client()
         assert cluster.ask("machine.show", machine="m1")["engine"] == client.version()["Version"]
         client.close()
+        assert shown["problems"] == [], "a machine needs no engine"
         cluster.destroy_all()
+        engine.stop()
+        wait_until("the problem", lambda: cluster.ask("machine.show", machine="m1")["problems"] == [ENGINE_DOWN])
+        engine.start()
+        wait_until("the problem to end", lambda: not cluster.ask("machine.show", machine="m1")["problems"])
 
 
 @pytest.mark.thorough

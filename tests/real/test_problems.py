@@ -88,6 +88,19 @@ def test_only_metrics_are_served_under_any_host_name(pair: Hosts, number: int) -
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("number", [1, 2], ids=["voter", "agent"])
+def test_a_host_starts_again_on_a_full_disk(pair: Hosts, number: int) -> None:
+    with filled(pair.folder / f"h{number}"):
+        pair.kill(number)
+        pair.start(number)
+        wait_until("the new host's report", lambda: "argosy_machine_cannot_write 1.0" in _metrics(pair, number))
+        wait_until("its lease", lambda: "argosy_machine_lease_held 1.0" in _metrics(pair, number))
+        wait_until("its record", lambda: f"h{number}" in _problems(pair))
+    wait_until("the problem to end", lambda: not _problems(pair))
+    assert pair.running[number].poll() is None
+
+
+@pytest.mark.thorough
 def test_the_margin_follows_full_disks_until_the_log_stops(tmp_path: Path) -> None:
     """First the leader's disk, then a second one, and then so many writes that nothing can be committed."""
     with _on_small_disks(tmp_path, 3, 0) as hosts:
