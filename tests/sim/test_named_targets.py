@@ -142,3 +142,13 @@ def test_deleting_a_secret_a_login_or_an_access_says_so(shell: Shell) -> None:
     assert shell.ok("registry", "logout", "db") == "db: login deleted\n"
     assert "no login is stored for db" in shell.run("registry", "logout", "db").stderr
     assert shell.ok("access", "revoke", "bob") == "bob: access revoked\n"
+
+
+@pytest.mark.parametrize("group", ["machine", "cluster"])
+def test_removing_a_machine_says_which_one(group: str) -> None:
+    with open_shell(3) as shell:
+        shell.world.run(5)  # all machines have registered
+        shell.fleet.machines[2].crash()
+        shell.world.run(15)
+        lost = shell.ask("machine.show", {"machine": "m3"})["id"]
+        assert shell.ok(group, "remove", lost) == f"m3 ({lost}): removed\n"
