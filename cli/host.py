@@ -435,7 +435,7 @@ def serve(config: HostConfig, folder: Path, membership: Membership, store_only: 
         loop.add_signal_handler(signal.SIGTERM, host.restart)
         loop.add_signal_handler(signal.SIGINT, host.end)
         await host.start()
-        tls.write_private(folder / "host.pid", f"{os.getpid()}\n".encode())
+        _write_pid(folder / "host.pid")
         collector.tune()
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, ", ".join(config.client))
         error = await host.ended
@@ -447,6 +447,15 @@ def serve(config: HostConfig, folder: Path, membership: Membership, store_only: 
             return runner.run(main())
         except (HostError, DiskError, tls.IdentityError, OSError) as error:
             return _failed(config, error)
+
+
+def _write_pid(path: Path) -> None:
+    """A host on a full disk runs without this file, so that it can keep its units and report the problem."""
+    try:
+        tls.write_private(path, f"{os.getpid()}\n".encode())
+    except OSError as error:
+        logger.warning("%s could not be written: %s", path, error.strerror)
+        path.unlink(missing_ok=True)  # it names the previous process
 
 
 def _failed(config: HostConfig, error: BaseException) -> int:
