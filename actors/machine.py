@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from brain.store import Item
 from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
 from kernel.actor import ActorStop, Ref, handles
-from kernel.ports import Ports
+from kernel.ports import DiskError, Ports
 from kernel.problems import ProblemsChanged
 from kernel.workloads import Containers
 from metrics.sample import Sample
@@ -92,7 +92,14 @@ class Machine(StoreClient):
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
         self._lease = MachineLease(
-            self, self._store, ports, identity, self._record, self._lease_changed, self._writer.changed
+            self,
+            self._store,
+            ports,
+            identity,
+            self._record,
+            self._lease_changed,
+            self._writer.changed,
+            self._on_disk_error,
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
         self.show(self._lease)
@@ -119,6 +126,17 @@ class Machine(StoreClient):
             self.start_task(self._sweep())
         for ref in self._units.values():
             ref.offer(LeaseState(self._lease.held))
+
+    def _on_disk_error(self, error: OSError) -> None:
+        """End the host, after it has left the cause in its record."""
+        text = f"disk fault: {error.filename or 'the lease file'} cannot be written ({error.strerror})"
+        self.system.problems.report("lease", text, cannot_write=True)
+
+        async def end() -> None:
+            await self._writer.write_once()
+            self.system.fatal(DiskError(text))
+
+        self.start_task(end())
 
     @handles(PrepareRestart)
     async def _on_prepare_restart(self, _: PrepareRestart) -> bool:

@@ -6,6 +6,7 @@ machine start them.
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable
 
@@ -34,6 +35,8 @@ KEEP_ALIVES_MAX = 4
 STOP_SHARE, KILL_SHARE = 0.7, 0.9
 #: Seconds between attempts to read the previous lease.
 RETRY_S = 0.2
+#: Errors with which a disk refuses the lease file.
+_DISK_ERRORS = (errno.EIO, errno.EROFS, errno.ENOSPC, errno.EDQUOT)
 
 
 class MachineLease:
@@ -47,11 +50,13 @@ class MachineLease:
         identity: Identity,
         record: Callable[[], MachineRecord],
         on_change: Callable[[], None],
-        on_unregistered: Callable[[], None] = lambda: None,
+        on_unregistered: Callable[[], None],
+        on_disk_error: Callable[[OSError], None],
     ) -> None:
         """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
 
         ``on_unregistered``: the store may still have the record of the previous host process.
+        ``on_disk_error``: the lease file cannot be written; the lease is not renewed any more.
         """
         self.id = 0
         self.held = False
@@ -67,6 +72,8 @@ class MachineLease:
         self._record = record
         self._on_change = on_change
         self._on_unregistered = on_unregistered
+        self._on_disk_error = on_disk_error
+        self._is_abandoned = False
         self._seconds = LEASE_S  # as last granted
         self._until = 0.0
         self._renew_at = 0.0
@@ -116,7 +123,7 @@ class MachineLease:
         )
 
     async def _keep(self) -> None:
-        if self._outlasts_restart:
+        if self._outlasts_restart or self._is_abandoned:
             return
         now = self._turns.now()
         if self.held and now >= self._until:
@@ -172,8 +179,7 @@ class MachineLease:
         passed = self._turns.now() - sent
         if passed >= seconds * STOP_SHARE:
             return
-        self._tell_shims(seconds, passed)
-        if not self.held:
+        if self._tell_shims(seconds, passed) and not self.held:
             self.held = True
             logger.info("machine %s holds lease %x", self._name, self.id)
             self._on_change()
@@ -182,8 +188,20 @@ class MachineLease:
         """Renewals keep their pace without answers, too: slow voters must not get more of them."""
         self._renew_at = sent + self._seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the look nearest to the share
 
-    def _tell_shims(self, seconds: float, passed: float) -> None:
-        self._ports.processes.set_lease(seconds * STOP_SHARE - passed, seconds * KILL_SHARE - passed)
+    def _tell_shims(self, seconds: float, passed: float) -> bool:
+        """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""
+        if self._is_abandoned:
+            return False
+        try:
+            self._ports.processes.set_lease(seconds * STOP_SHARE - passed, seconds * KILL_SHARE - passed)
+        except OSError as error:
+            if error.errno not in _DISK_ERRORS:
+                raise
+            self._is_abandoned = True
+            self.lose("its file cannot be written")
+            self._on_disk_error(error)
+            return False
+        return True
 
     def lose(self, why: str) -> None:
         """Stop relying on the lease."""
@@ -212,5 +230,4 @@ class MachineLease:
         except Exception:
             return False
         self._outlasts_restart = True
-        self._tell_shims(RESTART_S, self._turns.now() - now)
-        return True
+        return self._tell_shims(RESTART_S, self._turns.now() - now)

@@ -37,11 +37,15 @@ class RecordWriter:
             self._is_writing = True
             self._turns.start_task(self._write())
 
+    async def write_once(self) -> bool:
+        """One attempt to write the current record, also without a lease; whether it is confirmed."""
+        record = self._record()
+        return await self._store.report(put(key_of(MACHINES, record.id), record.dump()))
+
     async def _write(self) -> None:
         while self._is_outdated and self._has_lease():
             self._is_outdated = False
-            record = self._record()
-            if not await self._store.report(put(key_of(MACHINES, record.id), record.dump())):
+            if not await self.write_once():
                 self._is_outdated = True
                 await self._turns.sleep(RETRY_S)
         self._is_writing = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
 from typing import Any
 
@@ -130,6 +131,20 @@ def test_a_voter_with_a_damaged_store_says_so_in_its_record(stage: Stage) -> Non
     machine.host.raft.view.store.hash ^= 1
     stage.wait(lambda: _record(leader, machine).cannot_write)
     assert _record(leader, machine).problems[0].startswith("store damaged")
+
+
+@pytest.mark.parametrize("pick", [_leader, _follower, _agent])
+def test_a_host_whose_disk_fails_leaves_the_cause_in_its_record(stage: Stage, pick: Any) -> None:
+    def fail(*_: float) -> None:
+        raise OSError(errno.EIO, "Input/output error", "/data/lease")
+
+    machine = pick(stage)
+    system = machine.host.system
+    system._on_fatal = lambda _: stage.world.call_later(0, machine.crash)
+    machine.host.machine._mailbox.actor._ports.processes.set_lease = fail
+    stage.wait(lambda: stage.state(machine.name) == "lost")
+    text = "disk fault: /data/lease cannot be written (Input/output error)"
+    assert (_listed(stage), str(system.failed)) == ({machine.name: [text]}, text)
 
 
 def test_a_store_above_its_quota_is_a_problem(stage: Stage) -> None:
