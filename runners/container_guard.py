@@ -22,7 +22,7 @@ import struct
 import sys
 import time
 import urllib.parse
-from typing import Any
+from typing import Any, NamedTuple
 
 #: Seconds between two looks at the engine while the lease is good, and once it is over.
 LOOK_S = 2.0
@@ -33,13 +33,39 @@ LEASE_LOOK_S = 0.25
 ENGINE_S_MAX = 2.0
 #: Seconds without a fenced container after which the guard leaves.
 IDLE_S = 120.0
-#: Seconds after which a container that outlived SIGTERM under a renewed lease ends by itself again.
+#: Seconds after which a container that outlived its stop signal under a renewed lease ends by itself again.
 FENCE_S_MAX = 90.0
 #: Ended containers that are remembered.
 ENDED_MAX = 1000
 LEASE = struct.Struct("<dd")  # CLOCK_BOOTTIME seconds: when to stop, when to kill
 LOCK_FILE, ENDED_FILE = "guard.lock", "guard.ended"
 RECORD_FILE = "container.json"  # in units/*
+#: Names of signals as the engine has them, without ``SIG``; its real-time signals are those of glibc.
+_SIGNALS = {
+    **{name.removeprefix("SIG"): int(number) for name, number in signal.Signals.__members__.items()},
+    **{f"RTMIN+{n}".removesuffix("+0"): 34 + n for n in range(16)},
+    **{f"RTMAX-{n}".removesuffix("-0"): 64 - n for n in range(15)},
+}
+
+
+class FirstProcess(NamedTuple):
+    """The first process of a container."""
+
+    pid: int
+    start: str  # the kernel's start time of it; empty if it is not seen here
+    stop_signal: int
+
+    @property
+    def lives(self) -> bool:
+        """Whether it is seen to run."""
+        return bool(self.start) and start_time(self.pid) == self.start
+
+
+def stop_signal_number(name: str) -> int:
+    """The signal of StopSignal= or of an image's STOPSIGNAL: ``SIGQUIT``, ``quit`` or ``3``; by default SIGTERM."""
+    if name.isascii() and name.isdigit() and 0 < int(name) < signal.NSIG:
+        return int(name)
+    return _SIGNALS.get(name.upper().removeprefix("SIG"), int(signal.SIGTERM))
 
 
 def boottime() -> float:
@@ -87,7 +113,7 @@ class Guard:
         self.lease_path = lease_path
         self.machine = machine
         self.folder = os.path.dirname(lease_path)
-        self.running: dict[str, tuple[int, str]] = {}  # container -> (pid, start time)
+        self.running: dict[str, FirstProcess] = {}  # by container
         self.stopped: set[str] = set()
         self.ended: dict[str, float] = self.read_ended()
         self.any_since = boottime()
@@ -106,7 +132,7 @@ class Guard:
                 self.look()
                 self.looked_at = boottime()
             if stage:
-                self.end(signal.SIGKILL if stage == 2 else signal.SIGTERM)
+                self.end(is_final=stage == 2)
             else:
                 self.relent()
             if self.may_leave():
@@ -165,16 +191,17 @@ class Guard:
                 if entry["State"] in ("running", "paused", "restarting"):
                     found[container] = self.running.get(container) or self.process(container)
         except (OSError, KeyError, TypeError):
-            if any(start and start_time(pid) == start for pid, start in self.running.values()):
+            if any(process.lives for process in self.running.values()):
                 self.any_since = boottime()
             return
         self.running = found
 
-    def process(self, container: str) -> tuple[int, str]:
-        """(pid, start time) of a container's first process, if this is its machine."""
+    def process(self, container: str) -> FirstProcess:
+        """Ask for the first process of a container."""
         seen = self.ask("GET", f"/containers/{container}/json")
         pid = int(seen["State"]["Pid"]) if seen else 0
-        return pid, visible_start(pid, container)
+        name = (seen["Config"].get("StopSignal") or "") if seen else ""  # the image's, unless the unit has one
+        return FirstProcess(pid, visible_start(pid, container), stop_signal_number(name))
 
     def read_records(self) -> None:
         """What the host process wrote of containers that this guard may not have seen yet."""
@@ -182,21 +209,23 @@ class Guard:
             try:
                 with open(path) as f:
                     ran = json.load(f)["running"]
-                if ran["fenced"] and ran["start"] and start_time(ran["pid"]) == ran["start"]:
-                    self.running.setdefault(ran["id"], (ran["pid"], ran["start"]))
+                process = FirstProcess(ran["pid"], ran["start"], stop_signal_number(ran["stop_signal"]))
+                if ran["fenced"] and process.lives:
+                    self.running.setdefault(ran["id"], process)
             except (OSError, ValueError, KeyError, TypeError):
                 continue
 
     # -- ending ------------------------------------------------------------------------------------
 
-    def end(self, number: int) -> None:
-        """SIGTERM once, SIGKILL until nothing is left; by the engine, or without it."""
-        due = [c for c in self.running if number == signal.SIGKILL or c not in self.stopped]
+    def end(self, is_final: bool) -> None:
+        """Each container's stop signal once, SIGKILL until nothing is left; by the engine, or without it."""
+        due = [c for c in self.running if is_final or c not in self.stopped]
         if not due:
             return
         self.write_ended(due)
         for container in due:
             self.stopped.add(container)
+            number = signal.SIGKILL if is_final else self.running[container].stop_signal
             try:
                 self.ask("POST", f"/containers/{container}/kill?signal={int(number)}")
             except OSError:
@@ -211,15 +240,15 @@ class Guard:
 
     def signal_directly(self, container: str, number: int) -> None:
         """Signal the first process of a container, unless its process id was reused."""
-        pid, start = self.running[container]
-        if start and start_time(pid) == start:
+        process = self.running[container]
+        if process.lives:
             try:
-                os.kill(pid, number)
+                os.kill(process.pid, number)
             except OSError:
                 pass
 
     def relent(self) -> None:
-        """The lease is valid again.  Containers that received SIGTERM still end."""
+        """The lease is valid again.  Containers that received their stop signal still end."""
         self.stopped.clear()
         before = boottime() - FENCE_S_MAX
         outlived = [c for c in self.running if self.ended.get(c, before) < before]

@@ -14,7 +14,7 @@ from fleet.service import Exit
 from kernel.workloads import Ended
 
 from .container_fence import ContainerFence
-from .container_guard import RECORD_FILE
+from .container_guard import RECORD_FILE, stop_signal_number
 from .container_secrets import ContainerSecrets
 from .engine import Seen
 from .engine_calls import EngineCalls
@@ -79,9 +79,8 @@ class Ran(msgspec.Struct, frozen=True):
 
     def kill(self, number: int) -> bool:
         """Signal the process itself, as the engine would; whether that was possible."""
-        if self.stop_signal and number == signal.SIGTERM:
-            own = self.stop_signal
-            number = int(own) if own.isdigit() else int(signal.Signals[own])
+        if number == signal.SIGTERM:
+            number = stop_signal_number(self.stop_signal)
         try:
             if self.lives:
                 os.kill(self.pid, number)

@@ -10,6 +10,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, TypeVar
@@ -682,6 +683,36 @@ def test_the_guard_needs_no_engine(host: Host, tmp_path: Path, engine: EngineHer
     wait_until("the process is gone", lambda: _gone(pid))
     engine.signal(signal.SIGCONT)
     assert unit.await_(Ended).fenced is True
+
+
+@pytest.mark.parametrize(("key", "of_image"), [("StopSignal=USR1", "SIGHUP"), ("StopSignal=", "usr1")])
+def test_the_guard_sends_the_stop_signal_of_the_unit_or_else_of_the_image(
+    host: Host, tmp_path: Path, engine: EngineHere, key: str, of_image: str
+) -> None:
+    """Through the engine, and without it."""
+    with engine.client() as client:
+        made = client.create_container(IMAGE, "true")
+        client.commit(made, "argosy.test/signal", "1", conf={"StopSignal": of_image})
+    script = "trap 'exit 4' USR1; trap 'exit 5' TERM HUP; echo up; while :; do sleep 0.1; done"
+    for hangs in (False, True):
+        write_lease(tmp_path, 1000, 1000)
+        unit = host.unit(f"hangs-{hangs}.service", fenced=True)
+        pid = unit.start("Image=argosy.test/signal:1", key, f'Exec=/bin/sh -c "{script}"').pid
+        wait_until("it is up", lambda unit=unit: "up" in unit.log())
+        if hangs:
+            engine.signal(signal.SIGSTOP)
+        write_lease(tmp_path, 0, 1000)
+        wait_until("the process is gone", partial(_gone, pid))
+        engine.signal(signal.SIGCONT)
+        assert unit.await_(Ended).code == 4
+
+
+@pytest.mark.parametrize(
+    ("name", "number"),
+    [("", 15), ("SIGQUIT", 3), ("quit", 3), ("10", 10), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("RTMIN", 34), ("NO", 15)],
+)
+def test_stop_signals_are_read_as_the_engine_reads_them(name: str, number: int) -> None:
+    assert container_guard.stop_signal_number(name) == number
 
 
 def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
