@@ -68,8 +68,9 @@ class UnitManager(Actor):
         self._is_starting = False  # a start is being prepared: permission is asked for, or conditions are evaluated
         self._fenced = False  # its fence stopped it: it starts again once the lease is held
         self._lacks_secrets = False  # the start waits for secrets
+        self._is_start_asked = False  # somebody on the machine waits for a start
         self._guesses = 0
-        self._since = ports.clock.wall()  # when the sub-state changed
+        self._since = ports.clock.wall()  # when the sub-state changed; a reload does not count
         self._last_sub: Sub | None = None
         self._problem = ""
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
@@ -228,6 +229,15 @@ class UnitManager(Actor):
         elif is_idle and not self.service.wanted and self._permission.lease_held and not self._fenced:
             if not self._is_starting and not self._permission.is_asked:
                 self.start_task(self._start(placement))
+        self._decline_start(placement)
+
+    def _decline_start(self, placement: Placement) -> None:
+        """Answer a request to start, once it is certain that no start follows."""
+        service = self.service
+        stays_idle = service is None or (service.is_idle and (service.wanted or not placement.launched))
+        if self._is_start_asked and stays_idle:
+            self._is_start_asked = False
+            self.workload.handle.decline_start()
 
     async def _start(self, placement: Placement) -> None:
         self._is_starting = True
@@ -315,6 +325,8 @@ class UnitManager(Actor):
                 self._ended(event.step, event.main, event.exit, event.left)
             case workloads.Empty():
                 self._on_empty(event)
+            case workloads.StartAsked():
+                self._on_start_asked()
             case _ if self.service is not None:
                 self._on_service_event(self.service, event)
 
@@ -336,7 +348,19 @@ class UnitManager(Actor):
                 service.status = ""
             case workloads.HealthChanged():
                 self._on_engine_health(service, event)
+            case workloads.StopAsked() if service.active in ("active", "reloading"):
+                self._act(service.end())
         self._report()
+
+    def _on_start_asked(self) -> None:
+        """Begin a new run, under the same conditions as any other: the placement, the lease and the permission."""
+        self._is_start_asked = True
+        service = self.service
+        if service is not None and not service.is_idle:
+            self._act(service.restart())
+        elif service is not None and service.wanted:
+            self.service = Service(service.spec, restarts=service.restarts)
+        self._settle()
 
     def _on_hello(self, event: workloads.Hello) -> None:
         """The connection is established, for the first time or again."""
@@ -358,6 +382,8 @@ class UnitManager(Actor):
                 self._recover(service, found)
             elif not self.workload.empty:
                 self.workload.kill_all()
+            elif service is not None and service.is_idle and not is_known:
+                self._resume_time(service)
         self._restart_after_fence()
         self._settle()
 
@@ -366,10 +392,16 @@ class UnitManager(Actor):
         notes = self.workload.notes
         self.workload.main_pid = found.main
         actions = recover(service, notes, found)
-        if notes.finished:
-            self._last_sub, self._since = service.sub, notes.ended_at or self._since
+        self._resume_time(service)
         self._health.unchecked = service.spec.health is not None and service.sub is Sub.RUNNING
         self._act(actions)
+
+    def _resume_time(self, service: Service) -> None:
+        """Keep the time at which a unit entered the sub-state in which it was found."""
+        since = self.workload.notes.entered(service.sub)
+        if since:
+            self._last_sub, self._since = service.sub, since
+            self._reporter.forget()
 
     def _on_lost(self, event: workloads.Lost) -> None:
         runner = self.workload.runner
@@ -390,6 +422,8 @@ class UnitManager(Actor):
 
     def _on_started(self, event: workloads.Started) -> None:
         self.workload.empty = False
+        if event.step.startswith("start."):
+            self._is_start_asked = False
         if event.main:
             self.workload.main_pid, self.workload.container = event.pid, event.container
             if self.service is not None:
@@ -553,8 +587,9 @@ class UnitManager(Actor):
     def _service_changed(self) -> None:
         service = self.service
         assert service is not None
-        if service.sub is not self._last_sub:
-            self._last_sub, self._since = service.sub, self._ports.clock.wall()
+        if service.sub is not self._last_sub and {service.sub, self._last_sub} != {Sub.RUNNING, Sub.RELOAD}:
+            self._since = self._ports.clock.wall()
+        self._last_sub = service.sub
         self.workload.note(self.workload.notes.followed(service, self._since))
         if (service.is_idle or service.sub is Sub.AUTO_RESTART) and self.workload.link is Link.UP:
             if service.spec.container is None:

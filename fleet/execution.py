@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import signal
 
 import msgspec
 
@@ -44,6 +45,7 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     access: str = "none"
     directories: tuple[tuple[str, str, int, bool], ...] = ()  # root, name, mode, whether the unit's user owns it
     cgroup: ControlGroup | None = None
+    kill_signal: int = int(signal.SIGTERM)  # for those that stop the unit without the host process
 
 
 def arguments(spec: UnitSpec, command: Command, main: bool, group: str) -> Setup:
@@ -69,6 +71,7 @@ def arguments(spec: UnitSpec, command: Command, main: bool, group: str) -> Setup
             for name in spec.directories.get(kind, ())
         ),
         cgroup=ControlGroup(group, group_limits(spec)) if spec.resources.needs_group else None,
+        kill_signal=int(spec.kill_signal),
     )
 
 
@@ -82,6 +85,7 @@ def native(spec: UnitSpec, step: str, privileged: bool = False) -> Native:
         forks=spec.type == "forking" and step.startswith("start."),
         pid_file=spec.pid_file,
         guess_main=spec.guess_main_pid,
+        timeout_stop_sec=spec.timeout_stop_sec,
     )
 
 

@@ -71,6 +71,8 @@ class Native(msgspec.Struct, frozen=True):
     forks: bool = False
     pid_file: str = ""
     guess_main: bool = True
+    #: how long systemd waits for the main process, for ``systemctl stop`` and at shutdown
+    timeout_stop_sec: float = 90.0
 
     @property
     def shares(self) -> bool:

@@ -52,6 +52,9 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     finished: str = ""
     exit: tuple[int, int] | None = None
     ended_at: float = 0.0
+    #: the sub-state, and when it was entered; empty in the notes of version 0.2.0
+    sub: str = ""
+    since: float = 0.0
 
     @property
     def start(self) -> tuple[str, int, int]:
@@ -81,13 +84,25 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
             began=now,
             stopping=None,
             unknown_main=False,
+            exited=False,
         )
+
+    def entered(self, sub: Sub) -> float:
+        """When a unit that is found in a sub-state entered it, in seconds since 1970; 0 if that is unknown."""
+        if self.sub == sub.value:
+            return self.since
+        if sub in (Sub.RUNNING, Sub.EXITED):  # it came up while nobody watched, or these are older notes
+            return self.since or self.began
+        if self.finished:
+            return self.ended_at
+        is_over = sub in (Sub.DEAD, Sub.AUTO_RESTART) and not self.began
+        return self.runs[-1].ended if is_over and self.runs else 0.0
 
     def followed(self, service: Service, since: float) -> Notes:
         """The notes after a change of the service; ``since``: when it entered its sub-state, in seconds since 1970."""
         if not self.invocation:
             return self
-        notes, stopping = self, self.stopping
+        notes, stopping = replace(self, sub=service.sub.value, since=since), self.stopping
         how = service.last_exit
         ended = (how.code, how.signal) if how is not None else None
         if service.sub is Sub.EXITED:

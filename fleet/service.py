@@ -65,6 +65,7 @@ class Service:
     _step: int = 0
     _reloads_itself: bool = False
     _restarting: bool = False
+    _must_restart: bool = False  # whatever Restart= says
     _stops_itself: bool = False
     _left: bool = False  # whether other processes were left when the last one ended
     _starts: list[float] = field(default_factory=list)
@@ -152,18 +153,24 @@ class Service:
         if self.sub in (Sub.AUTO_RESTART, Sub.FAILED):
             self._move(Sub.DEAD)
             return [Disarm(), Changed()]
+        return self.end()
+
+    def end(self) -> list[Action]:
+        """Stop it as if it had ended by itself: Restart= decides what follows."""
         if self.sub in _UP or self.sub is Sub.EXITED:
             return self._steps(Sub.STOP)
         if self.sub in (Sub.CONDITION, Sub.START_PRE, Sub.START):
             return self._kill()  # ExecStop= is for a service that was started
         return []
 
-    def end(self) -> list[Action]:
-        """Stop it as if it had ended by itself: Restart= decides what follows."""
-        wanted = self.wanted
-        actions = self.stop()
-        self.wanted = wanted
-        return actions
+    def restart(self) -> list[Action]:
+        """End this run and begin the next at once, whatever Restart= and RestartSec= say; :meth:`stop` overrides it."""
+        if self.sub is Sub.AUTO_RESTART:
+            return [Arm(0.0)]
+        if self.is_idle or self.sub in (Sub.CONDITION, Sub.START_PRE):
+            return []  # ExecStart= is still to come
+        self._must_restart = self._restarting = True
+        return self.end()
 
     def reload(self) -> list[Action]:
         """Run ExecReload= in a running service, or send its reload signal."""
@@ -360,7 +367,7 @@ class Service:
             self._starts.append(now)
         self.result, self.last_exit, self.status = "success", None, ""
         self.main_known = True
-        self._restarting = self._stops_itself = False
+        self._restarting = self._must_restart = self._stops_itself = False
         self.watchdog_sec = spec.watchdog_sec
         return [Disarm("watchdog"), Disarm("runtime"), *self._steps(Sub.CONDITION)]
 
@@ -522,6 +529,9 @@ class Service:
         return Sub.DEAD if self.result in ("success", "exec-condition") else Sub.FAILED
 
     def _finish(self) -> list[Action]:
+        if self._must_restart and self.wanted:
+            self._move(Sub.AUTO_RESTART)
+            return [Arm(0.0), Changed()]
         if self._should_restart():
             self._move(Sub.AUTO_RESTART)
             delay = self._restart_delay()

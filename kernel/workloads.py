@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Any, NamedTuple, Protocol
@@ -148,6 +148,17 @@ class HealthChanged(Event, frozen=True):
     detail: str = ""
 
 
+class StartAsked(Event, frozen=True):
+    """Somebody on the machine asks for a new run of the unit (``systemctl start``, ``systemctl restart``).
+
+    The request is answered by the next start of ExecStart=, or by :meth:`Handle.decline_start`.
+    """
+
+
+class StopAsked(Event, frozen=True):
+    """Somebody on the machine ends the current run (``systemctl stop``)."""
+
+
 #: Events that a shim sends.
 ShimEvent = Hello | Started | Failed | Ended | MainFound | Notified | Empty
 
@@ -236,6 +247,10 @@ class Handle(Protocol):
     def kill(self, number: int, whole: bool) -> None:
         """Send a signal to the main process, or to all; ``Empty`` follows when none is left."""
 
+    def decline_start(self) -> None:
+        """The unit does not start in spite of :class:`StartAsked`; only a handle that reports that has to act."""
+        return
+
     def remember(self, notes: dict[str, Any]) -> None:
         """Keep notes for the next host process; a new ``invocation`` among them begins a new run."""
 
@@ -280,6 +295,8 @@ class Instance:
     pid: int = 0
     #: ports of the machine at which the engine answers for the container; None: the unit listens itself
     published: frozenset[int] | None = None
+    #: the port of the container to which each of them leads
+    targets: Mapping[int, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,16 @@ def start_time(pid: int) -> str:
         return ""
 
 
+def has_ended(pid: int, start: str) -> bool:
+    """Whether the process with this start time is gone, or waits to be reaped."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as f:
+            fields = f.read().rsplit(b")", 1)[1].split()
+        return fields[19].decode() != start or (fields[0] == b"Z" and fields[17] == b"1")  # with its last thread
+    except (OSError, IndexError):
+        return True
+
+
 def parent_of(pid: int) -> int:
     try:
         with open(f"/proc/{pid}/stat", "rb") as f:

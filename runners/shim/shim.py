@@ -17,7 +17,7 @@ import time
 from . import child
 from .child import EXEC, HANDLED
 from .doors import Doors
-from .facts import boottime, descendants, parent_of, start_time
+from .facts import boottime, descendants, has_ended, parent_of, start_time
 from .fence import Fence
 from .groups import Group
 from .link import Link
@@ -27,6 +27,8 @@ from .log import READ_BYTES, open_log
 RUNS_MAX = 1000
 #: Seconds a shim whose unit has ended waits for a host process.
 LONELY_S_MAX = 120.0
+#: Seconds between two looks at a main process that is not a child, where there are no pidfds.
+ALIEN_LOOK_S = 0.2
 #: Events kept for a host process that is away.
 EVENTS_MAX = 256
 #: Bytes of output read in one turn, so that a unit that writes a lot does not delay its fence.
@@ -50,6 +52,7 @@ class Shim:
         self.processes: dict[int, dict] = {}  # pid -> {step, main, start}
         self.starting: dict[int, dict] = {}  # pipe of a process that is being set up -> {pid, program, text}
         self.aliens: dict[int, int] = {}  # pidfd of a main process that is not a child of this one -> pid
+        self.polled: dict[int, str] = {}  # such a process for which there is no pidfd -> its start time
         self.events: list[dict] = []
         self.meta: dict = {}
         self.ends: dict[str, dict] = {}  # exit statuses of this run, by step
@@ -57,6 +60,7 @@ class Shim:
         self.notified: dict[str, str] = {}  # what the service said of itself in this run
         self.candidate = 0  # for the main process of a forking service
         self.access = "none"  # who may send notifications: NotifyAccess=
+        self.kill_signal = int(signal.SIGTERM)  # KillSignal=, for the fence
         self.quitting = False
         self.quit_deadline = 0.0
         self.was_empty = True
@@ -85,6 +89,7 @@ class Shim:
             state = {}
         self.meta, self.ends, self.notified = state.get("meta", {}), state.get("ends", {}), state.get("said", {})
         self.access, self.events = state.get("access", "none"), state.get("events", [])
+        self.kill_signal = state.get("kill_signal", self.kill_signal)
         self.fence.signalled = state.get("fenced", False)
         if state.get("cgroup"):
             self.group = Group(state["cgroup"])
@@ -123,8 +128,7 @@ class Shim:
             if self.notify in ready:
                 self.hear()  # before its sender is reaped
             self.reap()
-            for handle in [handle for handle in self.aliens if handle in ready]:
-                self.alien_ended(handle)
+            self.reap_aliens(ready)
             link.send()
             if link.server in ready:
                 self.greet()
@@ -140,6 +144,8 @@ class Shim:
     def patience(self) -> float:
         if self.quitting:
             return 0.05
+        if self.polled:
+            return min(ALIEN_LOOK_S, self.fence.patience()) if self.fence.is_on else ALIEN_LOOK_S
         if not self.fence.is_on or (not self.processes and self.was_empty):
             return 30.0
         return self.fence.patience()
@@ -250,6 +256,7 @@ class Shim:
                 }
             )
             return
+        self.kill_signal = command.get("kill_signal", int(signal.SIGTERM))
         if command["main"]:
             self.access = command.get("access", "none")
             self.notified = {}
@@ -393,13 +400,21 @@ class Shim:
         if main and parent_of(pid) != os.getpid() and pid not in self.aliens.values():
             try:
                 self.aliens[os.pidfd_open(pid)] = pid
-            except OSError:
-                pass  # it has ended, or the kernel has no pidfds: then its end goes unnoticed
+            except (AttributeError, OSError):  # Python or the kernel has no pidfds, or it has ended
+                self.polled[pid] = start_time(pid)
 
-    def alien_ended(self, handle: int) -> None:
+    def reap_aliens(self, ready: list) -> None:
+        """Notice the ends of main processes that are not children."""
+        for handle in [handle for handle in self.aliens if handle in ready]:
+            os.close(handle)
+            self.alien_ended(self.aliens.pop(handle))
+        for pid in [pid for pid, start in self.polled.items() if has_ended(pid, start)]:
+            if parent_of(pid) != os.getpid():  # otherwise it has become a child, and ``reap`` gets its exit status
+                self.alien_ended(pid)
+            del self.polled[pid]
+
+    def alien_ended(self, pid: int) -> None:
         """A main process that is not a child has ended; its exit status is unknown."""
-        pid = self.aliens.pop(handle)
-        os.close(handle)
         known = self.processes.pop(pid, None)
         if known is not None:  # otherwise it had become a child, and was reaped
             event = {
@@ -478,7 +493,7 @@ class Shim:
         if text:
             self.log.write([b"argosy: " + text.encode()])
         if number:
-            self.signal_all(number)
+            self.signal_all(self.kill_signal if number == signal.SIGTERM else number)
 
     # -- the host process ----------------------------------------------------------------
 
@@ -555,6 +570,7 @@ class Shim:
             "ends": self.ends,
             "said": self.notified,
             "access": self.access,
+            "kill_signal": self.kill_signal,
             "events": self.events,
             "fenced": self.fence.signalled,
             "cgroup": self.group.name if self.group else "",

@@ -7,16 +7,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from itertools import chain
+from typing import Any, NamedTuple
 
 from dbus_fast import BusType, Message, MessageType, unpack_variants
 from dbus_fast.aio import MessageBus
 
 logger = logging.getLogger("argosy.units")
 
+_BUS = "org.freedesktop.DBus"
 _NAME = "org.freedesktop.systemd1"
 _ROOT = "/org/freedesktop/systemd1"
 _MANAGER = f"{_NAME}.Manager"
@@ -26,8 +28,12 @@ _UNITS = f"{_ROOT}/unit/"
 _RULES = (
     f"type='signal',sender='{_NAME}',interface='{_PROPERTIES}',path_namespace='{_ROOT}/unit',arg0='{_SERVICE}'",
     f"type='signal',sender='{_NAME}',interface='{_MANAGER}',member='JobRemoved'",
+    f"type='signal',sender='{_NAME}',interface='{_MANAGER}',member='JobNew'",
+    f"type='signal',sender='{_BUS}',interface='{_BUS}',member='NameOwnerChanged',arg0='{_NAME}'",
 )
-#: Results of jobs that are kept until somebody asks for them.
+#: Errors of the bus itself while systemd is not on it, as during ``systemctl daemon-reexec``.
+_AWAY = tuple(f"{_BUS}.Error.{name}" for name in ("NoReply", "ServiceUnknown", "NameHasNoOwner"))
+#: Results of jobs that are kept: a job may end before the answer that names it is read.
 _RESULTS_MAX = 4096
 #: Requests that wait for an answer at the same time; the bus allows 128 (max_replies_per_connection).
 _REQUESTS_MAX = 32
@@ -44,6 +50,13 @@ class SystemdError(Exception):
 
 class Disconnected(SystemdError):
     """There is no connection to systemd now."""
+
+
+class UnitState(NamedTuple):
+    """The ACTIVE column of a unit, and the type of its job; empty if it has none."""
+
+    active: str = "inactive"
+    job: str = ""
 
 
 def path_of(unit: str) -> str:
@@ -63,8 +76,10 @@ class Systemd:
         self._connected = asyncio.Event()
         self._room = asyncio.Semaphore(_REQUESTS_MAX)
         self._watchers: dict[str, Watcher] = {}  # by object path
+        self._job_watchers: dict[str, Callable[[], None]] = {}  # by unit
+        self._asked: Counter[str] = Counter()  # units for which a job is being requested
         self._results: OrderedDict[str, str] = OrderedDict()  # of jobs that ended, by object path
-        self._jobs: dict[str, asyncio.Future[str]] = {}
+        self._jobs: dict[str, list[asyncio.Future[str]]] = {}  # systemd merges equal requests into one job
         self._task = loop.create_task(self._serve())
 
     def close(self) -> None:
@@ -82,12 +97,12 @@ class Systemd:
 
         ``anew``: end it first if it runs.
         """
-        return self._job(await self._ask("RestartUnit" if anew else "StartUnit", "ss", unit, "replace"))
+        return await self._enqueue("RestartUnit" if anew else "StartUnit", unit)
 
     async def stop(self, unit: str) -> None:
         """Stop a unit, and forget its failure; does nothing if it is not loaded."""
         try:
-            await self._job(await self._ask("StopUnit", "ss", unit, "replace"))
+            await (await self._enqueue("StopUnit", unit))
             await self._ask("ResetFailedUnit", "s", unit)
         except Disconnected:
             raise
@@ -104,6 +119,12 @@ class Systemd:
         found: dict[str, Any] = await self._call(path_of(unit), _PROPERTIES, "GetAll", "s", _SERVICE)
         return found
 
+    async def states(self, *units: str) -> list[UnitState]:
+        """The states of units at one moment."""
+        rows = await self._ask("ListUnitsByNames", "as", list(units))
+        found = {row[0]: UnitState(active=row[3], job=row[8]) for row in rows}
+        return [found.get(unit, UnitState()) for unit in units]
+
     async def setting(self, name: str) -> list[str]:
         """A property of systemd itself that is a list of texts."""
         found: list[str] = await self._call(_ROOT, _PROPERTIES, "Get", "ss", _MANAGER, name)
@@ -117,6 +138,22 @@ class Systemd:
         """End :meth:`watch`."""
         self._watchers.pop(path_of(unit), None)
 
+    def watch_jobs(self, unit: str, watcher: Callable[[], None]) -> None:
+        """Call ``watcher`` when somebody else has queued a job for the unit."""
+        self._job_watchers[unit] = watcher
+
+    def unwatch_jobs(self, unit: str) -> None:
+        """End :meth:`watch_jobs`."""
+        self._job_watchers.pop(unit, None)
+
+    async def _enqueue(self, member: str, unit: str) -> asyncio.Future[str]:
+        """Ask for a job.  systemd announces it before it answers."""
+        self._asked[unit] += 1
+        try:
+            return self._job(await self._ask(member, "ss", unit, "replace"))
+        finally:
+            self._asked -= Counter([unit])
+
     async def _ask(self, member: str, signature: str, *body: Any) -> Any:
         return await self._call(_ROOT, _MANAGER, member, signature, *body)
 
@@ -127,15 +164,19 @@ class Systemd:
         message = Message(
             destination=_NAME, path=path, interface=interface, member=member, signature=signature, body=list(body)
         )
-        async with self._room:
-            return await _reply(bus, message)
+        try:
+            async with self._room:
+                return await _reply(bus, message)
+        except Disconnected:
+            self._drop(bus)
+            raise
 
     def _job(self, path: str) -> asyncio.Future[str]:
         future: asyncio.Future[str] = self.loop.create_future()
         if path in self._results:
-            future.set_result(self._results.pop(path))
+            future.set_result(self._results[path])
         else:
-            self._jobs[path] = future
+            self._jobs.setdefault(path, []).append(future)
         return future
 
     # -- the connection -------------------------------------------------------------------------------
@@ -167,11 +208,17 @@ class Systemd:
             watcher(None)
         await _until_disconnected(bus)
 
+    def _drop(self, bus: MessageBus | None) -> None:
+        """End a connection on which signals of systemd were missed."""
+        if bus is not None and bus is self._bus:
+            self._disconnected()
+            bus.disconnect()
+
     def _disconnected(self) -> None:
         self._bus = None
         self._connected.clear()
         waiting, self._jobs = self._jobs, {}
-        for future in waiting.values():
+        for future in chain.from_iterable(waiting.values()):
             if not future.done():
                 future.set_exception(Disconnected("the connection to systemd ended"))
 
@@ -182,15 +229,21 @@ class Systemd:
             watcher = self._watchers.get(message.path or "")
             if watcher is not None:
                 watcher(unpack_variants(message.body[1]))
+        elif message.member == "NameOwnerChanged":
+            if message.body[1]:  # the previous owner
+                self.loop.call_soon(self._drop, self._bus)
+        elif message.member == "JobNew":
+            unit = message.body[2]
+            if unit in self._job_watchers and unit not in self._asked:
+                self._job_watchers[unit]()
         elif message.member == "JobRemoved":
             _, job, _, result = message.body
-            future = self._jobs.pop(job, None)
-            if future is None:
-                self._results[job] = result
-                if len(self._results) > _RESULTS_MAX:
-                    self._results.popitem(last=False)
-            elif not future.done():
-                future.set_result(result)
+            self._results[job] = result
+            if len(self._results) > _RESULTS_MAX:
+                self._results.popitem(last=False)
+            for future in self._jobs.pop(job, ()):
+                if not future.done():
+                    future.set_result(result)
 
 
 async def _until_disconnected(bus: MessageBus) -> None:
@@ -199,9 +252,8 @@ async def _until_disconnected(bus: MessageBus) -> None:
 
 def _to_bus(member: str, rule: str) -> Message:
     """A request to the bus itself."""
-    name = "org.freedesktop.DBus"
     return Message(
-        destination=name, path="/org/freedesktop/DBus", interface=name, member=member, signature="s", body=[rule]
+        destination=_BUS, path="/org/freedesktop/DBus", interface=_BUS, member=member, signature="s", body=[rule]
     )
 
 
@@ -214,5 +266,6 @@ async def _reply(bus: MessageBus, message: Message) -> Any:
     if answer is None:
         return None
     if answer.message_type is MessageType.ERROR:
-        raise SystemdError(str(answer.body[0]) if answer.body else str(answer.error_name))
+        kind = Disconnected if answer.error_name in _AWAY else SystemdError
+        raise kind(str(answer.body[0]) if answer.body else str(answer.error_name))
     return unpack_variants(answer.body[0]) if answer.body else None

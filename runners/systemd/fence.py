@@ -18,6 +18,8 @@ from .notify import Relay
 
 #: Seconds between two looks at processes that are being killed, and at the lease.
 KILLING_S, LOOK_S = 0.02, 0.5
+#: Where the unit files of the services are.
+FILES = "/run/systemd/system"
 
 
 def members(group: str) -> list[int]:
@@ -30,6 +32,24 @@ def members(group: str) -> list[int]:
         except OSError:
             continue  # it has just been removed
     return found
+
+
+def kill_signal(service: str) -> int:
+    """KillSignal= of a service, which Argosy writes as a number, by the name of its control group."""
+    for name in (service, service.removeprefix("_")):
+        try:
+            with open(f"{FILES}/{name}", errors="replace") as file:
+                return next(int(line.partition("=")[2]) for line in file if line.startswith("KillSignal="))
+        except (OSError, ValueError, StopIteration):
+            continue
+    return signal.SIGTERM
+
+
+def ask_to_stop(group: str) -> None:
+    """Send the processes of each service in a control group its KillSignal=."""
+    _, services, _ = next(os.walk(group), ("", [], []))
+    for service in services:
+        end(members(f"{group}/{service}"), kill_signal(service))
 
 
 def end(pids: list[int], number: int) -> None:
@@ -65,8 +85,11 @@ class Guard:
             if text:
                 print(text, flush=True)
             self._note()
-            end(pids, number)
-            return KILLING_S if number == signal.SIGKILL else min(self._fence.patience(), LOOK_S)
+            if number == signal.SIGKILL:
+                end(pids, number)
+                return KILLING_S
+            ask_to_stop(self._group)
+            return min(self._fence.patience(), LOOK_S)
         if number:  # nothing runs, and nothing can start
             self._fence.stage = 0
             return LOOK_S

@@ -33,7 +33,9 @@ from kernel.workloads import (
     MainFound,
     Notified,
     Process,
+    StartAsked,
     Started,
+    StopAsked,
 )
 
 from .. import descriptors
@@ -44,6 +46,7 @@ from ..shim.facts import parent_of, start_time
 from . import places, unit_file
 from .bus import Disconnected, SystemdError
 from .machine import Machine, Message
+from .manual_jobs import ManualJobs
 from .record import NOT_STARTED, Part, Properties, read_kept, setup_problem
 
 logger = logging.getLogger("argosy.units")
@@ -79,6 +82,8 @@ class SystemdHandle(Handle):
         self._was_fenced = False  # the fence ended its last command
         self._candidate = 0  # for the main process of a daemon
         self._closed = False
+        self._signalled = 0  # a process that has its signal from systemd already
+        self._manual = ManualJobs(self._systemd, unit, self._deliver)
         self._looks: asyncio.TimerHandle | None = None
         self._work: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
         self._task = self._systemd.loop.create_task(self._serve())
@@ -120,6 +125,9 @@ class SystemdHandle(Handle):
     def kill(self, number: int, whole: bool) -> None:
         self._do(lambda: self._kill(number, whole))
 
+    def decline_start(self) -> None:
+        self._do(self._manual.open_gate)
+
     def remember(self, notes: dict[str, Any]) -> None:
         self._do(lambda: self._remember(notes))
 
@@ -135,6 +143,7 @@ class SystemdHandle(Handle):
     def close(self) -> None:
         self._closed = True
         self._task.cancel()
+        self._manual.close()
         if self._looks is not None:
             self._looks.cancel()
         for service in self._kept.parts:
@@ -162,6 +171,12 @@ class SystemdHandle(Handle):
                 return
 
     def _report(self, event: Event) -> None:
+        self._manual.report(event)
+
+    def _deliver(self, event: Event) -> None:
+        part = self._kept.parts.get(self._unit)
+        if isinstance(event, (StartAsked, StopAsked)) and part is not None and part.up:
+            self._signalled = part.pid
         if not self._closed:
             self._on_event(event)
 
@@ -177,6 +192,7 @@ class SystemdHandle(Handle):
     async def _greet(self) -> None:
         """Report what runs, and what ended while there was no host process."""
         kept = self._kept
+        request = await self._manual.missed()
         for service, part in list(kept.parts.items()):
             self._watch(service)
             found = self._seen[service] = await self._properties(service)
@@ -196,6 +212,9 @@ class SystemdHandle(Handle):
         self._save()
         ends = dict(kept.ends)
         self._report(Hello(Keeper(), kept.notes, running, ends, self._is_empty, said=kept.said, fenced=kept.fenced))
+        if isinstance(request, StartAsked) or (request is not None and self._unit in kept.parts):
+            self._report(request)
+        self._manual.resume()
         self._look_soon()
 
     async def _properties(self, service: str) -> Properties:
@@ -276,8 +295,8 @@ class SystemdHandle(Handle):
             return
         is_known = service in self._kept.parts or (places.FILES / service).exists()
         if is_known:
-            await self._systemd.stop(service)
-        self._write(service, step, command)
+            await self._stop(service)
+        environment = self._write(service, step, command)
         if is_known:
             await self._systemd.load(service)
         now = time.monotonic_ns() // 1000
@@ -293,9 +312,9 @@ class SystemdHandle(Handle):
         self._save()
         try:
             if part.forks:
-                await self._fork(service, part, await self._systemd.start(service))
+                await self._fork(service, part, await self._launch(service, environment))
             else:
-                await self._execute(service, part, command.argv[0])
+                await self._execute(service, part, command.argv[0], environment)
         except Disconnected:
             self._set_up.discard(now)  # whether it was started is found out by the next connection
         except SystemdError as error:
@@ -304,13 +323,27 @@ class SystemdHandle(Handle):
             places.environment_file(service).unlink(missing_ok=True)
         self._save()
 
+    async def _stop(self, service: str) -> None:
+        """Stop a service whose processes have ended, unless a manual job has done so and waits to start it."""
+        await self._manual.settled()
+        if service != self._unit or not self._manual.is_start_asked:
+            await self._systemd.stop(service)
+
+    async def _launch(self, service: str, environment: dict[str, str]) -> asyncio.Future[str]:
+        """Allow the start of a service, and ask for it; a manual job that waits becomes the same job."""
+        places.write(places.environment_file(service), unit_file.environment_text(environment), 0o600)
+        job = await self._systemd.start(service)
+        if service == self._unit:
+            await self._manual.open_gate()
+        return job
+
     def _refuse_without_lease(self, step: str, main: bool) -> None:
         """Another machine may run the unit by now."""
         self._report(Ended(step, main, signal=signal.SIGKILL, fenced=True))
         self._look()
 
-    def _write(self, service: str, step: str, command: Process) -> None:
-        """Write the files of a command."""
+    def _write(self, service: str, step: str, command: Process) -> dict[str, str]:
+        """Write the unit file of a command; returns its variables."""
         setup = command.setup
         setup = msgspec.structs.replace(setup, limits={"NOFILE": descriptors.GIVEN, **setup.limits})
         others = [name for name in self._kept.parts if name != service] if command.native.shares else []
@@ -325,16 +358,19 @@ class SystemdHandle(Handle):
             tuple(others),
             tuple(name for name in self._machine.inherited if name not in environment),
             credentials,
+            places.gate_of(service) if service == self._unit else "",
         )
-        places.write(places.environment_file(service), unit_file.environment_text(environment), 0o600)
+        if place.gate:
+            self._manual.write_gate()
         text = unit_file.text(replace(command, setup=setup), place)
         places.write(places.FILES / service, text, 0o644)
+        return environment
 
-    async def _execute(self, service: str, part: Part, program: str) -> None:
+    async def _execute(self, service: str, part: Part, program: str, environment: dict[str, str]) -> None:
         """Start a command and wait until its program runs.  One whose set-up hangs can be killed meanwhile."""
         found = self._seen[service]
         async with self._machine.starting:
-            job = await self._systemd.start(service)
+            job = await self._launch(service, environment)
             await asyncio.wait([job], timeout=_SETUP_S)
         if job.done():
             self._begun(part, found, job.result(), program)
@@ -370,6 +406,8 @@ class SystemdHandle(Handle):
         job.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         while not found.get("ControlPID") and not job.done():
             await asyncio.wait([job], timeout=_SPAWNED_S)
+            if not found.get("ControlPID") and part.has_forked(await self._systemd.properties(service)):
+                break  # between two looks; the job goes on until there is a PID file
         self._set_up.discard(part.asked)
         if job.done() and job.result() == "assert":
             self._refuse_without_lease(part.step, part.main)
@@ -431,7 +469,9 @@ class SystemdHandle(Handle):
     async def _kill(self, number: int, whole: bool) -> None:
         running = [part for part in self._kept.parts.values() if part.up]
         named = [part.pid for part in running if not part.is_session]
-        _signal(self._processes() if whole else named, number)
+        # many programs take a second request to stop as one to abort
+        spared, self._signalled = self._signalled if number != signal.SIGKILL else 0, 0
+        _signal([pid for pid in (self._processes() if whole else named) if pid != spared], number)
         if not self._processes() and not any(part.up for part in running):
             self._is_empty = True
             self._report(Empty())
@@ -478,7 +518,7 @@ class SystemdHandle(Handle):
 
     async def _forget(self, service: str) -> None:
         """Let systemd forget a command.  The file of the unit itself stays, so that its status has a name."""
-        await self._systemd.stop(service)
+        await self._stop(service)
         self._unwatch(service)
         self._kept.parts.pop(service, None)
         self._seen.pop(service, None)
@@ -491,6 +531,7 @@ class SystemdHandle(Handle):
             await asyncio.sleep(0.02)
         for service in list(self._kept.parts):
             await self._forget(service)
+        await self._manual.remove_gate()
         (places.FILES / self._unit).unlink(missing_ok=True)
         (self._folder / "systemd.json").unlink(missing_ok=True)
         self._report(Lost("everything of it was ended"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import logging
 import os
 import struct
@@ -65,6 +66,8 @@ class Machine:
         self.inherited: list[str] = []  # variables that systemd gives all services
         for folder in (places.RUN, places.RUN / "environment", places.RUN / "daemons", places.FILES):
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+        self._alive = os.open(places.HOST_LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        fcntl.flock(self._alive, fcntl.LOCK_SH)  # gates wait for it, and keep it only for a moment
         self._listeners: dict[str, Listener] = {}
         self._unheard: dict[str, list[Message]] = {}  # of services whose handle is not open yet
         #: systemd starts processes only when no request waits
@@ -77,6 +80,7 @@ class Machine:
         for task in self._tasks:
             task.cancel()
         self.systemd.close()
+        os.close(self._alive)
 
     def units(self) -> list[str]:
         """Units that systemd runs, or ran, for this machine."""

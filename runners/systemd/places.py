@@ -14,6 +14,8 @@ FILES = Path("/run/systemd/system")
 RUN = Path("/run/argosy")
 #: Exists while the machine's lease lets fenced units start.
 LEASE = RUN / "lease"
+#: The host process holds a lock on it for as long as it lives.
+HOST_LOCK = RUN / "host.lock"
 #: Slices: all units, and those that end with the machine's lease.
 SLICE, FENCED_SLICE = "argosy.slice", "argosy-fenced.slice"
 #: The service that ends them.
@@ -28,8 +30,13 @@ def service_name(unit: str, step: str) -> str:
     return unit if step.startswith("start.") else f"{unit.removesuffix('.service')}:{step}.service"
 
 
+def gate_of(unit: str) -> str:
+    """The service that holds back a manual start of a unit (:mod:`runners.systemd.manual_jobs`)."""
+    return service_name(unit, "request")
+
+
 def environment_file(service: str) -> Path:
-    """The file with the variables of a command."""
+    """The file with the variables of a command; it exists only while Argosy starts the command."""
     return RUN / "environment" / folder_name(service)
 
 

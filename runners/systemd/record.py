@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,8 @@ Properties = dict[str, Any]
 SESSION = "exec."
 #: Exit status of a command that systemd could not start at all, as for a program that is missing.
 NOT_STARTED = 203
-#: ``si_code`` of waitid(2) in a service's properties; 2: killed by a signal.
-_EXITED, _DUMPED = 1, 3
+#: ``si_code`` of waitid(2) in a service's properties.
+_EXITED, _KILLED, _DUMPED = 1, 2, 3
 #: Exit statuses that systemd itself gives a process that it could not set up (systemd.exec(5)), and why.
 _SETUP_FAILED = range(200, 246)
 _MISSING = "No such file or directory, or no access to it"
@@ -72,6 +73,11 @@ class Part(msgspec.Struct):
             return int(found.get("ControlPID", 0))
         return int(found.get("MainPID", 0)) if self.owns(found) and not found.get("ExecMainCode") else 0
 
+    def has_forked(self, found: Properties) -> bool:
+        """Whether the first process of this start of a daemon has ended."""
+        exits = [exited for *_, exited, _pid, _code, _status in found["ExecStart"]]
+        return any(exited >= self.asked for exited in exits)
+
     def end(self, code: int, status: int) -> Ended:
         """Its end, from ``si_code`` and ``si_status`` of waitid(2)."""
         is_exit = code == _EXITED
@@ -79,9 +85,11 @@ class Part(msgspec.Struct):
         return Ended(self.step, self.main, status if is_exit else 0, number, dumped=code == _DUMPED)
 
     def main_end(self, found: Properties) -> Ended:
-        """Its end; a success if somebody made systemd forget it."""
-        if not self.owns(found) or self.is_forking:
+        """Its end.  systemd forgets a service that somebody stops, which is no proof that a job is done."""
+        if self.is_forking:
             return self.end(_EXITED, 0)
+        if not self.owns(found):
+            return self.end(_KILLED, signal.SIGTERM)
         event = self.end(found["ExecMainCode"], found["ExecMainStatus"])
         return msgspec.structs.replace(event, oom=found.get("Result") == "oom-kill")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from dataclasses import dataclass, field
 
@@ -23,6 +24,8 @@ _LIMITS = {"memory_max": "MemoryMax", "memory_high": "MemoryHigh", "memory_swap_
 #: journald reports the lines that its rate limit drops only if the unit prints again later.  Older versions of
 #: systemd take 0 for "not set".
 _NO_RATE_LIMIT = ("LogRateLimitBurst", "100000000")
+#: Seconds that a manual start waits for Argosy's.
+GATE_S_MAX = 300
 #: Control characters; systemd ends a line at some of them.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 #: Characters of an EnvironmentFile= that need a backslash in double quotes.
@@ -46,6 +49,8 @@ class Place:
     unset: tuple[str, ...] = ()
     #: secrets that systemd hands to the service, because only it knows the user
     credentials: tuple[str, ...] = field(default=())
+    #: the service that holds back a manual start; empty for a command other than ExecStart=
+    gate: str = ""
 
 
 def quoted(word: str) -> str:
@@ -78,6 +83,9 @@ def text(command: Process, place: Place) -> str:
     words = [quoted(program), *([quoted(setup.argv0)] if setup.argv0 else []), *map(quoted, arguments)]
     unit = [("Description", _plain(native.description or place.unit))]
     unit.append(("Before", "argosy.service"))  # when the machine stops, its host ends first, and restarts nothing
+    unit += [("AssertPathExists", _plain(place.environment_file)), ("StartLimitIntervalSec", "0")]
+    if place.gate:
+        unit += [("Wants", place.gate), ("After", place.gate)]
     if place.lease:
         unit += [("AssertPathExists", place.lease), ("Wants", places.FENCE), ("After", places.FENCE)]
     if place.joins:
@@ -90,7 +98,9 @@ def text(command: Process, place: Place) -> str:
         # Argosy decides what follows the end of a process: systemd only keeps how it ended
         ("RemainAfterExit", "yes"),
         ("KillMode", "process"),
+        ("KillSignal", str(setup.kill_signal)),
         ("TimeoutStartSec", "infinity"),
+        ("TimeoutStopSec", f"{native.timeout_stop_sec:f}" if math.isfinite(native.timeout_stop_sec) else "infinity"),
         ("Slice", place.slice),
         ("NotifyAccess", "all" if setup.access != "none" else "none"),
         ("EnvironmentFile", place.environment_file),
@@ -104,7 +114,28 @@ def text(command: Process, place: Place) -> str:
         *((key, _plain(value)) for key, value in native.keys if not (is_session and key.startswith("StandardInput"))),
         *(("LoadCredential", _plain(credential)) for credential in place.credentials),
     ]
-    lines = ["# Written by Argosy for one start; changes have no effect."]
+    return _file("one start", unit, service)
+
+
+def gate_text(unit: str) -> str:
+    """The unit file of the service that holds back a manual start (:mod:`runners.systemd.manual_jobs`)."""
+    head = [
+        ("Description", _plain(f"Argosy: request to start {unit}")),
+        ("ConditionPathExists", _plain(f"!{places.environment_file(unit)}")),
+        ("StartLimitIntervalSec", "0"),
+    ]
+    service = [
+        ("Type", "oneshot"),
+        ("ExecStart", f"-flock --timeout {GATE_S_MAX} {places.HOST_LOCK} true"),
+        ("RemainAfterExit", "yes"),
+        ("SuccessExitStatus", "SIGTERM"),
+        ("Slice", places.SLICE),
+    ]
+    return _file("manual starts", head, service)
+
+
+def _file(purpose: str, unit: list[tuple[str, str]], service: list[tuple[str, str]]) -> str:
+    lines = [f"# Written by Argosy for {purpose}; changes have no effect."]
     for name, keys in (("Unit", unit), ("Service", service)):
         lines += [f"[{name}]", *(_line(key, value) for key, value in keys)]
     return "\n".join([*lines, ""])

@@ -99,3 +99,19 @@ def test_a_run_that_ended_is_remembered_once() -> None:
     notes = notes.followed(ended, 2.5)
     assert [(run.began, run.ended, run.exit) for run in notes.runs] == [(1.0, 2.5, "exit status 3")]
     assert notes.finished == "exit-code" and notes.followed(ended, 2.5) == notes
+
+
+@pytest.mark.parametrize(
+    ("kept", "sub", "since"),
+    [
+        ({"began": 5.0}, Sub.RUNNING, 5.0),
+        ({"began": 5.0}, Sub.EXITED, 5.0),
+        ({"began": 5.0}, Sub.STOP_SIGTERM, 0.0),
+        ({}, Sub.AUTO_RESTART, 2.0),
+        ({"finished": "exit-code", "ended_at": 2.5}, Sub.FAILED, 2.5),
+    ],
+)
+def test_the_time_of_a_state_is_found_in_notes_of_an_earlier_version(
+    kept: dict[str, Any], sub: Sub, since: float
+) -> None:
+    assert Notes.load(FORMER | kept).entered(sub) == since

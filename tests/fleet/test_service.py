@@ -541,3 +541,30 @@ def test_a_stop_for_its_health_leaves_the_rest_to_restart() -> None:
         service.ended("start.0", True, Exit(0, signal.SIGTERM))
         service.group_empty()
         assert (service.sub, service.wanted) == (sub, True)
+
+
+@pytest.mark.parametrize("keys", ["Restart=no", "Restart=always\nRestartSec=1h", "RestartPreventExitStatus=SIGTERM"])
+def test_a_restart_on_request_follows_at_once_and_only_once(keys: str) -> None:
+    service = started(f"ExecStart=/bin/a\n{keys}\n")
+    assert Kill(signal.SIGTERM, True) in service.restart()
+    service.ended("start.0", True, Exit(signal=signal.SIGTERM))
+    assert Arm(0.0) in service.group_empty()
+    assert runs(service.timer(1.0)) == ["start.0"]
+    service.ended("start.0", True, Exit(signal=signal.SIGTERM))
+    assert Arm(0.0) not in service.group_empty()
+
+
+def test_a_stop_overrides_a_restart_on_request() -> None:
+    service = started()
+    service.restart()
+    service.stop()
+    service.ended("start.0", True, Exit(signal=signal.SIGTERM))
+    service.group_empty()
+    assert service.sub is Sub.DEAD
+
+
+def test_a_restart_on_request_does_not_interrupt_the_preparation_of_a_start() -> None:
+    service = make("ExecStartPre=/bin/p\nExecStart=/bin/a\n")
+    service.start(0.0)
+    assert service.restart() == []
+    assert runs(service.ended("start-pre.0", False, Exit())) == ["start.0"]

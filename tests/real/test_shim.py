@@ -31,6 +31,7 @@ from kernel.workloads import (
     Process,
     Started,
 )
+from runners import shims
 from runners.marks import DIRECTORY_VARIABLE, kill_marked
 from runners.processes import Processes
 from runners.shim import child, shim
@@ -302,8 +303,31 @@ def test_all_that_the_fence_ends_says_so(base: Path) -> None:
     assert not unit.await_(Ended, 3).fenced
 
 
-def test_a_main_process_of_another_parent_is_seen_to_end(base: Path) -> None:
+def test_the_fence_sends_the_kill_signal_of_the_unit(base: Path) -> None:
+    """Also after the guard has taken over."""
+    write_lease(base, 1000, 1000)
+    unit = Unit(base, fenced=True)
+    unit.run(SLEEP, kill_signal=int(signal.SIGUSR1))
+    unit.await_(Started)
+    unit.say("find_main", "", False)
+    unit.await_(MainFound)  # so the state is saved
+    os.kill(unit.shim, signal.SIGKILL)
+    unit.await_(Hello, 2)
+    write_lease(base, 0, 1000)
+    unit.say("find_main", "", False)  # wakes the shim
+    assert unit.await_(Ended).signal == signal.SIGUSR1
+
+
+@pytest.mark.parametrize("has_pidfd", [True, False])
+def test_a_main_process_of_another_parent_is_seen_to_end(
+    base: Path, monkeypatch: pytest.MonkeyPatch, has_pidfd: bool
+) -> None:
     """MAINPID= names a grandchild, whose parent hears how it ended, and lives."""
+    if not has_pidfd:
+        program = base / "without_pidfd.py"
+        real = f"runpy.run_path({str(shims._SHIM / '__main__.py')!r}, run_name='__main__')"
+        program.write_text(f"import os, runpy, sys\nvars(os).pop('pidfd_open', None)\nsys.path.insert(0, '')\n{real}\n")
+        monkeypatch.setattr(shims, "_SHIM", program)
     notify = "import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"
     code = f"{notify}; p = os.fork() or os.execv('/bin/sleep', ['sleep', '1000']); s.send(f'MAINPID={{p}}'.encode()); os.waitpid(p, 0); os.execv('/bin/sleep', ['sleep', '1000'])"
     unit = Unit(base)

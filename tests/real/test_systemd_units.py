@@ -193,3 +193,9 @@ def test_systemd_passes_the_cases_of_all_runners(booted: Booted) -> None:
 @pytest.mark.thorough
 def test_units_do_the_same_as_under_systemd_alone(booted: Booted) -> None:
     run_there(booted, "tests/judges/test_systemd.py")
+
+
+@here
+@pytest.mark.thorough
+def test_systemctl_restarts_stops_and_starts_units(booted: Booted) -> None:
+    run_there(booted, "tests/real/test_systemctl.py")
