@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from .container import ContainerSpec
 from .container_arguments import port_number
 from .spec import UnitSpec
 
@@ -37,13 +38,20 @@ def host_ports(spec: UnitSpec, ports: Mapping[str, int]) -> list[HostPort]:
     """
     if spec.container is None or not spec.container.publish:
         return [HostPort(number) for number in ports.values() if number]
-    taken = []
-    for port in spec.container.publish:
+    return [outer for outer, _ in _published(spec.container, ports)]
+
+
+def tcp_targets(container: ContainerSpec, ports: Mapping[str, int]) -> dict[int, int]:
+    """The TCP ports of the machine that a container publishes, each with the container's own port."""
+    return {outer.number: inner for outer, inner in _published(container, ports) if outer.protocol == "tcp"}
+
+
+def _published(container: ContainerSpec, ports: Mapping[str, int]) -> Iterator[tuple[HostPort, int]]:
+    for port in container.publish:
         is_named = port.host and not port.host.isdigit()
         number = port_number(port.host, dict(ports)) if is_named else int(port.host or 0)
         if number:
-            taken.append(HostPort(number, port.protocol, port.address))
-    return taken
+            yield HostPort(number, port.protocol, port.address), port.port
 
 
 def fixed_ports(spec: UnitSpec) -> list[HostPort]:

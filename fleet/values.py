@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import math
 import re
 import signal
@@ -185,12 +186,25 @@ def port(word: str) -> tuple[str, int]:
     return name, int(number) if colon else 0
 
 
+def _check_host(host: str, url: str) -> None:
+    """Refuse a host of a URL that is meant as an IPv6 address, and is none."""
+    if host.startswith("[") and host.endswith("]"):
+        try:
+            ipaddress.IPv6Address(host[1:-1])
+        except ValueError:
+            raise ValueError(f"{url!r}: {host} is not an IPv6 address") from None
+    elif ":" in host:
+        raise ValueError(f"{url!r}: an IPv6 address stands in brackets, as in tcp://[::1]:PORT")
+
+
 def health_check(value: str) -> tuple[str, str]:
     """The kind of a health check (``http``, ``tcp`` or ``exec``) and its target."""
     kind, found, target = value.partition("://")
     if found and kind in ("http", "tcp"):
-        if not re.fullmatch(r"[^:/\s]*:(PORT(_[A-Za-z0-9_]+)?|\d+)", target.split("/", 1)[0]):
+        parts = re.fullmatch(r"(\S*):(PORT(_[A-Za-z0-9_]+)?|\d+)", target.split("/", 1)[0])
+        if parts is None:
             raise ValueError(f"{value!r}: a port is missing: http://:PORT/path or tcp://:PORT")
+        _check_host(parts[1], value)
         return kind, target
     if not value.startswith("exec:"):
         raise ValueError(f"{value!r} is not http://:PORT/path, tcp://:PORT or exec:COMMAND")

@@ -10,10 +10,13 @@ import os
 import socket
 import struct
 from collections.abc import Iterable
+from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
 #: Processes that listen for the published ports of containers, also for ``docker run`` in a unit.
 ENGINES = frozenset({"dockerd", "docker-proxy", "rootlesskit", "rootlessport"})
+#: The description of a process that only root may look into.
+HIDDEN = "a process of another user"
 _LISTENING = "0A"
 
 
@@ -36,17 +39,34 @@ def listening(address: str, port: int) -> frozenset[str]:
     return frozenset()
 
 
+def is_reachable_inside(pid: int, port: int) -> bool:
+    """Whether a socket is seen to listen at a port in the network namespace of a process, and not only on loopback.
+
+    Every user may read the tables of a namespace (proc_pid_net(5)).
+    """
+    places = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
+    return any(int(number, 16) == port and not _is_loopback(address) for address, number in places)
+
+
+def _is_loopback(text: str) -> bool:
+    """Of an address as in /proc/net."""
+    words = [int(text[at : at + 8], 16) for at in range(0, len(text), 8)]
+    address = ip_address(struct.pack(f"={len(words)}I", *words))
+    mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
+    return (mapped or address).is_loopback
+
+
 def _hex(family: int, address: str) -> str:
     """An address as in /proc/net: words of 32 bits in the byte order of the machine."""
     packed = socket.inet_pton(family, address)
     return "".join(f"{word:08X}" for word in struct.unpack(f"={len(packed) // 4}I", packed))
 
 
-def _listeners(table: str) -> list[tuple[str, str]]:
+def _listeners(table: str, process: str = "self") -> list[tuple[str, str]]:
     """(address and port, inode) of each listening socket; the kernel shows these first."""
     found = []
     try:
-        with open(f"/proc/self/net/{table}") as file:
+        with open(f"/proc/{process}/net/{table}") as file:
             next(file)
             for line in file:
                 fields = line.split()
@@ -54,18 +74,21 @@ def _listeners(table: str) -> list[tuple[str, str]]:
                     break
                 found.append((fields[1], fields[9]))
     except (OSError, StopIteration):
-        pass  # a kernel without IPv6
+        pass  # a kernel without IPv6, or a process that has ended
     return found
 
 
+def foreign(sockets: frozenset[str], own: Iterable[int]) -> frozenset[str]:
+    """Those of the sockets that are known to belong to none of the processes ``own``."""
+    try:
+        return sockets.difference(*map(_sockets, own))
+    except PermissionError:
+        return frozenset()
+
+
 def stranger(sockets: frozenset[str], own: Iterable[int]) -> str:
-    """The process that has one of these sockets, if it is not one of ``own``; empty if it is, or is unknown."""
-    left = set(sockets)
-    for pid in own:
-        try:
-            left -= _sockets(pid)
-        except PermissionError:
-            return ""
+    """The process that has one of these sockets; empty if it is one of ``own`` or an engine, or is unknown."""
+    left = foreign(sockets, own)
     if not left:
         return ""
     for name in os.listdir("/proc"):
@@ -74,7 +97,7 @@ def stranger(sockets: frozenset[str], own: Iterable[int]) -> str:
                 return _named(int(name))
         except PermissionError:
             continue
-    return "a process of another user"
+    return HIDDEN
 
 
 def _sockets(pid: int) -> set[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 
 import pytest
@@ -38,3 +39,18 @@ def test_a_check_runs_as_the_user_of_its_unit() -> None:
 def test_a_check_that_takes_too_long_is_ended() -> None:
     well, told = verdict("sleep 1000", "", 0.05)
     assert not well and told == "no answer within 0.05 s"
+
+
+def _not_implemented(_: int) -> int:
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+@pytest.mark.parametrize("lacking", ["Python", "kernel"])
+def test_checks_need_no_pidfd(monkeypatch: pytest.MonkeyPatch, lacking: str) -> None:
+    if lacking == "Python":
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+    else:
+        monkeypatch.setattr(os, "pidfd_open", _not_implemented, raising=False)
+    assert verdict("true", "") == (True, "exit status 0")
+    assert verdict("sh -c 'exit 3'", "") == (False, "exit status 3")
+    assert verdict("sleep 1000", "", 0.05) == (False, "no answer within 0.05 s")
