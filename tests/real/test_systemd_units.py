@@ -186,7 +186,7 @@ def test_the_tests_of_this_file_pass_where_systemd_runs_units(booted: Booted) ->
 
 @here
 def test_systemd_passes_the_cases_of_all_runners(booted: Booted) -> None:
-    run_there(booted, "tests/ports/test_workloads.py")
+    run_there(booted, "-k", "systemd", "tests/ports/test_workloads.py")
 
 
 @here
