@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fleet import container, container_arguments, execution, unitfile
-from fleet.host_ports import host_ports
+from fleet.host_ports import tcp_targets
 from fleet.recovery import is_start
 from fleet.service import Service
 from fleet.service_types import Run
@@ -128,11 +128,9 @@ class Commands:
         inner, workload = spec.container, self._workload
         if inner is None:
             return Instance(self._unit)
-        published = None
-        if inner.networks != ["host"]:
-            ports = host_ports(spec, workload.notes.ports) if inner.publish else []
-            published = frozenset(port.number for port in ports if port.protocol == "tcp")
-        return Instance(self._unit, workload.container, workload.main_pid, published)
+        targets = tcp_targets(inner, workload.notes.ports)
+        published = frozenset(targets) if inner.networks != ["host"] else None
+        return Instance(self._unit, workload.container, workload.main_pid, published, targets)
 
 
 def _variables_of(service: Service, step: str) -> dict[str, str]:
