@@ -17,19 +17,32 @@ from .engine_log import Tail
 #: Seconds between two looks at a container whose output is followed, and at one with a health check.
 LOOK_S = 10.0
 HEALTH_LOOK_S = 1.0
-#: Seconds that the last output of an ended container is waited for.
+#: Seconds that the last output of an ended container is waited for, and how often while more of it arrives.
 LOG_DRAIN_S_MAX = 5.0
+LOG_DRAIN_WAITS_MAX = 6
 #: Seconds between the end of the output and the first look whether the container has ended.
 END_PAUSE_S = 0.05
 
 
-async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[None] | None = None) -> None:
+async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] | None = None) -> None:
     """Copy the last output of a container that ended.  ``following`` copies it already."""
     if following is not None:
         await asyncio.wait({following}, timeout=LOG_DRAIN_S_MAX)
         tail.stop()
-        await asyncio.wait({following}, timeout=LOG_DRAIN_S_MAX)
-    await asyncio.wait({calls.stream(lambda: tail.read(follow=False))}, timeout=LOG_DRAIN_S_MAX)
+    rest = calls.stream(lambda: tail.read(follow=False))
+    await _while_it_reads(tail, rest)
+    if not rest.done() or rest.exception() is not None or not rest.result():
+        tail.stop()
+        tail.note("the last lines of the container may be missing: the engine did not hand them over")
+
+
+async def _while_it_reads(tail: Tail, reading: asyncio.Future[bool]) -> None:
+    """Wait until a read has ended, or makes no progress."""
+    for _ in range(LOG_DRAIN_WAITS_MAX):
+        before = tail.frames
+        await asyncio.wait({reading}, timeout=2 * LOG_DRAIN_S_MAX)  # the engine first searches its log
+        if reading.done() or tail.frames == before:
+            return
 
 
 class ContainerWatch:
@@ -55,7 +68,7 @@ class ContainerWatch:
 
         Raises ``EngineAway`` when its process is gone and the engine stays silent.
         """
-        following: asyncio.Future[None] | None = None
+        following: asyncio.Future[bool] | None = None
         back_off = BackOff(END_PAUSE_S)
         silent_since = 0.0
         while True:
@@ -90,7 +103,7 @@ class ContainerWatch:
             self._health = found
             self._on_health(*found)
 
-    async def _wait(self, following: asyncio.Future[None] | None, seconds: float) -> None:
+    async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> None:
         """Until the output ends, the container was sent a signal, or it is time for a look."""
         poked = asyncio.ensure_future(self._poke.wait())
         waited: set[asyncio.Future[Any]] = {poked} if following is None else {poked, following}
