@@ -4,20 +4,26 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from datetime import datetime
-from typing import Any
+from functools import partial
 
 import click
 
-from . import show
-from .options import as_json_option, pass_session
-from .session import USAGE, Session, die, print_json
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
 
-#: Lines that --all and --since may show of one log.
-LOG_LINES_MAX = 100_000
-#: Seconds between looks for new lines of a log.
-FOLLOW_S = 0.2
+from . import show
+from .log_reader import Line, LogReader
+from .options import as_json_option, pass_session
+from .session import USAGE, Session, die, warn
+from .unit_arguments import resolve
+
+#: Seconds between looks for new lines of a log, and for new machines of a unit.
+FOLLOW_S, LOOK_S = 0.2, 3.0
+#: Lines in one write.
+PRINTED_AT_ONCE = 200
 
 
 @click.command("logs")
@@ -25,8 +31,8 @@ FOLLOW_S = 0.2
 @click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
 @click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
 @click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
-@click.option("--machine", default="", help="The machine, if the unit runs on several.")
-@click.option("--all", "everything", is_flag=True, help="Everything that is kept.")
+@click.option("--machine", default="", help="Only the log on this machine.")
+@click.option("--all", "everything", is_flag=True, help="Everything that is kept, also on earlier machines.")
 @as_json_option
 @pass_session
 def unit_logs(
@@ -42,37 +48,56 @@ def unit_logs(
     """Print the output of units, merged by time.
 
     A template's name stands for all its instances.  With --json, each line is an object that names the
-    invocation that wrote it.
+    invocation that wrote it.  What cannot be shown is named on standard error.
     """
-    if everything or since:
-        lines = LOG_LINES_MAX
-    args: dict[str, Any] = {"units": list(names), "lines": lines, "machine": machine, "since": _moment(since)}
-    answer = session.ask("unit.logs", **args)
-    has_names = len(answer["streams"]) > 1
+    reader = LogReader(partial(session.ask, "unit.logs"), warn, [one.name for one in resolve(names)], machine)
+    found = reader.everything(_moment(since)) if everything or since else reader.last(lines)
     if as_json and not following:
-        print_json(list(_log_lines(answer["streams"])))
+        _print(_array(found))
         return
-    while True:
-        for line in _log_lines(answer["streams"]):
-            name = f"{line['unit']} " if has_names else ""
-            click.echo(json.dumps(line) if as_json else f"{show.stamp(line['time'])} {name}{line['text']}")
-        if not following:
-            return
-        time.sleep(FOLLOW_S)
-        positions = {stream["source"]: stream["position"] or "0:0" for stream in answer["streams"]}
-        answer = session.ask("unit.logs", after=positions)
+    _print(_row(line, as_json, reader.has_several) for line in found)
+    looked = time.monotonic()
+    while following:
+        if is_due := time.monotonic() - looked > LOOK_S:
+            with suppress(RemoteError, ClientTimeout, UnreachableError):  # also a unit that was destroyed is followed
+                reader.look_for_moves(partial(session.try_ask, "unit.logs"))
+            looked = time.monotonic()
+        if not _print(_row(line, as_json, reader.has_several) for line in reader.news(retry=is_due)):
+            time.sleep(FOLLOW_S)
 
 
-def _log_lines(streams: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-    """The lines of all logs by time; a log that could not be read is named on standard error."""
-    found = []
-    for stream in streams:
-        source = {"unit": stream["unit"], "machine": stream["machine"]}
-        if stream.get("error"):
-            click.echo(f"argosy: {stream['unit']} on {stream['machine']}: {stream['error']}", err=True)
-        for moment, text, invocation in stream["lines"]:
-            found.append({"time": moment, **source, "invocation": invocation, "text": text})
-    return iter(sorted(found, key=lambda line: line["time"]))
+def _row(line: Line, as_json: bool, with_name: bool) -> str:
+    if as_json:
+        return f"{json.dumps(line._asdict())}\n"
+    name = f"{line.unit} " if with_name else ""
+    return f"{show.stamp(line.time)} {name}{line.text}\n"
+
+
+def _array(lines: Iterable[Line]) -> Iterator[str]:
+    """What :func:`~cli.session.print_json` would print, in pieces."""
+    before = "["
+    for line in lines:
+        fields = ",\n".join(f'    "{key}": {json.dumps(value)}' for key, value in line._asdict().items())
+        yield f"{before}\n  {{\n{fields}\n  }}"
+        before = ","
+    yield "[]\n" if before == "[" else "\n]\n"
+
+
+def _print(pieces: Iterator[str]) -> bool:
+    """Whether there was anything.  What was read is printed also if the rest cannot be."""
+    has_printed = False
+    batch: list[str] = []
+    try:
+        for piece in pieces:
+            has_printed = True
+            batch.append(piece)
+            if len(batch) == PRINTED_AT_ONCE:
+                text, batch = "".join(batch), []
+                click.echo(text, nl=False)
+    finally:
+        if batch:
+            click.echo("".join(batch), nl=False)
+    return has_printed
 
 
 def _moment(text: str) -> float:

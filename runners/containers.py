@@ -104,6 +104,7 @@ class Containers(workloads.Containers):
         folder = self.folder(unit)
         logs.keep(folder, self._site.base / "logs" / folder_name(unit))
         shutil.rmtree(folder, ignore_errors=True)
+        self._loop.run_in_executor(None, logs.prune, self._site.base / "logs")
         if unit not in self._open_handles():
             self._handles.pop(unit, None)
             self._calls.forget(unit)

@@ -118,13 +118,18 @@ class Processes(workloads.Processes):
 
     def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
         """A part of a unit's log, also of one that left this machine."""
-        folder = self.folder(unit)
-        if not (folder / "log").exists():
-            folder = self._base / "logs" / folder_name(unit)
-        if after:
-            self._in_thread(done, logs.following, folder, after)
-        else:
-            self._in_thread(done, logs.last, folder, lines, since)
+
+        def read() -> LogPage:
+            try:
+                return self._log_page(unit, lines, after, since)
+            except OSError as error:
+                return LogPage(after, [], (f"the log cannot be read: {error}",))
+
+        self._in_thread(done, read)
+
+    def _log_page(self, unit: str, lines: int, after: str, since: float) -> LogPage:
+        folder, kept = self._log_folders(unit)
+        return logs.following(folder, after, since, kept) if after else logs.last(folder, lines, since, kept)
 
     def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
         self._in_thread(done, lambda: [unit for unit in units if any(map(Path.is_dir, self._log_folders(unit)))])

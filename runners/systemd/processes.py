@@ -14,11 +14,11 @@ from pathlib import Path
 from kernel.workloads import Event, Handle, Instance, LogPage, RunningProcess
 
 from .. import proc, processes
-from . import journal
 from .bus import Systemd
 from .handle import SystemdHandle
 from .machine import Machine
 from .record import Kept, read_kept
+from .unit_log import UnitLog
 
 #: Names of the supervisors, as in the setting ``supervisor``.
 SYSTEMD, BUILT_IN = "systemd", processes.Processes.supervisor
@@ -64,6 +64,7 @@ class SystemdProcesses(processes.Processes):
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> Handle:
         if self._has_shim(unit):
             return super().open(unit, fenced, on_event)
+        UnitLog(unit, *self._log_folders(unit)).note_journal()
         return SystemdHandle(self._machine, unit, fenced, on_event)
 
     def existing(self) -> list[str]:
@@ -89,11 +90,6 @@ class SystemdProcesses(processes.Processes):
         else:
             self._in_thread(done, lambda: proc.tree_among(self._pids(unit)))
 
-    def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
-        """Lines from the journal, or those that the built-in supervisor kept."""
-        if after.startswith(journal.PREFIX):
-            self._in_thread(done, journal.following, unit, after)
-        elif after or self._has_shim(unit):
-            super().read_log(unit, lines, after, since, done)
-        else:
-            self._in_thread(done, journal.last, unit, lines, since)
+    def _log_page(self, unit: str, lines: int, after: str, since: float) -> LogPage:
+        log = UnitLog(unit, *self._log_folders(unit))
+        return log.following(after, since) if after else log.last(lines, since)

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
-import fnmatch
+from bisect import bisect_right
+from itertools import accumulate
 from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
 
 from fleet import names
-from kernel.errors import BadRequest, Missing
+from fleet.records import MACHINES, MachineRecord
+from kernel.errors import BadRequest
+from runners.logs import only_the_last
 
 from ..arguments import Arguments, UnitArguments, UnitsArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, find_sources
 
-#: Logs (of a unit on a machine) that one command may show.
-LOG_SOURCES_MAX = 200
+#: Bytes of the lines in one answer, which must fit into a frame of the transport.
+ANSWER_BYTES_MAX = 12 * 1024 * 1024
 #: Lines of one log.
 LINES_MAX = 100_000
 
@@ -24,7 +28,9 @@ LINES_MAX = 100_000
 class LogsArguments(Arguments, frozen=True):
     """The last ``lines`` of the log of ``units`` (names and patterns), since a Unix time and on one machine.
 
-    ``after``: positions by ``unit@machine`` from an earlier answer; only what came after them is shown.
+    ``after``: positions by ``unit@machine`` from an earlier answer; a page of what came after them is shown.
+    ``earlier``: also the logs on machines that the units have left.
+    ``notices``: the caller shows the notices of a log; otherwise they are part of its ``error``.
     """
 
     units: list[str] = []
@@ -32,6 +38,8 @@ class LogsArguments(Arguments, frozen=True):
     lines: int = 10
     since: float = 0.0
     after: dict[str, str] = {}
+    earlier: bool = False
+    notices: bool = False
 
     def named_units(self) -> list[str]:
         """See the base class."""
@@ -39,7 +47,7 @@ class LogsArguments(Arguments, frozen=True):
 
 
 class LogArguments(UnitArguments, frozen=True):
-    """One log: the last ``lines`` since a Unix time, or all lines after a position."""
+    """One log: the last ``lines`` since a Unix time, or a page of those after a position."""
 
     lines: int = 10
     after: str = ""
@@ -54,11 +62,12 @@ class LogLine(NamedTuple):
     invocation: str = ""
 
 
-class LogPage(Struct):
-    """Lines, and the position after them."""
+class LogPage(Struct, omit_defaults=True):
+    """Lines, the position after them, and sentences about lines that are missing."""
 
     position: str
     lines: list[LogLine]
+    notices: list[str] = []
 
 
 class LogStream(Struct, omit_defaults=True):
@@ -70,54 +79,85 @@ class LogStream(Struct, omit_defaults=True):
     position: str
     lines: list[LogLine]
     error: str = ""
+    notices: list[str] = []
 
 
-async def show_logs(call: Call, args: LogsArguments) -> dict[str, list[LogStream]]:
-    """Lines of units from the machines that run them."""
-    sources = sorted(args.after) or sorted(f"{unit}@{machine}" for unit, machine in _sources(call, args))
+class Logs(Struct):
+    """Logs, sentences about what could not be searched for them, and this host's Unix time."""
+
+    streams: list[LogStream]
+    notices: list[str]
+    time: float
+
+
+async def show_logs(call: Call, args: LogsArguments) -> Logs:
+    """Lines of units from the machines that run them, or ran them."""
+    if len(args.after) > ALL_SOURCES_MAX:
+        raise BadRequest(f"log_sources_max: {ALL_SOURCES_MAX} logs at a time, these are {len(args.after)}")
+    began = call.wall()
+    found = Sources(set(args.after)) if args.after else await find_sources(call, args.units, args.machine, args.earlier)
+    sources = sorted(found.names)
     targets = []
     for source in sources:
         unit, _, machine = source.rpartition("@")
         targets.append((machine, "host.log", LogArguments(unit, args.lines, args.after.get(source, ""), args.since)))
     streams = []
-    for source, answer in zip(sources, await call.on_all(targets), strict=True):
+    for source, answer in zip(sources, await ask_machines(call, targets), strict=True):
         unit, _, machine = source.rpartition("@")
         stream = LogStream(unit, call.fleet.machine_name(machine), source, args.after.get(source, ""), [])
         if isinstance(answer, Exception):
-            stream.error = str(answer)
+            stream.error = _why_silent(call.fleet, machine, answer)
         else:
             page = msgspec.convert(answer, LogPage)
-            stream.position, stream.lines = page.position, page.lines
+            stream.position, stream.lines, stream.notices = page.position, page.lines, page.notices
         streams.append(stream)
-    return {"streams": streams}
-
-
-def _sources(call: Call, args: LogsArguments) -> list[tuple[str, str]]:
-    """The (unit, machine) of every log that the command names."""
-    fleet = call.fleet
-    only = fleet.find_machine(args.machine) if args.machine else ""
-    found: list[tuple[str, str]] = []
-    for unit in (unit for text in args.units for unit in _matching(fleet, text)):
-        machines = fleet.states_of(unit).keys() or fleet.places_of(unit).keys() or {call.host.machine}
-        found += [(unit, machine) for machine in ({only} if only else machines)]
-    if len(found) > LOG_SOURCES_MAX:
-        raise BadRequest(f"log_sources_max: {LOG_SOURCES_MAX} logs at a time, these are {len(found)}")
-    return found
-
-
-def _matching(fleet: FleetMirror, text: str) -> list[str]:
-    """The units of a name, of a template (all its instances) or of a pattern."""
-    known = fleet.units().keys() | {unit for unit, _ in fleet.states()}
-    if any(char in text for char in "*?["):
-        pattern = text if text.endswith(names.SUFFIXES) else text + ".service"
-        units = sorted(unit for unit in known if fnmatch.fnmatchcase(unit, pattern))
+    if args.after:
+        _defer_excess(streams, args.after)
     else:
-        parsed = names.parse(fleet.unit_name(text))
-        instances = sorted(unit for unit in known if names.parse(unit).template == parsed.full)
-        units = instances if parsed.is_template and instances else [parsed.full] if parsed.full in known else []
-    if not units:
-        raise Missing(f"no unit is called {text}")
-    return units
+        _cut_excess(streams)
+    for stream in streams if not args.notices else ():
+        stream.error, stream.notices = "; ".join(filter(None, [stream.error, *stream.notices])), []
+    return Logs(streams, found.notices, began)
+
+
+def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:
+    if machine == fleet.here or fleet.is_alive(machine):
+        return str(error)
+    if fleet.find(MachineRecord, MACHINES, machine) is None:
+        return "the machine was removed, and its lines with it"
+    return "the machine is lost; its lines are missing until it is back"
+
+
+# -- the size of an answer ------------------------------------------------------------------------------
+
+
+def _size(line: LogLine) -> int:
+    """Bytes in an answer, at most."""
+    return len(line.text.encode()) + len(line.invocation) + 20
+
+
+def _defer_excess(streams: list[LogStream], after: dict[str, str]) -> None:
+    """Leave the newest pages for the next question if not all fit into the answer."""
+    room = ANSWER_BYTES_MAX
+    for number, stream in enumerate(sorted(filter(lambda s: s.lines, streams), key=lambda s: s.lines[0].time)):
+        room -= sum(map(_size, stream.lines))
+        if room < 0 and number:
+            stream.position, stream.lines, stream.notices = after[stream.source], [], []
+
+
+def _cut_excess(streams: list[LogStream]) -> None:
+    """Keep the last lines of the largest logs if not all fit into the answer."""
+    room = ANSWER_BYTES_MAX
+    for done, stream in enumerate(sorted(streams, key=lambda s: sum(map(_size, s.lines)))):
+        sizes = list(accumulate(map(_size, reversed(stream.lines)), initial=0))
+        count = bisect_right(sizes, room // (len(streams) - done)) - 1
+        room -= sizes[count]
+        if count < len(stream.lines):
+            stream.lines = stream.lines[len(stream.lines) - count :]
+            stream.notices = [only_the_last(count)]
+
+
+# -- on the machine ---------------------------------------------------------------------------------------
 
 
 async def read_log(call: Call, args: LogArguments) -> LogPage:
@@ -129,12 +169,14 @@ async def read_log(call: Call, args: LogArguments) -> LogPage:
     page = await call.actor.outcome(
         lambda done: read(unit, args.lines, args.after, args.since, lambda found: done(found, None))
     )
-    return LogPage(page.position, [LogLine(line.time, line.text, line.invocation) for line in page.lines])
+    return LogPage(
+        page.position, [LogLine(line.time, line.text, line.invocation) for line in page.lines], list(page.notices)
+    )
 
 
 async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
     """Those of the units that have a log on this machine."""
     units = [names.parse(unit).full for unit in args.units]
-    find = call.host.ports.processes.find_logs  # type: ignore[attr-defined]
+    find = call.host.ports.processes.find_logs
     found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
     return found

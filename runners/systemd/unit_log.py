@@ -1,0 +1,72 @@
+"""The log of a unit on a machine with systemd: in the journal, in files, or in both.
+
+Containers and the built-in supervisor write files, and a unit may change between them and systemd.  The position in a
+log that has both is that in the journal, ``|``, and that in the files.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from kernel.workloads import LogPage
+
+from .. import logs
+from . import journal
+
+
+@dataclass(frozen=True, slots=True)
+class UnitLog:
+    """``folder`` and ``kept``: see :mod:`runners.logs`.  The methods block, and raise ``OSError``."""
+
+    unit: str
+    folder: Path
+    kept: Path
+
+    def note_journal(self) -> None:
+        """Record that the unit writes to the journal, and since when."""
+        with suppress(OSError):  # it exists already, or the disk is full
+            self.folder.mkdir(parents=True, exist_ok=True)
+            (self.folder / logs.JOURNAL_FILE).touch(exist_ok=False)
+
+    def _began(self) -> float:
+        """When the unit first wrote to the journal; 0 if that is not recorded."""
+        for folder in (self.kept, self.folder):
+            with suppress(FileNotFoundError):
+                return (folder / logs.JOURNAL_FILE).stat().st_mtime
+        return 0.0
+
+    def _is_in_files_only(self) -> bool:
+        return not self._began() and any((folder / "log").exists() for folder in (self.folder, self.kept))
+
+    def last(self, lines: int, since: float) -> LogPage:
+        """The last ``lines`` since a Unix time."""
+        filed = logs.last(self.folder, lines, since, self.kept)
+        if self._is_in_files_only():
+            return filed
+        journaled = journal.last(self.unit, lines, since, self._began())
+        both = sorted([*filed.lines, *journaled.lines], key=lambda line: line.time) if filed.lines else journaled.lines
+        found, notices = logs.newest(reversed(both), lines)
+        position = _joined(journaled.position, filed.position)
+        return LogPage(position, found, (*filed.notices, *journaled.notices, *notices))
+
+    def following(self, position: str, since: float) -> LogPage:
+        """A page of what follows a position: from the files, and at their end from the journal."""
+        in_journal, in_files = _split(position)
+        filed = logs.following(self.folder, in_files, since, self.kept)
+        if filed.position != in_files or self._is_in_files_only():
+            return filed._replace(position=_joined(in_journal, filed.position))
+        journaled = journal.following(self.unit, in_journal, since, self._began())
+        return journaled._replace(position=_joined(journaled.position, in_files))
+
+
+def _joined(in_journal: str, in_files: str) -> str:
+    return "|".join(position for position in (in_journal, in_files) if position != logs.START) or logs.START
+
+
+def _split(position: str) -> tuple[str, str]:
+    if not position.startswith(journal.PREFIX):
+        return logs.START, position
+    in_journal, _, in_files = position.partition("|")
+    return in_journal, in_files or logs.START
