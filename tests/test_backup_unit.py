@@ -37,8 +37,8 @@ class Repository:
     def back_up(self, name: str, keep: int = 30) -> subprocess.CompletedProcess[str]:
         """Run the service's command as its supervisor would."""
         text = backups.Backup(name, str(self.volume(name)), str(self.path)).unit(keep)
-        [command] = unitfile.load("backup.service", text)[0].commands["start"]
-        words = [word.replace("$$", "$") for word in command.argv]
+        [command] = unitfile.load("backup.service", text)[0].exec_start
+        words = command.expand({})
         return subprocess.run(
             words, cwd=self.folder / name, env=self.environment, capture_output=True, text=True, check=False
         )
