@@ -103,7 +103,7 @@ def test_pure_rooms_import_only_pure_modules_of_the_kernel(room: str) -> None:
         for node in ast.walk(tree):
             if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
                 modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
-                assert modules_taken <= {"kernel.cbor", "kernel.errors", "kernel.host_port"}, path
+                assert modules_taken <= {"kernel.backups", "kernel.cbor", "kernel.errors", "kernel.host_port"}, path
 
 
 @pytest.mark.parametrize("room", sorted(PURE))

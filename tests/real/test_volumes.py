@@ -66,6 +66,10 @@ class Shop(Hosts):
     def data(self, machine: str) -> Path:
         return self.folder / "states" / machine / "shop"
 
+    def folders(self, machine: str) -> list[str]:
+        """The volume, and its staging directories."""
+        return [name for name in os.listdir(self.data(machine).parent) if name.endswith("shop")]
+
     def row(self) -> dict:
         [row] = self.json("volume", "list")
         return row
@@ -110,7 +114,7 @@ def test_a_move_brings_the_data_and_the_unit_to_another_machine(shop: Shop) -> N
     for count, (source, target) in enumerate((("h2", "h1"), ("h1", "h2")), 2):
         assert shop.ok("volume", "move", VOLUME, target) == f"{VOLUME} is on {target}\n"
         wait_for_rows(shop.data(target), count)
-        assert os.listdir(shop.data(source).parent) == [] and os.listdir(shop.data(target).parent) == ["shop"]
+        assert (shop.folders(source), shop.folders(target)) == ([], ["shop"])
         assert (shop.row()["machine"], shop.row()["operation"]) == (target, "")
 
 
@@ -129,7 +133,7 @@ def test_a_move_outlives_its_client_and_the_leader(shop: Shop) -> None:
     shop.start(1)
     wait_for_rows(shop.data("h1"), 2)
     assert (shop.data("h1") / "large").read_bytes() == rows
-    wait_until("the old copy to be gone", lambda: os.listdir(shop.data("h2").parent) == [])
+    wait_until("the old copy to be gone", lambda: not shop.folders("h2"))
 
 
 def test_a_move_to_a_disk_that_fills_up_puts_things_back(shop: Shop) -> None:
@@ -162,12 +166,11 @@ def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
         shop.ok("volume", "restore", VOLUME, repository, "--snapshot", first["snapshot"]) == f"{VOLUME} is restored\n"
     )
     wait_for_rows(data, 2)
-    assert os.listdir(data) == ["rows"] and os.listdir(data.parent) == ["shop"]
+    assert os.listdir(data) == ["rows"] and shop.folders("h2") == ["shop"]
     assert len(shop.json("volume", "backups", VOLUME)) == 2
 
 
 def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
-    shop.data("h2").chmod(0o710)
     with s3_server(shop.folder / "s3") as address:
         repository = f"s3:{address}/backups"
         assert "argosy secret set s3-access-key-id" in shop.failure("volume", "backup", VOLUME, repository)
@@ -180,7 +183,6 @@ def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
         assert len(shop.json("volume", "backups", VOLUME)) == 1
         shop.ok("volume", "restore", VOLUME, "--machine", "h1")
     wait_for_rows(shop.data("h1"), 2)
-    assert shop.data("h1").stat().st_mode & 0o777 == 0o710
     assert SECRET not in "".join(path.read_text() for path in shop.folder.glob("h?.log"))
 
 
@@ -208,3 +210,4 @@ def test_a_volume_of_the_engine_moves_with_its_backups(bare: Shop) -> None:
         bare.ok("unit", "restart", "backup-data")
         bare.ok("volume", "restore", "data", "--machine", "h2")
         wait_for_rows(data["h2"], 3)
+        assert data["h2"].stat().st_mode == data["h1"].stat().st_mode == 0o41777
