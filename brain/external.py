@@ -4,10 +4,15 @@ Such a cluster has one voter: its log and its vote are keys of that store, for e
 replica and may ask for the vote.  Raft sends this voter the same messages as any other, and
 ``actors/replica/etcd_voter.py`` answers them.  All that the voter promises is in one small record, so each promise is
 one transaction, which requires that nobody has changed the record.
+
+Unlike a peer of Raft, such a store can forget its promises: it may be restored from a backup.  Once a host has evidence
+of that, the record is marked as incomplete, and only a host whose log is at least as new as every other host's
+gets the vote.  That leader refills the store as it would any follower that is behind.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -15,6 +20,9 @@ from msgspec.structs import replace
 
 from .messages import Kind, Message
 from .raftlog import Entry
+
+#: Bytes that the store needs for an entry besides its data: its key, and the key's metadata.
+ENTRY_BYTES = 256
 
 
 class Record(Struct, frozen=True):
@@ -31,6 +39,27 @@ class Record(Struct, frozen=True):
     spans: tuple[tuple[int, int], ...] = ((0, 0),)
     #: bytes of log since the snapshot
     size: int = 0
+    #: the term that began when the store was last found to have lost entries; 0: never
+    lost_term: int = 0
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether committed entries may be missing: no leader that was elected after a loss has refilled the log."""
+        return self.last_term < self.lost_term
+
+    @property
+    def log_bytes(self) -> int:
+        """The space that the entries since the snapshot take in the store."""
+        return self.size + (self.last - self.snapshot) * ENTRY_BYTES
+
+    def after_loss(self, term: int) -> Record:
+        """The record once a loss is noticed: all terms up to ``term`` are over."""
+        next_term = max(self.term, term) + 1
+        return replace(self, term=next_term, vote="", lost_term=next_term)
+
+    def contradicts(self, index: int, term: int) -> bool:
+        """Whether a later leader has continued the log without this committed entry."""
+        return self.last_term > term and index >= self.snapshot and not self.matches(index, term)
 
     @property
     def last_term(self) -> int:
@@ -73,6 +102,25 @@ class Merged(NamedTuple):
     first: int  # index of the first new entry
     entries: tuple[Entry, ...]
     last: int  # index up to which the log has what was sent
+
+
+class HostLog(NamedTuple):
+    """What a host says about its log."""
+
+    term: int
+    end: tuple[int, int]  # term and index of the last entry
+    commit: int
+    is_current: bool  # false: it has restarted, and more may be committed than it knows
+
+
+def has_lost(record: Record, logs: Collection[HostLog]) -> bool:
+    """Whether the store has forgotten a committed entry or a vote; ``record`` must be newer than ``logs``."""
+    return any(log.commit > record.last or log.end[0] > record.term for log in logs)
+
+
+def is_ahead(log: HostLog, request: Message) -> bool:
+    """Whether a host has entries that a candidate lacks."""
+    return log.end > (request.log_term, request.index) or log.commit > request.index
 
 
 def grants(record: Record, leader: str, request: Message) -> bool:

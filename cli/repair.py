@@ -13,6 +13,7 @@ from typing import Any
 from actors.replica.messages import ForwardedChange
 from brain import snapshot
 from brain.journal import Journal
+from brain.protocol import EXTERNAL, Config
 from brain.restore import refound, replay
 from brain.store import Store, prefix_end
 from brain.wal import DamagedLogError
@@ -143,13 +144,7 @@ def recover(folder: Path, confirm: str) -> Recovered:
         raise HostError("this host is not a member in its own log")
     if confirm != info[0]:
         raise HostError(f"--confirm: the name of this host, {info[0]}, shows that it is meant; not {confirm!r}")
-    others = sorted(config.voters - {membership.machine})
-    alive = [m for m in others if _answers(folder, membership, dict(config.info)[m][1])]
-    if len(alive) + 1 > len(config.voters) // 2:
-        names = ", ".join(dict(config.info)[m][0] for m in alive)
-        raise HostError(
-            f"{names} can be reached: with this host that is a majority, so nothing is lost; start the host"
-        )
+    _check_is_lost(folder, membership, config)
     last_revision = store.revision
     _forget_machines(store, membership.machine)
     name, data = refound(store, membership.machine, info)
@@ -160,6 +155,21 @@ def recover(folder: Path, confirm: str) -> Recovered:
     membership.save(folder)
     os.close(lock)
     return Recovered(store.revision, last_revision, len(store.live), str(aside))
+
+
+def _check_is_lost(folder: Path, membership: Membership, config: Config) -> None:
+    """Raise :class:`HostError` if the cluster may be able to go on."""
+    info = dict(config.info)
+    others = sorted(config.hosts - {membership.machine})
+    alive = [host for host in others if _answers(folder, membership, info[host][1])]
+    names = ", ".join(info[host][0] for host in alive)
+    if EXTERNAL in config.voters:
+        if alive:
+            raise HostError(f"{names} can be reached, and with etcd one host is enough to go on; stop all hosts first")
+    elif len(alive) + 1 > len(config.voters) // 2:
+        raise HostError(
+            f"{names} can be reached: with this host that is a majority, so nothing is lost; start the host"
+        )
 
 
 def _answers(folder: Path, membership: Membership, address: str) -> bool:

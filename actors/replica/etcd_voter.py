@@ -4,6 +4,9 @@ Every host has this actor, for its own Raft peer alone: it answers that peer's m
 the rules of ``brain/external.py``.  etcd's transactions decide between hosts.  A peer that lacks entries when it asks
 for the vote gets them from here, so the cluster goes on as long as one host is left.
 
+Its parts watch over etcd: whether it accepts writes (``etcd_health.py``), and whether it has lost any
+(``etcd_survey.py``).
+
 Keys, below ``/argosy/CLUSTER/`` unless another prefix is configured: ``voter`` (the record), ``leader`` (exists while
 the leader renews its lease), ``log/INDEX``, ``more/INDEX/PIECE`` and ``snapshots/INDEX/PIECE``.
 """
@@ -22,7 +25,7 @@ from brain.codec import decode, encode
 from brain.external import Record
 from brain.messages import Kind, Message
 from brain.protocol import EXTERNAL
-from brain.raft import QUIET
+from brain.raft import QUIET, Raft
 from brain.raftlog import Entry
 from brain.wal import DamagedLogError
 from kernel.actor import Actor, AskTimeout, handles
@@ -31,12 +34,15 @@ from kernel.mailbox import Promise
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from transport.router import LinkDown, Router
 
+from .etcd_health import EtcdHealth
+from .etcd_survey import Survey
 from .messages import (
     NO_LEADER,
     Forward,
     ForwardedChange,
     HearsLeader,
     KeepAlive,
+    LeaderChanged,
     Quarantine,
     ReadIndex,
     ReplicaError,
@@ -61,15 +67,26 @@ GONE_S = 1.0
 PIECE_BYTES = 1024 * 1024
 #: Bytes of entries that are written together although they came in two messages.
 JOINED_BYTES_MAX = PIECE_BYTES // 2
-#: Bytes, and entries, of log after which the leader sends a new snapshot.
+#: Bytes, and entries, of log after which the leader sends a new snapshot, if that is no larger than the log.
 SNAPSHOT_BYTES, SNAPSHOT_ENTRIES = 16 * 1024 * 1024, 20_000
 #: Keys of the log that are read at a time.
 BATCHES_AT_ONCE = 16
 #: Messages that wait for etcd; Raft sends again what is dropped.
 WAITING_MAX = 100
+#: Seconds between two checks of etcd, and between two while writes fail.
+CHECK_S, RECHECK_S = 5.0, 1.0
+DIVERGED = (
+    "etcd diverged: it was restored from a backup, and a host that was cut off has continued the log without writes "
+    "that this host has. To keep them, stop all hosts and run `argosy cluster recover` here; to give them up, start "
+    "this host with --resync"
+)
 #: Messages that are answered; the others are for peers that follow a leader.
 _ANSWERED = frozenset({Kind.APPEND, Kind.HEARTBEAT, Kind.VOTE, Kind.PRE_VOTE})
 _VOTES = frozenset({Kind.VOTE, Kind.PRE_VOTE})
+
+
+class _PeerRestarts(Exception):
+    """The Raft peer that has sent a message does not wait for the answer any more."""
 
 
 class _Keys:
@@ -78,6 +95,7 @@ class _Keys:
     def __init__(self, prefix: str) -> None:
         self._prefix = prefix
         self.record, self.leader = f"{prefix}/voter".encode(), f"{prefix}/leader".encode()
+        self.probe = f"{prefix}/probe".encode()  # it never exists
 
     def log(self, index: int) -> bytes:
         """Entries from an index on, as they were appended together."""
@@ -124,6 +142,46 @@ class EtcdVoter(Actor):
         self._is_working = False
         self._pieces = 0  # of the snapshot that the leader sends
         self._failed = False
+        self._health = EtcdHealth(self, etcd, self._keys.probe)
+        self._survey = Survey(self, router)
+
+    def on_start(self) -> None:
+        """Watch over etcd."""
+        self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
+        self.start_task(self._keep_checking())
+
+    @handles(LeaderChanged)
+    def _on_leader(self, message: LeaderChanged) -> None:
+        if not message.leading:
+            self._health.clear("entries")
+        if message.leader not in ("", EXTERNAL):
+            self._survey.leader_found()
+
+    async def _keep_checking(self) -> None:
+        due = 0.0
+        while True:
+            await self.sleep(RECHECK_S)
+            view: Replica | None = self._raft.view
+            if view is not None and view.is_up and (self._health.is_failing or self.now() >= due):
+                due = self.now() + CHECK_S
+                await self._check(view.raft)
+
+    async def _check(self, raft: Raft) -> None:
+        """Report an etcd that accepts no writes, or whose log is not the one that this host has applied."""
+        self._health.is_needed = EXTERNAL in raft.config.voters
+        if EXTERNAL in raft.config.everyone:
+            await self._health.probe()
+        else:
+            self._health.clear("probe")
+            self._health.clear("entries")
+        has_diverged = False
+        if _votes_alone(raft):
+            committed = raft.log.commit, raft.log.term(raft.log.commit)
+            try:
+                has_diverged = (await self._fetch()).record.contradicts(*committed)
+            except (EtcdError, msgspec.DecodeError):
+                return
+        self.system.problems.report("etcd-diverged", DIVERGED if has_diverged else "", cannot_write=True)
 
     # -- messages of the Raft peer ------------------------------------------------------------------
 
@@ -174,6 +232,8 @@ class EtcdVoter(Actor):
                 else:
                     await self._follow(message)
                 self._failed = False
+            except _PeerRestarts:
+                continue
             except (EtcdError, DamagedLogError, msgspec.DecodeError) as error:
                 self._known = None
                 promise.fail(ReplicaError(NO_LEADER, str(error)))
@@ -181,6 +241,13 @@ class EtcdVoter(Actor):
                     logger.warning("the store in etcd cannot be used now: %s", error)
                 self._failed = True
         self._is_working = False
+
+    @property
+    def _replica(self) -> Replica:
+        view: Replica | None = self._raft.view
+        if view is None or not view.is_up:
+            raise _PeerRestarts
+        return view
 
     def _reply(self, message: Message) -> None:
         self._raft.tell(message)
@@ -191,10 +258,13 @@ class EtcdVoter(Actor):
         found: list[list[EtcdPair]] = await self.outcome(lambda done: self._etcd.read(list(ranges), done))
         return found
 
+    async def _fetch(self) -> _Known:
+        record, leader = await self._read(EtcdRange(self._keys.record), EtcdRange(self._keys.leader))
+        return _Known(record[0] if record else None, leader[0] if leader else None)
+
     async def _look(self) -> _Known:
         """The record, as it is now."""
-        record, leader = await self._read(EtcdRange(self._keys.record), EtcdRange(self._keys.leader))
-        self._known = _Known(record[0] if record else None, leader[0] if leader else None)
+        self._known = await self._fetch()
         return self._known
 
     async def _write(
@@ -233,6 +303,15 @@ class EtcdVoter(Actor):
             is_granted = external.grants(known.record, known.leader, request)
             if not is_granted and external.grants(known.record, "", request):
                 is_granted = await self._is_gone(known)
+            if is_granted and _votes_alone(self._replica.raft):
+                if not self._survey.is_valid:
+                    await self._survey.take(self._replica.status(), known.record)
+                    continue  # the answers are compared with a record that is read after them
+                logs = self._survey.logs.values()
+                if not known.record.is_incomplete and external.has_lost(known.record, logs):
+                    await self._note_loss(known, max(log.term for log in logs))
+                    continue
+                is_granted = self._survey.allows(known.record, request)
             if not is_granted or request.kind == Kind.PRE_VOTE or await self._elect(known, request.term):
                 break
         term = request.term if is_granted or request.kind == Kind.VOTE else known.record.term
@@ -242,11 +321,20 @@ class EtcdVoter(Actor):
         if lacks_entries and not known.leader:
             await self._bring_up_to_date(known.record)
 
+    async def _note_loss(self, known: _Known, term: int) -> None:
+        """Mark the record as incomplete.  That ends every term up to ``term``, so no leader goes on."""
+        self._survey.expire()
+        leader = (self._keys.leader, self._keys.leader + b"\0")
+        if await self._change(known, known.record.after_loss(term), deletes=(leader,)):
+            logger.warning(
+                "etcd has lost committed entries: it was restored from a backup, or its keys were deleted; "
+                "the host with the newest log writes them back once all hosts answer"
+            )
+
     async def _is_gone(self, known: _Known) -> bool:
         """Whether most hosts have lost the leader: then its lease need not end first."""
         if self._gone[0] != known.leader_revision or self.now() > self._gone[1]:
-            view: Replica = self._raft.view
-            hosts = view.raft.config.hosts
+            hosts = self._replica.raft.config.hosts
             others = [self._router.ref(host, "raft") for host in sorted(hosts - {self._machine, known.leader})]
             answers = await self.ask_all([(host, HearsLeader()) for host in others], HEARS_S)
             if 1 + answers.count(False) <= len(hosts) // 2:
@@ -296,9 +384,13 @@ class EtcdVoter(Actor):
                     return
                 known = None
                 continue
+            if message.kind == Kind.HEARTBEAT and is_fresh and message.commit > record.last:
+                await self._note_loss(known, message.term)  # a heartbeat commits only what its receiver has confirmed
+                known = None
+                continue
             merged = external.merge(record, message) if message.kind == Kind.APPEND else None
             if merged is not None and merged.entries:
-                if await self._append(known, merged):
+                if await self._append_watched(known, merged):
                     break
                 known = None
             elif record is not known.record:
@@ -314,9 +406,18 @@ class EtcdVoter(Actor):
         else:
             self._reply(_answer(Kind.APPEND_REPLY, message, merged.last))
         await self._stay_leader(known)
-        record = known.record
-        if not record.snapshot or record.size > SNAPSHOT_BYTES or record.last - record.snapshot > SNAPSHOT_ENTRIES:
+        if _wants_snapshot(known.record, self._replica.store.size):
             self._raft.tell(WantSnapshot(EXTERNAL))
+
+    async def _append_watched(self, known: _Known, merged: external.Merged) -> bool:
+        """As :meth:`_append`; failures that persist become a problem of this host."""
+        try:
+            is_written = await self._append(known, merged)
+        except EtcdError as error:
+            self._health.failed("entries", error)
+            raise
+        self._health.clear("entries")
+        return is_written
 
     async def _append(self, known: _Known, merged: external.Merged) -> bool:
         """Write entries; false if another host has changed the record meanwhile."""
@@ -334,14 +435,18 @@ class EtcdVoter(Actor):
     async def _keep(self, message: SnapshotChunk) -> int:
         """Keep a piece of the leader's snapshot; with the last one it replaces the log before it."""
         if not message.offset:
+            if not await self._begin_snapshot(message):
+                return IN_USE
             self._pieces = 0
         key = self._keys.snapshot(message.index, self._pieces)
         await self._write((), ((key, message.data, 0),))
         self._pieces += 1
         if not message.last:
             return message.offset + len(message.data)
-        first = await self._read(EtcdRange(self._keys.snapshot(message.index, 0)))
-        term = snapshot.head("the snapshot in etcd", first[0][0].value).term
+        [first] = await self._read(EtcdRange(self._keys.snapshot(message.index, 0)))
+        if not first:
+            raise EtcdError("etcd has lost the beginning of the snapshot")
+        term = snapshot.head("the snapshot in etcd", first[0].value).term
         while True:
             known = await self._look()
             if message.term < known.record.term:
@@ -357,10 +462,33 @@ class EtcdVoter(Actor):
         await self._forget(message.index)
         return IN_USE
 
+    async def _begin_snapshot(self, message: SnapshotChunk) -> bool:
+        """Remove the pieces of snapshots that were never completed; false if this one is not needed."""
+        known = await self._look()
+        if message.term < known.record.term:
+            raise EtcdError("another host leads")
+        if message.index <= known.record.snapshot:
+            return False
+        incomplete = (self._keys.snapshot(known.record.snapshot + 1), self._keys.snapshot(message.index))
+        await self._write(((self._keys.record, known.revision),), (), (incomplete,))
+        return True
+
+    async def _batch_at(self, index: int) -> int:
+        """The index at which the batch with an entry begins; 0 if there is none.
+
+        etcd reads a whole range in order to sort it, so the search begins with a short one.
+        """
+        reach = 1
+        while True:
+            start = max(index + 1 - reach, 0)
+            [found] = await self._read(EtcdRange(self._keys.log(start), self._keys.log(index + 1), 1, backwards=True))
+            if found or not start:
+                return _index_of(found[0].key) if found else 0
+            reach *= 4
+
     async def _forget(self, index: int) -> None:
         """Remove what a snapshot replaces: older snapshots, and entries up to its index."""
-        [found] = await self._read(EtcdRange(self._keys.log(0), self._keys.log(index + 2), 1, backwards=True))
-        first = _index_of(found[0].key) if found else 0
+        first = await self._batch_at(index + 1)
         names = ((self._keys.snapshot, index), (self._keys.log, first), (self._keys.more, first))
         await self._write((), (), tuple((name(0), name(end)) for name, end in names))
 
@@ -368,9 +496,8 @@ class EtcdVoter(Actor):
 
     async def _bring_up_to_date(self, record: Record) -> None:
         """Give this host's peer what it lacks, so that it can win the vote."""
-        view: Replica = self._raft.view
-        raft = view.raft
-        if raft.config.voters != {EXTERNAL} or raft.config.outgoing:
+        raft = self._replica.raft
+        if not _votes_alone(raft):
             return  # others vote as well: entries here need not be committed
         term, at = max(record.term, raft.term), min(raft.log.last_index, record.last)
         while at > max(record.snapshot, raft.log.snapshot_index) and raft.log.term(at) != record.term_at(at):
@@ -406,11 +533,10 @@ class EtcdVoter(Actor):
 
     async def _entries_after(self, index: int, record: Record) -> list[Entry]:
         """Some entries that follow ``index``; none if the log has changed since ``record``."""
-        [found] = await self._read(EtcdRange(self._keys.log(0), self._keys.log(index + 2), 1, backwards=True))
-        if not found:
+        first = await self._batch_at(index + 1)
+        if not first:
             return []
-        first = _index_of(found[0].key)
-        [batches] = await self._read(EtcdRange(found[0].key, self._keys.log(record.last + 1), BATCHES_AT_ONCE))
+        [batches] = await self._read(EtcdRange(self._keys.log(first), self._keys.log(record.last + 1), BATCHES_AT_ONCE))
         entries: list[Entry] = []
         for batch in batches:
             data = batch.value[2:]
@@ -420,6 +546,17 @@ class EtcdVoter(Actor):
             del entries[_index_of(batch.key) - first :]  # it replaces what follows
             entries += [(term, kind, content) for term, kind, content in decode(data)]
         return entries[index + 1 - first :]
+
+
+def _votes_alone(raft: Raft) -> bool:
+    """Whether etcd is the only voter, and has therefore confirmed every committed entry."""
+    return raft.config.voters == {EXTERNAL} and not raft.config.outgoing
+
+
+def _wants_snapshot(record: Record, store_bytes: int) -> bool:
+    """Whether a snapshot is due.  It replaces a log of at least its own size, so it at most doubles what is written."""
+    is_long = record.size > SNAPSHOT_BYTES or record.last - record.snapshot > SNAPSHOT_ENTRIES
+    return not record.snapshot or (is_long and record.log_bytes >= store_bytes)
 
 
 def _index_of(key: bytes) -> int:

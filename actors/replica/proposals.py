@@ -19,6 +19,7 @@ from kernel.mailbox import Promise
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, TIMED_OUT, TOO_LARGE, Forward, Propose, ReplicaError
 from .state import Replica, Runtime
+from .timeouts import timed_out
 
 #: Begins each command's log entry: the log time in milliseconds.
 STAMP: Final = struct.Struct("<Q")
@@ -264,14 +265,14 @@ class Proposals:
     def fail_overdue(self, now: float) -> None:
         """Fail commands that have timed out, with the most specific reason."""
         overdue = [(seq, pending) for seq, pending in self._pending.items() if pending.deadline <= now]
-        disk_full = self._replica.disk_full
+        disk_full, problems = self._replica.disk_full, self._runtime.system.problems
         for seq, pending in overdue:
             if pending.sent_term and disk_full:
                 error = ReplicaError(NO_SPACE, f"{disk_full}; it may still happen")
             elif pending.sent_term:
-                error = ReplicaError(TIMED_OUT, "no answer from a quorum in time; it may still happen")
+                error = timed_out(TIMED_OUT, "no answer from a quorum in time; it may still happen", problems)
             else:
-                error = ReplicaError(NO_LEADER, "no leader in time; nothing was changed")
+                error = timed_out(NO_LEADER, "no leader in time; nothing was changed", problems)
             self._fail(seq, error)
         if overdue:
             self._unsent = deque(seq for seq in self._unsent if seq in self._pending)

@@ -17,6 +17,7 @@ from kernel.task import Wait
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, Query, ReadIndex, ReplicaError
 from .state import Replica, Runtime
+from .timeouts import timed_out
 
 #: Seconds that the leader has to name a read point, and until it is asked again after an error.
 ASK_S, AGAIN_S = 1.0, 0.02
@@ -178,7 +179,7 @@ class Reads:
             elif read in behind:
                 error = ReplicaError(NO_LEADER, "this copy of the store is out of date and did not catch up in time")
             else:
-                error = ReplicaError(NO_LEADER, "no quorum confirmed the read in time")
+                error = timed_out(NO_LEADER, "no quorum confirmed the read in time", self._runtime.system.problems)
             self._reads.pop(read).fail(error)
         self._waiting = [read for read in self._waiting if read in self._reads]
         self._asked = [read for read in self._asked if read in self._reads]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import json
 
-from brain.external import Record, grants, merge
+from brain.external import HostLog, Record, grants, has_lost, is_ahead, merge
 from brain.messages import Kind, Message
 from brain.protocol import EXTERNAL, Config
 from brain.raftlog import Entry, EntryKind
@@ -80,6 +80,28 @@ def test_a_leader_that_is_alive_is_deposed_only_on_purpose() -> None:
         assert not grants(record, "b", request(kind, 2, 1, 1))
         assert grants(record, "a", request(kind, 2, 1, 1))
         assert grants(record, "b", request(kind, 2, 1, 1, context=1))
+
+
+def test_only_a_commit_or_a_term_that_the_store_lacks_proves_a_loss() -> None:
+    record = log(1, 2).in_term(2)
+    assert not has_lost(record, [HostLog(term=3, end=(2, 9), commit=2, is_current=True)])
+    assert has_lost(record, [HostLog(term=2, end=(2, 3), commit=3, is_current=True)])
+    assert has_lost(record, [HostLog(term=3, end=(3, 2), commit=0, is_current=False)])
+
+
+def test_the_log_is_incomplete_until_it_has_an_entry_of_a_leader_elected_after_the_loss() -> None:
+    record = log(1).after_loss(4)
+    partly, fully = merge(record, append(1, 1, 4)), merge(record, append(1, 1, 4, 6))
+    assert partly is not None and fully is not None
+    assert record.term == 5 and record.is_incomplete and partly.record.is_incomplete
+    assert not fully.record.is_incomplete
+
+
+def test_a_host_of_the_previous_version_is_ahead_by_its_commit_index() -> None:
+    """It does not say where its log ends."""
+    host = HostLog(term=2, end=(0, 0), commit=7, is_current=True)
+    assert is_ahead(host, request(Kind.VOTE, 3, 6, 2))
+    assert not is_ahead(host, request(Kind.VOTE, 3, 7, 2))
 
 
 def test_hosts_may_lead_where_an_external_store_votes() -> None:

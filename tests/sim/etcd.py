@@ -1,16 +1,26 @@
-"""etcd in the simulator: one store that never fails, and machines that reach it well or badly."""
+"""etcd in the simulator: one store that fails only when a test says so, and machines that reach it well or badly."""
 
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from brain.external import Record
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from kernel.sim import SimMachine, World
+
+
+class Backup(NamedTuple):
+    """What ``etcdctl snapshot save`` keeps."""
+
+    revision: int
+    pairs: dict[bytes, EtcdPair]
+    leases: dict[int, int]  # their seconds
+    held: dict[bytes, int]
 
 
 class EtcdCluster:
@@ -22,6 +32,26 @@ class EtcdCluster:
         self.pairs: dict[bytes, EtcdPair] = {}
         self._leases: dict[int, tuple[int, float]] = {}  # seconds, and when it ends
         self._held: dict[bytes, int] = {}
+        self._last_lease = 0
+        self.down_until = 0.0
+        #: changes with at least so many bytes are refused, whether or not their conditions hold
+        self.request_bytes_max: int | None = None
+        #: bytes of all values that were ever written, by the part of the key after the cluster's prefix
+        self.written: Counter[bytes] = Counter()
+        #: keys in the largest range that had to be sorted
+        self.sorted_keys_max = 0
+
+    def backup(self) -> Backup:
+        """The state of this moment."""
+        leases = {lease: seconds for lease, (seconds, end) in self._leases.items() if end > self.world.now}
+        self._expire()
+        return Backup(self.revision, dict(self.pairs), leases, dict(self._held))
+
+    def restore(self, backup: Backup, outage_s: float) -> None:
+        """Go back to a backup, and answer again after an outage; its leases begin anew."""
+        self.down_until = self.world.now + outage_s
+        self.revision, self.pairs, self._held = backup.revision, dict(backup.pairs), dict(backup.held)
+        self._leases = {lease: (seconds, self.down_until + seconds) for lease, seconds in backup.leases.items()}
 
     def read(self, ranges: list[EtcdRange]) -> list[list[EtcdPair]]:
         """As :class:`kernel.ports.Etcd` says."""
@@ -32,16 +62,21 @@ class EtcdCluster:
         if wanted.end is None:
             return [self.pairs[wanted.key]] if wanted.key in self.pairs else []
         keys = sorted(key for key in self.pairs if wanted.key <= key < wanted.end)
-        keys = keys[::-1] if wanted.backwards else keys
+        if wanted.backwards:
+            keys.reverse()
+            self.sorted_keys_max = max(self.sorted_keys_max, len(keys))
         return [self.pairs[key] for key in keys[: wanted.limit or None]]
 
     def change(self, change: EtcdChange) -> int:
         """As :class:`kernel.ports.Etcd` says."""
         self._expire()
+        size = sum(len(value) for _, value, _ in change.puts)
+        if self.request_bytes_max is not None and size >= self.request_bytes_max:
+            raise EtcdError("etcd refuses: no room")
         for key, revision in change.unchanged:
             if (self.pairs[key].revision if key in self.pairs else 0) != revision:
                 return 0
-        assert sum(len(value) for _, value, _ in change.puts) < 1_500_000, "etcd takes no larger request"
+        assert size < 1_500_000, "etcd takes no larger request"
         for start, end in change.deletes:
             assert not any(start <= key < end for key, _, _ in change.puts), "etcd refuses to write a key twice"
             for key in [key for key in self.pairs if start <= key < end]:
@@ -50,6 +85,7 @@ class EtcdCluster:
         self._check_log(change)
         for key, value, lease in change.puts:
             self.pairs[key] = EtcdPair(key, value, self.revision)
+            self.written[key.split(b"/")[3]] += len(value)
             self._held.pop(key, None)
             if lease:
                 if lease not in self._leases:
@@ -69,14 +105,14 @@ class EtcdCluster:
                 ]
                 assert not left, f"the log ends at {last}, and there is {left}"
 
-    def holds(self, index: int, term: int) -> bool:
+    def holds(self, index: int, term: int, cluster: str = "sim") -> bool:
         """Whether the log that is kept here has an entry."""
-        record = msgspec.json.decode(self.pairs[b"/argosy/sim/voter"].value, type=Record)
+        record = msgspec.json.decode(self.pairs[f"/argosy/{cluster}/voter".encode()].value, type=Record)
         return index <= record.snapshot or record.matches(index, term)
 
     def grant(self, seconds: int) -> int:
         """As :class:`kernel.ports.Etcd` says."""
-        lease = len(self._leases) + 1
+        lease = self._last_lease = self._last_lease + 1
         self._leases[lease] = seconds, self.world.now + seconds
         return lease
 
@@ -114,7 +150,7 @@ class SimEtcd(Etcd):
             return not world.healed and rng.random() < self._loss
 
         def arrive() -> None:
-            if lost():
+            if world.now < self._cluster.down_until or lost():
                 self._machine.later(1.0, lambda: done(None, EtcdError("no answer")))
                 return
             try:
