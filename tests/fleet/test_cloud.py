@@ -12,7 +12,7 @@ from fleet.cloud import labels
 def test_what_cloud_init_knows_becomes_labels() -> None:
     """Documents of EC2, of OpenStack, and of a machine that is in no cloud."""
     v1 = {"cloud_name": "aws", "region": "eu-west-1", "availability_zone": "eu-west-1b", "distro": "debian"}
-    ec2 = {"v1": v1, "ds": {"meta_data": {"instance-type": "t3.small", "ami-id": "ami-1"}, "_doc": ""}}
+    ec2 = {"v1": v1, "ds": {"meta-data": {"instance-type": "t3.small", "ami-id": "ami-1"}, "_doc": ""}}
     expected = {"provider": "aws", "region": "eu-west-1", "zone": "eu-west-1b", "instance-type": "t3.small"}
     assert labels(json.dumps(ec2).encode()) == expected
     v1 = {"cloud_name": "openstack", "region": None, "availability_zone": "nova"}
@@ -23,6 +23,21 @@ def test_what_cloud_init_knows_becomes_labels() -> None:
         "instance-type": "m1.small",
     }
     assert labels(b'{"v1": {"cloud_name": "unknown", "region": null}, "ds": {"ec2_metadata": null}}') == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        pytest.param({"meta_data": {"imds": {"compute": {"vmSize": "Standard_B2s"}}}}, "Standard_B2s", id="Azure"),
+        pytest.param({"shape": "VM.Standard2.1", "metadata": {}}, "VM.Standard2.1", id="Oracle"),
+        pytest.param({"meta_data": {"instance-type": "small"}}, "small", id="NoCloud"),
+        pytest.param({"meta-data": "instance-id: box\n"}, None, id="LXD, whose metadata is text"),
+        pytest.param({"meta_data": {"instance-type": 4}}, None, id="a number"),
+    ],
+)
+def test_each_cloud_has_its_own_place_for_the_instance_type(source: dict[str, object], expected: str | None) -> None:
+    found = labels(json.dumps({"v1": {"cloud_name": "some"}, "ds": source}).encode())
+    assert (found["provider"], found.get("instance-type")) == ("some", expected)
 
 
 def test_another_document_is_refused() -> None:
