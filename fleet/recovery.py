@@ -48,6 +48,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     unknown_main: bool = False  # a forking service runs, and its main process could not be found
     exited: bool = False  # it did its work and counts as active (RemainAfterExit=)
     stopping: Stopping | None = None
+    must_restart: bool = False  # it is stopped for a restart on request
     #: result, exit and time of a service that ended by itself and stays so
     finished: str = ""
     exit: tuple[int, int] | None = None
@@ -85,6 +86,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
             stopping=None,
             unknown_main=False,
             exited=False,
+            must_restart=False,
         )
 
     def entered(self, sub: Sub) -> float:
@@ -102,7 +104,8 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
         """The notes after a change of the service; ``since``: when it entered its sub-state, in seconds since 1970."""
         if not self.invocation:
             return self
-        notes, stopping = replace(self, sub=service.sub.value, since=since), self.stopping
+        notes = replace(self, sub=service.sub.value, since=since, must_restart=service.must_restart)
+        stopping = self.stopping
         how = service.last_exit
         ended = (how.code, how.signal) if how is not None else None
         if service.sub is Sub.EXITED:
@@ -147,7 +150,7 @@ def is_start(step: str) -> bool:
 def recover(service: Service, notes: Notes, found: Found) -> list[Action]:
     """Bring a new service to where the run is; returns the actions to take, in order."""
     spec, main_end = service.spec, found.ends.get("main")
-    service.restarts = notes.restarts
+    service.restarts, service.must_restart = notes.restarts, notes.must_restart
     service.status = found.said.get("STATUS", "")
     if notes.finished:
         return service.settled(notes.finished, _exit(notes.exit))

@@ -62,10 +62,10 @@ class Service:
     last_exit: Exit | None = None
     restarts: int = 0
     wanted: bool = False
+    must_restart: bool = False  # after this run, whatever Restart= says
     _step: int = 0
     _reloads_itself: bool = False
     _restarting: bool = False
-    _must_restart: bool = False  # whatever Restart= says
     _stops_itself: bool = False
     _left: bool = False  # whether other processes were left when the last one ended
     _starts: list[float] = field(default_factory=list)
@@ -169,7 +169,7 @@ class Service:
             return [Arm(0.0)]
         if self.is_idle or self.sub in (Sub.CONDITION, Sub.START_PRE):
             return []  # ExecStart= is still to come
-        self._must_restart = self._restarting = True
+        self.must_restart = self._restarting = True
         return self.end()
 
     def reload(self) -> list[Action]:
@@ -367,7 +367,7 @@ class Service:
             self._starts.append(now)
         self.result, self.last_exit, self.status = "success", None, ""
         self.main_known = True
-        self._restarting = self._must_restart = self._stops_itself = False
+        self._restarting = self.must_restart = self._stops_itself = False
         self.watchdog_sec = spec.watchdog_sec
         return [Disarm("watchdog"), Disarm("runtime"), *self._steps(Sub.CONDITION)]
 
@@ -529,7 +529,7 @@ class Service:
         return Sub.DEAD if self.result in ("success", "exec-condition") else Sub.FAILED
 
     def _finish(self) -> list[Action]:
-        if self._must_restart and self.wanted:
+        if self.must_restart and self.wanted:
             self._move(Sub.AUTO_RESTART)
             return [Arm(0.0), Changed()]
         if self._should_restart():

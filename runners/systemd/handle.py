@@ -175,7 +175,7 @@ class SystemdHandle(Handle):
 
     def _deliver(self, event: Event) -> None:
         part = self._kept.parts.get(self._unit)
-        if isinstance(event, (StartAsked, StopAsked)) and part is not None and part.up:
+        if isinstance(event, (StartAsked, StopAsked)) and self._manual.is_stopping and part is not None:
             self._signalled = part.pid
         if not self._closed:
             self._on_event(event)

@@ -74,6 +74,7 @@ class Machine:
         self.starting = asyncio.Semaphore(_STARTS_MAX)
         self._is_fenced = asyncio.Event()  # the fence works
         self._tasks = [systemd.loop.create_task(work) for work in (self._keep_fence(), self._receive())]
+        systemd.watch_jobs(places.FENCE, self._restore_fence)
 
     def close(self) -> None:
         """Disconnect from systemd; the fence stays."""
@@ -95,6 +96,13 @@ class Machine:
     async def await_fence(self) -> None:
         """Wait until there is something that would end fenced units: none may start before."""
         await self._is_fenced.wait()
+
+    def _restore_fence(self) -> None:
+        """Somebody stops or restarts the fence, which exclusive units cannot do without."""
+        if self._is_fenced.is_set():
+            self._is_fenced.clear()
+            self._tasks = [task for task in self._tasks if not task.done()]
+            self._tasks.append(self.systemd.loop.create_task(self._keep_fence()))
 
     async def _keep_fence(self) -> None:
         """Let systemd run the process that ends fenced units: it works when this one is frozen or dead."""

@@ -30,6 +30,8 @@ class ManualJobs:
     def __init__(self, systemd: Systemd, unit: str, on_event: Callable[[Event], None]) -> None:
         #: a job waits at the gate, or did when the last host process ended; stopping the service would cancel it
         self.is_start_asked = False
+        #: for the last request, systemd sends KillSignal= to the main process itself
+        self.is_stopping = False
         self._systemd = systemd
         self._unit = unit
         self._gate = places.gate_of(unit)
@@ -126,6 +128,7 @@ class ManualJobs:
             return None
         is_restart = service.job in _RESTARTS
         is_waiting = gate.job == "start" or gate.active in ("activating", "active")
+        self.is_stopping = is_restart or service.job == "stop"
         if service.job == "stop":
             return StopAsked()
         if not is_restart and not is_waiting:

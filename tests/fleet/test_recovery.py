@@ -115,3 +115,12 @@ def test_the_time_of_a_state_is_found_in_notes_of_an_earlier_version(
     kept: dict[str, Any], sub: Sub, since: float
 ) -> None:
     assert Notes.load(FORMER | kept).entered(sub) == since
+
+
+def test_a_restart_on_request_is_continued_and_is_no_completion() -> None:
+    old = Service(unitfile.load("u.service", "[Service]\nExecStart=/bin/a")[0])
+    old.start(0.0)
+    old.restart()
+    new = Service(old.spec)
+    recover(new, Notes.load(Notes(invocation="i").followed(old, 1.0).dump()), found())
+    assert new.sub is Sub.AUTO_RESTART

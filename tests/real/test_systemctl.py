@@ -197,6 +197,14 @@ def test_a_restart_together_with_the_host_process_is_completed_by_the_next_one(m
     assert machine.ask("unit.history", unit="bystander") == history
 
 
+@pytest.mark.parametrize("verb", ["restart", "stop"])
+def test_the_fence_comes_back(machine: Cluster, verb: str) -> None:
+    """Without it, exclusive units would outlive the lease."""
+    old = wait_until("the fence to run", lambda: main_pid("argosy-fence"))
+    systemctl(verb, "argosy-fence")
+    wait_until("another fence to run", lambda: main_pid("argosy-fence") not in (0, old))
+
+
 def test_an_exclusive_unit_does_not_start_without_the_lease(machine: Cluster) -> None:
     """The fence stops it with its own signal."""
     script = "trap 'echo asked; exit' USR1; echo up; sleep 1000 & wait"
