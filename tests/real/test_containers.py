@@ -685,7 +685,10 @@ def test_the_guard_needs_no_engine(host: Host, tmp_path: Path, engine: EngineHer
     assert unit.await_(Ended).fenced is True
 
 
-@pytest.mark.parametrize(("key", "of_image"), [("StopSignal=USR1", "SIGHUP"), ("StopSignal=", "usr1")])
+@pytest.mark.parametrize(
+    ("key", "of_image"),
+    [("StopSignal=", "usr1"), pytest.param("StopSignal=USR1", "SIGHUP", marks=pytest.mark.thorough)],
+)
 def test_the_guard_sends_the_stop_signal_of_the_unit_or_else_of_the_image(
     host: Host, tmp_path: Path, engine: EngineHere, key: str, of_image: str
 ) -> None:

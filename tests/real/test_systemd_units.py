@@ -52,6 +52,16 @@ def test_systemctl_and_journalctl_know_units_by_their_names(machine: Cluster) ->
 
 
 @there
+def test_a_unit_runs_again_after_systemctl_restart(machine: Cluster) -> None:
+    """``test_systemctl.py`` has the other cases."""
+    machine.submit("again.service", SLEEPS)
+    machine.start("again")
+    old = machine.row("again.service")["pid_or_container"]
+    subprocess.run(["systemctl", "restart", "again"], check=True)
+    wait_until("it runs again", lambda: machine.row("again.service")["pid_or_container"] not in (None, old))
+
+
+@there
 def test_systemd_runs_the_units_where_it_can(machine: Cluster) -> None:
     """The cluster's configuration says only ``auto``."""
     assert machine.json("machine", "show", "m1")["supervisor"] == "systemd"
