@@ -38,14 +38,14 @@ def missing() -> str:
 class Network:
     """``names``, each with the address SUBNET.N, N from 1 on, and all of them linked.
 
-    With a subnet of IPv6 the address is SUBNET::N, and no machine has an IPv4 address, not even on loopback.
+    With a subnet of IPv6, like ``fd77::``, N follows its colons, and no machine has an IPv4 address, not even on loopback.
     """
 
     def __init__(self, names: list[str], subnet: str = "10.77.0") -> None:
         self._tag = secrets.token_hex(2)
         self._hub = self.space(HUB)
         self.is_ipv6 = ":" in subnet
-        prefix = f"{subnet}::" if self.is_ipv6 else f"{subnet}."
+        prefix = subnet if self.is_ipv6 else f"{subnet}."
         self.addresses = {name: f"{prefix}{number}" for number, name in enumerate(names, 1)}
 
     def space(self, name: str) -> str:
