@@ -5,19 +5,14 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from datetime import datetime
-from functools import partial
 
 import click
-
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
 
 from . import show
 from .log_reader import Line, LogReader
 from .options import as_json_option, pass_session
-from .session import USAGE, Session, die, warn
+from .session import USAGE, Session, die
 from .unit_arguments import resolve
 
 #: Seconds between looks for new lines of a log, and for new machines of a unit.
@@ -50,7 +45,7 @@ def unit_logs(
     A template's name stands for all its instances.  With --json, each line is an object that names the
     invocation that wrote it.  What cannot be shown is named on standard error.
     """
-    reader = LogReader(partial(session.ask, "unit.logs"), warn, [one.name for one in resolve(names)], machine)
+    reader = LogReader(session, [one.name for one in resolve(names)], machine)
     found = reader.everything(_moment(since)) if everything or since else reader.last(lines)
     if as_json and not following:
         _print(_array(found))
@@ -59,8 +54,7 @@ def unit_logs(
     looked = time.monotonic()
     while following:
         if is_due := time.monotonic() - looked > LOOK_S:
-            with suppress(RemoteError, ClientTimeout, UnreachableError):  # also a unit that was destroyed is followed
-                reader.look_for_moves(partial(session.try_ask, "unit.logs"))
+            reader.look_for_moves()
             looked = time.monotonic()
         if not _print(_row(line, as_json, reader.has_several) for line in reader.news(retry=is_due)):
             time.sleep(FOLLOW_S)

@@ -6,11 +6,16 @@ Hosts of version 0.2.0 give no notices, do not search for earlier machines, and 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
 import msgspec
+
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from .session import Session, warn
 
 #: The position before the first line of every log.
 START = "0:0"
@@ -20,10 +25,7 @@ _EMPTY_FILE = ":0"
 TRIES = 3
 #: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
 #: give, then fewer if they do not fit into one answer.
-LAST_LINES = (100_000, 20_000, 200)
-
-#: Carries out ``unit.logs`` with keyword arguments.
-Ask = Callable[..., object]
+LAST_LINES = (100_000, 20_000, 2000, 200)
 
 
 class Line(NamedTuple):
@@ -59,13 +61,13 @@ class _Answer(msgspec.Struct):
 
 
 class LogReader:
-    """The logs of ``units``, on one ``machine`` or on all; ``warn`` is told what is missing.
+    """The logs of ``units``, on one ``machine`` or on all; what is missing is named on standard error.
 
     :meth:`last` or :meth:`everything` comes first; :meth:`news` continues where they ended.
     """
 
-    def __init__(self, ask: Ask, warn: Callable[[str], None], units: list[str], machine: str) -> None:
-        self._ask_host, self._warn = ask, warn
+    def __init__(self, session: Session, units: list[str], machine: str) -> None:
+        self._session = session
         self._named: dict[str, object] = {"units": units, "machine": machine}
         self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
         self._failing: set[str] = set()
@@ -87,7 +89,7 @@ class LogReader:
         self._since = since
         answer = self._begin(lines=1, earlier=True)
         if answer.time is None and not self._named["machine"]:
-            self._warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
+            warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
         return _merged(self._whole(end) for end in answer.streams)
 
     def news(self, retry: bool) -> Iterator[Line]:
@@ -104,21 +106,28 @@ class LogReader:
             self._positions[page.source] = page.position
         return _merged(found)
 
-    def look_for_moves(self, ask: Ask) -> None:
+    def look_for_moves(self) -> None:
         """Let :meth:`news` include machines and instances that have come since the beginning."""
-        for page in msgspec.convert(ask(**self._named, lines=0, notices=True), _Answer).streams:
+        answer = self._try(**self._named, lines=0)
+        for page in answer.streams if answer is not None else ():  # also a unit that was destroyed is followed
             if page.source not in self._positions and not page.error:
                 self._positions[page.source] = START if page.position else ""
                 self._joined.add(page.source)
                 self.has_several |= len({source.rpartition("@")[0] for source in self._positions}) > 1
 
     def _ask(self, **arguments: object) -> _Answer:
-        return msgspec.convert(self._ask_host(**arguments, notices=True), _Answer)
+        return msgspec.convert(self._session.ask("unit.logs", None, **arguments, notices=True), _Answer)
+
+    def _try(self, **arguments: object) -> _Answer | None:
+        try:
+            return msgspec.convert(self._session.try_ask("unit.logs", None, **arguments, notices=True), _Answer)
+        except (RemoteError, ClientTimeout, UnreachableError):
+            return None
 
     def _begin(self, **arguments: object) -> _Answer:
         answer = self._ask(**self._named, **arguments)
         for notice in answer.notices:
-            self._warn(notice)
+            warn(notice)
         self._began = answer.time or 0.0
         self._positions = {page.source: page.position for page in answer.streams}
         self.has_several = len(answer.streams) > 1
@@ -130,7 +139,7 @@ class LogReader:
         sentences = [page.error] if page.error else page.notices
         if page.rows or sentences != self._said.get(page.source):
             for sentence in sentences:
-                self._warn(f"{page.unit} on {page.machine}: {sentence}")
+                warn(f"{page.unit} on {page.machine}: {sentence}")
         self._said[page.source] = sentences
 
     def _whole(self, end: _Page) -> Iterator[Line]:
@@ -165,10 +174,14 @@ class LogReader:
 
     def _last_of(self, source: str) -> _Page:
         """As many of the last lines as a host gives in one answer."""
-        for count in LAST_LINES:
-            (page,) = self._ask(after={source: ""}, lines=count, since=self._since).streams
-            if not page.error or source in self._failing:
+        asked = {"after": {source: ""}, "since": self._since}
+        for count in LAST_LINES[:-1] if source not in self._failing else ():
+            answer = self._try(**asked, lines=count)
+            if answer is not None and not (page := answer.streams[0]).error:
                 break
+        else:
+            count = LAST_LINES[-1]
+            (page,) = self._ask(**asked, lines=count).streams
         if len(page.rows) == count:
             page.notices = [f"the machine has version 0.2.0, and gives only the last {count} lines"]
         return page

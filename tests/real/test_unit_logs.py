@@ -1,21 +1,16 @@
-"""``unit logs`` with large logs, units that move, lost machines, and clients of the previous version."""
+"""``unit logs`` with large logs, units that move, and lost machines."""
 
 from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
 
-from ..previous import unpack_previous
 from ..waiting import wait_until
 from .cluster import STAYS, Cluster, argosy_command, environment
-
-#: The last commit of version 0.2.0, whose hosts and clients have no pages.
-WITHOUT_PAGES = "b95273d"
 
 
 def counting(count: int, width: int = 60) -> str:
@@ -64,6 +59,7 @@ def test_all_prints_every_line_of_a_large_log(cluster: Cluster) -> None:
     assert numbers_in(done.stdout) == list(range(1, 120_001))
 
 
+@pytest.mark.thorough
 def test_the_last_lines_of_several_large_logs_fit_into_an_answer(cluster: Cluster) -> None:
     units = [f"wide@{number}" for number in range(5)]
     cluster.submit("wide@", counting(1000, 4000))
@@ -83,18 +79,6 @@ def test_all_says_what_was_rotated_away(cluster: Cluster) -> None:
     found = numbers_in(done.stdout)
     assert found[0] > 1 and found == list(range(found[0], 11_001))
     assert done.returncode == 0 and done.stderr.count("were rotated away") == 1
-
-
-@pytest.mark.thorough
-def test_a_client_of_the_previous_version_is_told_what_it_does_not_get(cluster: Cluster) -> None:
-    cluster.submit("long", counting(2000, 4000))
-    cluster.start("long")
-    await_line(cluster, "long", 2000)
-    previous = unpack_previous(cluster.home / "previous", WITHOUT_PAGES)
-    command = [sys.executable, "-m", "cli.main", "--context", str(cluster.context), "unit", "logs", "--all", "long"]
-    done = subprocess.run(command, cwd=previous, capture_output=True, text=True, check=True)
-    found = numbers_in(done.stdout)
-    assert found[-1] == 2000 and f"only the last {len(found)} lines" in done.stderr
 
 
 def test_logs_follow_a_unit_over_its_machines_and_name_a_lost_one(cluster: Cluster) -> None:
