@@ -177,7 +177,7 @@ MACHINE_COLUMNS: Columns = [
     ("SLOT", "slot"),
     ("SYSTEM", short("system")),
     ("METADATA", "metadata"),
-    ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ())})),
+    ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ["unknown"])})),
 ]
 ROLLOUT_COLUMNS: Columns = [
     ("UNIT", "unit"),
@@ -196,7 +196,7 @@ def problems(found: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
-    """The same for the rows of ``machine list``; those of an older host have none."""
+    """The same for the rows of ``machine list``; an older host leaves them out."""
     return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
 
 
