@@ -6,6 +6,7 @@ Nothing here takes a lock in the repository, so that the lock of a backup whose 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -41,13 +42,16 @@ class _Stats(msgspec.Struct):
 
 def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
     """The backups in a repository, the newest last; ``create``: initialize it if it does not exist."""
+    refusal = None
+    if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
+        try:
+            _run(repository, ["init"], OPEN_S)
+        except VolumeError as error:
+            refusal = None if re.search("already (exists|initialized)", str(error)) else error
     try:
         listed = _run(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
     except VolumeError as error:
-        if not create or "Is there a repository at" not in str(error):
-            raise
-        _run(repository, ["init"], OPEN_S)
-        return []
+        raise refusal or error from None
     found = [
         Snapshot(one.id, one.hostname, one.time.timestamp(), _root(one.tags or []))
         for one in msgspec.json.decode(listed, type=list[_Snapshot] | None) or []
