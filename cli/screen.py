@@ -60,3 +60,13 @@ def transfer(what: str, total: int) -> Iterator[Callable[[int], None]]:
     with Progress(*columns, console=console, transient=True) as bar:
         task = bar.add_task(what, total=total)
         yield lambda size: bar.advance(task, size)
+
+
+@contextmanager
+def phases() -> Iterator[Callable[[str, int, int], None]]:
+    """A progress bar on standard error, which is given what happens, the bytes done, and all bytes (0: unknown)."""
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn())
+    errors = _Console(file=terminal_of(sys.stderr) or sys.stderr, highlight=False, emoji=False)
+    with Progress(*columns, console=errors, transient=True) as bar:
+        task = bar.add_task("", total=None)
+        yield lambda what, done, total: bar.update(task, description=what, completed=done, total=total or None)

@@ -100,16 +100,7 @@ def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
 
         yield say
         return
-    from rich.console import Console
-    from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
+    from .screen import phases
 
-    columns = (TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn())
-    with Progress(*columns, console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task(volume, total=None)
-
-        def draw(row: OperationRow) -> None:
-            bar.update(
-                task, description=f"{volume}: {_doing(row)}", completed=row.done_bytes, total=row.total_bytes or None
-            )
-
-        yield draw
+    with phases() as draw:
+        yield lambda row: draw(f"{volume}: {_doing(row)}", row.done_bytes, row.total_bytes)

@@ -107,6 +107,8 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
         return _complete(operation, facts)
     order = _ORDER[operation.kind]
     following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now)
+    if operation.phase is COPYING:
+        following = replace(following, done_bytes=operation.total_bytes)
     if following.phase is not STOPPING:
         return Update(following)
     return Update(

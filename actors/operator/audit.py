@@ -47,10 +47,12 @@ _ABOUT = (
     "registry",
     "role",
     "set",
+    "snapshot",
     "to",
     "unit",
     "units",
     "version",
+    "volume",
 )
 
 

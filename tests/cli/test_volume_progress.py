@@ -1,0 +1,61 @@
+"""What the command line shows of a move or restore, and how it ends."""
+
+from __future__ import annotations
+
+import pytest
+from click.testing import CliRunner
+
+from cli.session import Session
+from cli.volume_commands import volume
+from transport.client import UnreachableError
+
+from .test_terminal import run
+
+ROW = {"id": "1", "volume": "pgdata", "machine": "m2"}
+COPYING = {**ROW, "phase": "copying", "activity": "copying", "summary": "move to m2: copying", "total_bytes": 2_000_000}
+DONE = {**ROW, "phase": "done", "volumes": ["logs", "pgdata"]}
+
+
+def move(monkeypatch: pytest.MonkeyPatch, *answers: object, timeout: float = 600.0):
+    """The cluster gives these answers, the last one again and again."""
+    left = list(answers)
+
+    def ask(self, verb, timeout=None, **args):
+        answer = left.pop(0) if len(left) > 1 else left[0]
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    monkeypatch.setattr(Session, "try_ask", ask)
+    monkeypatch.setattr("cli.volume_progress.POLL_S", 0.0)
+    return CliRunner().invoke(volume, ["move", "pgdata", "m2"], obj=Session(timeout=timeout))
+
+
+def test_a_pipe_gets_a_line_for_each_phase_although_a_host_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    done = move(monkeypatch, COPYING, UnreachableError("gone"), COPYING, {**DONE, "starting": ["db"]}, DONE)
+    assert (done.exit_code, done.stdout) == (0, "pgdata is on m2\nlogs is on m2\n")
+    assert done.stderr == "pgdata: copying\npgdata: starting the units\n"
+
+
+def test_a_terminal_gets_a_bar() -> None:
+    said = run(["volume", "move", "pgdata", "m2"], True, {"volume.start-move": COPYING, "volume.operation": DONE})
+    assert "pgdata: copying" in said and "0.0/2.0 MB" in said and "\\x1b" not in said
+
+
+def test_a_timeout_says_that_the_cluster_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    done = move(monkeypatch, COPYING, timeout=0.01)
+    assert done.exit_code == 4 and "the cluster goes on" in done.stderr and "volume cancel pgdata" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("end", "said"),
+    [
+        ({**ROW, "phase": "failed", "summary": "move to m2 failed: m2 was lost"}, "m2 was lost; the data is unchanged"),
+        ({**DONE, "failing": ["db.service: failed"]}, "not running: db.service: failed"),
+    ],
+)
+def test_a_failure_of_the_move_or_of_a_unit_is_no_success(
+    monkeypatch: pytest.MonkeyPatch, end: dict, said: str
+) -> None:
+    done = move(monkeypatch, COPYING, end)
+    assert done.exit_code == 1 and said in done.stderr
