@@ -168,6 +168,7 @@ def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
     wait_for_rows(data, 2)
     assert os.listdir(data) == ["rows"] and shop.folders("h2") == ["shop"]
     assert len(shop.json("volume", "backups", VOLUME)) == 2
+    assert f"volume.restore snapshot {first['snapshot']}; volume {VOLUME}: done" in shop.ok("access", "log")
 
 
 def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:

@@ -154,7 +154,6 @@ def test_an_operation_needs_no_client(kind: str) -> None:
         KINDS[kind][0](here)
         assert check_outcome(here, kind).phase == "done"
         assert len(here.starts) == 1
-        assert f"volume {VOLUME}" in here.fleet.do("access.log")[-1]["about"]
 
 
 def cases() -> Iterator[object]:
