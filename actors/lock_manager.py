@@ -16,13 +16,14 @@ from msgspec.structs import replace
 
 from brain import locks
 from brain.store import Item, Store
-from fleet.records import LOCKS, key_of, name_in
+from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from kernel.ports import Ports
 from metrics.sample import Sample
 
 from .replica.messages import NO_LEADER, TIMED_OUT, LeaderChanged, Query, Range, ReplicaError, ReplicaStatus, Status
+from .replica.state import Replica
 from .store_client import StoreClient
 
 logger = logging.getLogger("argosy.locks")
@@ -225,13 +226,26 @@ class LockManager(StoreClient):
     async def _decide(self, group: str, verb: str, arguments: dict[str, Any]) -> dict[str, Any]:
         """Run the store's ``lock`` command; raises its error if it is refused."""
         locks.check_group(group)
-        voters = await self._voters()
+        voters = await self._voters(arguments.get("machine", ""))
         return dict(await self.change(["lock", group, verb, {**arguments, "voters": voters}]))
 
-    async def _voters(self) -> list[str]:
-        """Names of the voters, of which a majority must stay up."""
+    async def _voters(self, subject: str = "") -> list[str]:
+        """Names of the voters, of which a majority must stay up; ``subject``: the machine that a command is about.
+
+        One that cannot write gets a name that no live machine has, so the store of every version counts it as down.
+        """
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 6.0)
-        return sorted(map(status.name_of, status.voters)) if not status.external else []
+        names = {voter: status.name_of(voter) for voter in status.voters} if not status.external else {}
+        return sorted(
+            f"{name} (cannot write)" if name != subject and self._cannot_write(voter) else name
+            for voter, name in names.items()
+        )
+
+    def _cannot_write(self, machine: str) -> bool:
+        """As far as this host has a copy of the store."""
+        replica = self.raft_ref.view
+        item = replica.store.live.get(key_of(MACHINES, machine)) if isinstance(replica, Replica) else None
+        return item is not None and MachineRecord.load(item.value).cannot_write
 
     # -- waiting ---------------------------------------------------------------------------------
 

@@ -188,3 +188,16 @@ def test_a_completed_job_is_not_down_but_a_service_that_exited_is(stage: Stage) 
     assert (shown["up"], shown["wanted"], shown["counts"]) == (2, 3, {"active": 2, "completed": 6, "inactive": 1})
     unplaced = [s.value for s in _leader(stage).host.system.metrics() if s.name == "argosy_scheduler_unplaced_units"]
     assert unplaced == [0]
+
+
+def test_no_voter_reboots_while_the_others_could_not_write(stage: Stage) -> None:
+    """The voter with the problem may: the quorum does not count on it."""
+    full, other = _follower(stage), _leader(stage).name
+    full.host.system.problems.report("disk", FULL, cannot_write=True)
+    stage.wait(lambda: _listed(stage) == {full.name: [FULL]})
+    stage.world.run(1)
+    assert f"{full.name} (cannot write)" in stage.refusal("lock.acquire", machine=other)
+    token = stage.fleet.do("lock.acquire", machine=full.name)["token"]
+    stage.fleet.do("lock.release", machine=full.name, token=token)
+    full.host.system.problems.clear("disk")
+    assert stage.fleet.do("lock.acquire", machine=other)["token"]
