@@ -200,4 +200,5 @@ def test_no_voter_reboots_while_the_others_could_not_write(stage: Stage) -> None
     token = stage.fleet.do("lock.acquire", machine=full.name)["token"]
     stage.fleet.do("lock.release", machine=full.name, token=token)
     full.host.system.problems.clear("disk")
+    stage.world.run(1)
     assert stage.fleet.do("lock.acquire", machine=other)["token"]
