@@ -8,6 +8,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
+from time import sleep
 from typing import NamedTuple
 
 import msgspec
@@ -21,8 +22,8 @@ from .session import Session, warn
 START = "0:0"
 #: The position of a host of version 0.2.0 in a file without lines, from which it would start again.
 _EMPTY_FILE = ":0"
-#: How often a page is asked for before its log is given up.
-TRIES = 3
+#: How often a page is asked for before its machine is given up, and the seconds in between: a host may be restarting.
+TRIES, AGAIN_S = 15, 1.0
 #: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
 #: give, then fewer if they do not fit into one answer.
 LAST_LINES = (100_000, 20_000, 2000, 200)
@@ -71,6 +72,7 @@ class LogReader:
         self._named: dict[str, object] = {"units": units, "machine": machine}
         self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
         self._failing: set[str] = set()
+        self._given_up: set[str] = set()  # machines
         self._said: dict[str, list[str]] = {}  # of the last page of each source
         self._began = 0.0  # by the cluster's clock
         self._since = 0.0
@@ -166,10 +168,14 @@ class LogReader:
             position = page.position
 
     def _page_after(self, source: str, position: str) -> _Page:
-        for _ in range(TRIES):
+        machine = source.rpartition("@")[2]
+        for attempt in range(1 if machine in self._given_up else TRIES):
+            sleep(AGAIN_S if attempt else 0)
             (page,) = self._ask(after={source: position}, since=self._since).streams
             if not page.error:
-                break
+                return page
+        self._given_up.add(machine)
+        page.error = f"the rest of the log is missing: {page.error}"
         return page
 
     def _last_of(self, source: str) -> _Page:
