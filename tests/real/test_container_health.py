@@ -155,3 +155,17 @@ def test_the_rollout_of_a_dead_version_fails(cluster: Cluster) -> None:
     assert done.returncode == 1 and "it is not well" in done.stdout, done.stdout + done.stderr
     wait_until("the old version is announced", lambda: is_announced(cluster, "shop"))
     assert LISTENS in cluster.ok("unit", "cat", "shop")
+
+
+@pytest.mark.thorough
+def test_health_and_history_outlive_the_host_process(cluster: Cluster) -> None:
+    """Those of a container, and of a process with a shim."""
+    cluster.submit("process", f"[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\n{STAYS}\n")
+    cluster.start("process")
+    wait_until("it is announced", lambda: is_announced(cluster, "bridge"))
+    before = {unit: cluster.ask("unit.history", unit=unit) for unit in ("process", "bridge")}
+    cluster.await_new_host("m1", cluster.kill_host("m1"))
+    cluster.await_ready()
+    cluster.ok("unit", "restart", "host")  # by then, the new host process has adopted its units
+    wait_until("it is announced", lambda: is_announced(cluster, "bridge"))
+    assert {unit: cluster.ask("unit.history", unit=unit) for unit in before} == before
