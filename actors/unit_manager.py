@@ -557,6 +557,9 @@ class UnitManager(Actor):
         except (OSError, ValueError) as error:
             self._problem = str(error)
             self.in_turn(self._not_run)(action)  # after the other actions
+        else:
+            if service.spec.container is not None and action.step.startswith("start."):
+                self.workload.empty = False  # a stop must wait until the engine has made the container, or has not
 
     def _not_run(self, action: Run) -> None:
         if self._spec is not None and self._spec.container is not None:
