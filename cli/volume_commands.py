@@ -154,8 +154,20 @@ def volume_backups(session: Session, name: str, repository: str | None, machine:
     REPOSITORY is by default the one of the last `argosy volume backup`.
     """
     rows = session.ask("volume.backups", REPOSITORY_S, volume=name, repository=repository, machine=machine)
-    rows = [{"snapshot": row["id"][:8], "id": row["id"], "volume": row["volume"], "time": row["time"]} for row in rows]
-    columns: Columns = [("SNAPSHOT", "snapshot"), ("VOLUME", "volume"), ("TIME", lambda row: _utc(row["time"]))]
+    rows = [
+        {
+            "snapshot": row["id"][:8],
+            "complete": row["is_complete"],
+            **{key: row[key] for key in ("id", "volume", "time")},
+        }
+        for row in rows
+    ]
+    columns: Columns = [
+        ("SNAPSHOT", "snapshot"),
+        ("VOLUME", "volume"),
+        ("TIME", lambda row: _utc(row["time"])),
+        ("COMPLETE", "complete"),
+    ]
     return Answer(rows, Table(rows, columns))
 
 

@@ -19,6 +19,8 @@ _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": 
 KEEP = 30
 #: The tag with the owner and mode of the volume's own directory, which restic does not store.
 ROOT_TAG = "argosy-root="
+#: The tag of a backup that lacks files which could not be read.
+INCOMPLETE_TAG = "argosy-incomplete"
 #: What the name of a staging directory begins with.
 STAGING_PREFIX = ".argosy-staging-"
 #: What takes in a restored volume until it is complete.
@@ -58,7 +60,9 @@ run() {{ for try in $(seq 700); do
 done; [ -z "$said" ] || echo "$said" >&2; return $status; }};
 flock --wait 60 "$(command -v restic)" sh -c "restic cat config --no-lock >/dev/null 2>&1 || restic init" || exit;
 run backup --host "{volume}" --tag "{tag}$(stat -c %u:%g:%a .)" --exclude "$(pwd -P)/{staging}*" . ||
-  {{ [ $status = 3 ] && ! echo "$said" | grep -v "no such file or directory" | grep -q "^error"; }} || exit $status;
+  [ $status = 3 ] || exit $status;
+if echo "$said" | grep -v "no such file or directory" | grep -q "^error"; then
+  run tag --host "{volume}" --add {incomplete} latest; exit 3; fi;
 run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
 
 
@@ -93,16 +97,18 @@ def without_password(text: str) -> str:
 
 
 def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
-    """A volume's latest backup, or the one whose id begins with ``wanted``; raises ``ValueError``."""
+    """A volume's latest complete backup, or the one whose id begins with ``wanted``; raises ``ValueError``."""
     if wanted == "latest":
-        found = [snapshot for snapshot in snapshots if snapshot.volume == volume][-1:]
+        found = [snapshot for snapshot in snapshots if snapshot.volume == volume and snapshot.is_complete][-1:]
     else:
         found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted)]
     if len(found) == 1:
         return found[0]
     if wanted == "latest":
-        others = ", ".join(sorted({snapshot.volume for snapshot in snapshots})[:10])
-        raise ValueError(f"the repository has no backup of {volume}" + (f", only of {others}" if others else ""))
+        others = ", ".join(sorted({snapshot.volume for snapshot in snapshots} - {volume})[:10])
+        raise ValueError(
+            f"the repository has no complete backup of {volume}" + (f", only of {others}" if others else "")
+        )
     problem = "several backups begin with" if found else "the repository has no backup"
     raise ValueError(f"{problem} {wanted}; 'argosy volume backups {volume}' lists them")
 
@@ -146,7 +152,9 @@ class Backup:
 
     def unit(self, keep: int = KEEP) -> str:
         """The file of the service that makes one backup, and deletes those beyond the last ``keep``."""
-        script = _BACK_UP.format(volume=self.volume, tag=ROOT_TAG, staging=STAGING_PREFIX, keep=keep)
+        script = _BACK_UP.format(
+            volume=self.volume, tag=ROOT_TAG, incomplete=INCOMPLETE_TAG, staging=STAGING_PREFIX, keep=keep
+        )
         return self._unit(f"Backup of volume {self.volume}", [_shell(script)])
 
     def timer(self, when: str) -> str:

@@ -77,7 +77,8 @@ class Candidate:
     flapping: bool = False
     #: whether its disk is full or fails
     cannot_write: bool = False
-    #: when its drain stops the units that are left, in seconds since 1970
+    #: when its drain began, and when that stops the units that are left, in seconds since 1970
+    drain_since: float = 0.0
     drain_deadline: float = 0.0
 
     @property
@@ -204,13 +205,25 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     """
     is_here = spec.name.full in state.on.get(machine.id, ())
     if machine.draining and not is_here:
-        if state.now >= machine.drain_deadline or not state.volumes.returns(spec, machine.id, state.now):
+        if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):
             return "it is being drained"
     if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
         return CANNOT_WRITE
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
         return "its engine for containers does not answer"
-    return _rules_refusal(spec, machine, state) or ("" if is_here else room_refusal(spec, machine, state))
+    why = _rules_refusal(spec, machine, state)
+    return why if why or is_here else room_refusal(spec, machine, state) or _expected_refusal(spec, machine, state)
+
+
+def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """A unit must not take the place of one that is stopped while its volume is moved or restored."""
+    expected = state.volumes.expected(machine.id, state.now)
+    if not expected or spec.name.full in expected:
+        return ""
+    here = state.on.get(machine.id, set()).union(expected)
+    later = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
+    why = _neighbours_refusal(spec, machine, later) or room_refusal(spec, machine, later)
+    return why and f"{why} (with the units whose volumes are being moved or restored)"
 
 
 def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

@@ -320,6 +320,7 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     volumes: tuple[str, ...]  # all that no unit may use meanwhile
     copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it
     units: tuple[str, ...]
+    placed: tuple[str, ...] = ()  # those that were on a machine: their room is kept for them
     source: str  # empty if a volume is restored that no machine has
     source_name: str
     target: str
@@ -337,6 +338,7 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     done_bytes: int = 0
     total_bytes: int = 0
     canceled: bool = False
+    awaited: bool = False  # no machine has the volume, and no unit may create it, not even after a failure
     reason: str = ""  # why it failed
     leftovers: tuple[str, ...] = ()  # machines with files that are still to be deleted
     notes: tuple[str, ...] = ()  # what stays behind

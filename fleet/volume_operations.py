@@ -188,7 +188,7 @@ def _complete(operation: VolumeOperation, facts: Facts) -> Update:
                 copies[operation.source, volume] = None
     if operation.kind == "move":
         done = replace(done, leftovers=(operation.source, operation.target))
-    elif operation.source:
+    elif operation.source and not operation.replaces:  # what is overwritten may be shared with the source
         done = replace(done, notes=(f"the old data on {operation.source_name} is not deleted, and no unit uses it",))
     return Update(done, copies)
 

@@ -24,6 +24,7 @@ class Plan:
     volumes: tuple[str, ...]
     copied: tuple[str, ...]
     units: tuple[str, ...]
+    placed: tuple[str, ...]
     private: tuple[str, ...]
 
 
@@ -39,8 +40,9 @@ def move(state: Placements, wanted: Collection[str], volume: str, source: str, t
     if len(group) > VOLUMES_MAX:
         raise BadRequest(f"volumes_max: {VOLUMES_MAX} volumes move together; the units of {volume} tie {len(group)}")
     copied = [one for one in group if not any(contains(other, one) for other in group - {one})]
+    plan = _plan(state, group, copied, users, (source, target))
     _check_target(state, group, [spec for spec in users if spec.name.full in wanted], source, target)
-    return _plan(state, group, copied, users, (source, target))
+    return plan
 
 
 def restore(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
@@ -49,10 +51,11 @@ def restore(state: Placements, wanted: Collection[str], volume: str, source: str
     if source != target:
         group = {one for one in group if contains(volume, one)}
     users = _users(state, group, source)
+    plan = _plan(state, group, [volume], users, (source, target))
     if source != target:
         _check_other_volumes(state, group, users, target)
         _check_target(state, group, [spec for spec in users if spec.name.full in wanted], source, target)
-    return _plan(state, group, [volume], users, (source, target))
+    return plan
 
 
 def _overlapping(known: Collection[str], group: Collection[str]) -> set[str]:
@@ -78,13 +81,15 @@ def _plan(
     for machine in machines:
         for unit in sorted(state.on.get(machine, ())):
             spec = state.units.get(unit)
-            if spec is not None and (unbound := group.intersection(used(spec)).difference(spec.volumes)):
+            if spec is not None and (unbound := _overlapping(set(used(spec)).difference(spec.volumes), copied)):
                 why = "Global=" if spec.is_global else "SharedVolumes="
                 where = state.machines[machine].name
                 raise Failed(f"{unit} uses {min(unbound)} on {where} with {why}; 'argosy unit unload {unit}' first")
     dynamic = {volume for spec in users if _has_dynamic_user(spec) for volume in spec.volumes}
     private = sorted(dynamic.intersection(copied))
-    return Plan(tuple(sorted(group)), tuple(sorted(copied)), tuple(spec.name.full for spec in users), tuple(private))
+    units = tuple(spec.name.full for spec in users)
+    placed = tuple(unit for unit in units if unit in state.where)
+    return Plan(tuple(sorted(group)), tuple(sorted(copied)), units, placed, tuple(private))
 
 
 def _has_dynamic_user(spec: UnitSpec) -> bool:
@@ -109,8 +114,8 @@ def _check_target(state: Placements, group: set[str], users: list[UnitSpec], sou
     machine = state.machines[target]
     if machine.cannot_write:
         raise Failed(f"{machine.name} is refused: {placement.CANNOT_WRITE}")
-    for volume in sorted(group):
-        if target in state.volumes.copies(volume):
+    for volume in sorted(state.volumes.on(target)):
+        if any(contains(outer, volume) for outer in group):
             raise BadRequest(f"{machine.name} has a volume {volume} of its own; 'volume forget' it first")
     for spec in sorted(users, key=lambda spec: bool(spec.machine_of)):
         state.remove(spec.name.full, source)

@@ -11,14 +11,14 @@ import re
 from collections.abc import Iterable
 
 from . import names
-from .records import VolumeCopy, VolumeOperation
+from .records import VolumeCopy, VolumeOperation, VolumePhase
 from .spec import DIRECTORY_ROOTS, UnitSpec
 
 #: Where state directories are.
 STATE_ROOT = DIRECTORY_ROOTS["state"]
 #: Machines that one refusal names.
 _NAMED_MAX = 3
-#: Seconds after an operation in which the units that it stopped may return to a machine that is being drained.
+#: Seconds after an operation for which room is kept for the units that it has stopped.
 _RETURN_S = 60.0
 _NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
 
@@ -51,6 +51,7 @@ class Volumes:
         self._copies: dict[str, dict[str, VolumeCopy]] = {}  # by volume, then by machine
         self._homes: dict[tuple[str, str], str] = {}  # by volume and unit: the machine with that unit's data
         self._operations: dict[str, list[VolumeOperation]] = {}  # by volume
+        self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
 
     def copies(self, volume: str) -> dict[str, VolumeCopy]:
         """A volume's copies by the machines that have them; to be read, not changed."""
@@ -87,10 +88,12 @@ class Volumes:
 
     def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
         """Take over all stored operations."""
-        self._operations = {}
+        self._operations, self._operations_on = {}, {}
         for operation in sorted(operations, key=lambda operation: operation.began):
             for volume in operation.volumes:
                 self._operations.setdefault(volume, []).append(operation)
+            for machine in {operation.source, operation.target}:
+                self._operations_on.setdefault(machine, []).append(operation)
 
     def operations(self, volume: str) -> list[VolumeOperation]:
         """The stored operations on a volume, the newest last."""
@@ -104,13 +107,26 @@ class Volumes:
         """Whether a unit's data is on other machines than this one."""
         return any(self.home(volume, spec.name.full) for volume in spec.volumes) and not self.is_home(spec, machine)
 
-    def returns(self, spec: UnitSpec, machine: str, now: float) -> bool:
-        """Whether an operation has just ended that took a unit off the machine with its data."""
+    def was_stopped(self, spec: UnitSpec, machine: str, since: float) -> bool:
+        """Whether an operation that was running at that time, or later, took a unit off the machine with its data."""
         return self.is_home(spec, machine) and any(
-            operation.phase.is_over and now - operation.since < _RETURN_S and spec.name.full in operation.units
-            for volume in spec.volumes
-            for operation in self.operations(volume)
+            operation.since >= since and spec.name.full in operation.placed
+            for operation in self._operations_on.get(machine, ())
         )
+
+    def expected(self, machine: str, now: float) -> list[str]:
+        """Units that an operation brings to a machine, or may bring back."""
+        found: list[str] = []
+        for operation in self._operations_on.get(machine, ()):
+            home = operation.target if operation.phase is VolumePhase.DONE else operation.source
+            if not operation.phase.is_over or (machine == home and now - operation.since < _RETURN_S):
+                found += operation.placed
+        return found
+
+    def is_awaited(self, volume: str) -> bool:
+        """Whether no machine has a volume, and the last attempt to restore it has failed."""
+        operations = self.operations(volume)
+        return bool(operations) and is_awaited(operations[-1]) and not self.copies(volume)
 
     def refusal(self, spec: UnitSpec, machine: str) -> str:
         """Why a unit may not run on a machine: its data is elsewhere, or is being written; empty if it may."""
@@ -133,10 +149,24 @@ class Volumes:
         does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
         if machine in copies:
             return f"{does} {copies[machine].target}" if copies[machine].target else ""
-        for operation in running:
-            if not copies or machine == operation.target:
-                return f"{does} {operation.target_name}"
-        return "is being deleted there" if any(machine in operation.leftovers for operation in operations) else ""
+        if running and not copies:
+            return f"{does} {running[-1].target_name}"
+        if self.is_awaited(volume):
+            return "could not be restored"
+        for operation in self._operations_on.get(machine, ()):
+            if any(contains(outer, volume) for outer in operation.volumes):
+                if not operation.phase.is_over:
+                    return (
+                        f"is being {'moved to' if operation.kind == 'move' else 'restored on'} {operation.target_name}"
+                    )
+                if machine in operation.leftovers:
+                    return "is being deleted there"
+        return ""
+
+
+def is_awaited(operation: VolumeOperation) -> bool:
+    """Whether it has failed to restore a volume that no machine had, and the operator has not given that up."""
+    return operation.awaited and operation.phase is VolumePhase.FAILED
 
 
 def _is_of_instances(spec: UnitSpec, copies: dict[str, VolumeCopy]) -> bool:

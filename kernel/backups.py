@@ -23,3 +23,4 @@ class Snapshot(Struct, frozen=True):
     volume: str
     time: float  # seconds since 1970
     root: str = ""  # UID:GID:MODE of the volume's own directory; empty if it is not known
+    is_complete: bool = True  # False: some files could not be read

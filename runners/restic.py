@@ -15,7 +15,7 @@ from datetime import datetime
 
 import msgspec
 
-from fleet.backups import PASSWORD, ROOT_TAG, without_password
+from fleet.backups import INCOMPLETE_TAG, PASSWORD, ROOT_TAG, without_password
 from kernel.backups import Repository, Snapshot
 from kernel.ports import VolumeError
 
@@ -53,7 +53,9 @@ def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
     except VolumeError as error:
         raise refusal or error from None
     found = [
-        Snapshot(one.id, one.hostname, one.time.timestamp(), _root(one.tags or []))
+        Snapshot(
+            one.id, one.hostname, one.time.timestamp(), _root(one.tags or []), INCOMPLETE_TAG not in (one.tags or [])
+        )
         for one in msgspec.json.decode(listed, type=list[_Snapshot] | None) or []
     ]
     return sorted(found, key=lambda snapshot: snapshot.time)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -31,9 +32,9 @@ class Place:
     is_new: bool  # it was created by this call
 
     @property
-    def is_mounted(self) -> bool:
-        """Whether files cannot be renamed into it from its parent: it is a mount point, or a subvolume."""
-        return _mount(self.folder) != _mount(self.parent)
+    def is_fixed(self) -> bool:
+        """Whether its parent is out of reach: it is a mount point or a subvolume, or this user cannot write there."""
+        return _mount(self.folder) != _mount(self.parent) or not os.access(path_of(self.parent), os.W_OK)
 
     @property
     def identity(self) -> str:
@@ -56,7 +57,7 @@ class Places:
 
     def path(self, volume: str) -> str:
         """The path of a volume, as its units know it."""
-        return volume if volume.startswith("/") else self._mountpoint(volume)
+        return volume if volume.startswith("/") else self._directory(volume)[0]
 
     @contextmanager
     def open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[Place]:
@@ -84,7 +85,7 @@ class Places:
         """Remove a volume that is empty, or the engine's with its data; a mount point stays."""
         if not volume.startswith("/"):
             self._engine.call(CHANGE_S_MAX, lambda client: client.remove_volume(volume))
-        elif not place.is_mounted:
+        elif not place.is_fixed:
             public = self._state_root / Path(volume).relative_to(STATE_ROOT)
             if public.is_symlink():  # systemd's: no other would have been opened
                 public.unlink()
@@ -100,7 +101,13 @@ class Places:
     def _locate(self, volume: str, is_private: bool = False) -> tuple[Path, tuple[str, ...]]:
         """A directory that is trusted, and the way from there to a volume."""
         if not volume.startswith("/"):
-            path = Path(self._mountpoint(volume))
+            directory, is_local = self._directory(volume)
+            if not is_local:
+                raise VolumeError(
+                    f"volume {volume} is mounted from elsewhere by its driver, and only while a container runs; "
+                    "if all machines can mount it, name it in SharedVolumes="
+                )
+            path = Path(directory).resolve()
             return path.parent, (path.name,)
         root, inner = self._state_root.resolve(), Path(volume).relative_to(STATE_ROOT)
         public, private = root / inner, root / _PRIVATE / inner
@@ -110,22 +117,32 @@ class Places:
             is_private = is_private or os.path.lexists(private)
         return root, ((_PRIVATE, *inner.parts) if is_private else inner.parts)
 
-    def _mountpoint(self, volume: str) -> str:
+    def _directory(self, volume: str) -> tuple[str, bool]:
+        """Where the engine has a volume's data, and whether that is there while no container runs."""
         try:
             about = self._engine.call(QUESTION_S_MAX, lambda client: client.inspect_volume(volume))
         except Missing:
             raise NoVolume(f"the engine has no volume {volume}") from None
-        if about["Driver"] != "local" or (about.get("Options") or {}).get("device"):
-            raise VolumeError(
-                f"volume {volume} is mounted from elsewhere by its driver, so its data is not in the engine's "
-                "directory; if all machines can mount it, name it in SharedVolumes="
-            )
-        return str(about["Mountpoint"])
+        options = about.get("Options") or {}
+        if about["Driver"] == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")):
+            return str(options["device"]), True
+        return str(about["Mountpoint"]), about["Driver"] == "local" and not options.get("device")
 
 
 def open_folder(name: str, parent: int) -> int:
     """A directory that is no link."""
     return os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
+
+
+def remove_entry(name: str, parent: int) -> None:
+    """Delete a file, or a directory with all that is in it, also if its owner has made it read-only."""
+    try:
+        os.unlink(name, dir_fd=parent)
+    except IsADirectoryError:
+        if os.geteuid() != 0:
+            for _, _, _, folder in os.fwalk(name, dir_fd=parent):
+                os.fchmod(folder, 0o700)
+        shutil.rmtree(name, dir_fd=parent)
 
 
 def path_of(folder: int) -> str:

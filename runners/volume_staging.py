@@ -1,7 +1,7 @@
 """The staging directory of an operation: new data waits there until it is complete, and old data until it may go.
 
-It lies beside the volume, or inside if that is a mount point, so that files change places by rename(2).  The names of
-its entries record how far a switch has come, so each method can be repeated after a crash::
+It lies beside the volume, or else inside, so that files change places by rename(2).  The names of its entries record
+how far a switch has come, so each method can be repeated after a crash::
 
     part-*            being written
     ready             complete, and on the disk
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,7 +22,7 @@ from contextlib import contextmanager
 from fleet.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
-from .volume_places import Place, open_folder, path_of
+from .volume_places import Place, open_folder, path_of, remove_entry
 
 _PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
 #: Marks a volume that was created for this operation.
@@ -47,7 +48,7 @@ class Staging:
         """Raises :class:`NotStaged`."""
         if not operation.isalnum():
             raise VolumeError(f"{operation!r} is not the id of an operation")
-        parent, name = (place.folder if place.is_mounted else place.parent), f"{STAGING_PREFIX}{operation}-{place.name}"
+        parent, name = (place.folder if place.is_fixed else place.parent), f"{STAGING_PREFIX}{operation}-{place.name}"
         if name not in os.listdir(parent):
             if not create:
                 raise NotStaged(f"the staging directory {name} is missing")
@@ -76,7 +77,7 @@ class Staging:
         """Delete what earlier attempts have written; returns the name of an empty directory for this one."""
         for name in os.listdir(self.folder):
             if name.startswith(_PART):
-                shutil.rmtree(name, dir_fd=self.folder)
+                remove_entry(name, self.folder)
         os.mkdir(_PART + attempt, 0o700, dir_fd=self.folder)
         return _PART + attempt
 
@@ -125,7 +126,7 @@ class Staging:
 
     def remove(self) -> None:
         """Delete the directory with all that is in it."""
-        shutil.rmtree(self._name, dir_fd=self._parent)
+        remove_entry(self._name, self._parent)
 
     @contextmanager
     def entry(self, name: str) -> Iterator[int]:
@@ -152,8 +153,9 @@ def entries(folder: int) -> list[str]:
 def check_empty(place: Place) -> None:
     """Raises :class:`VolumeError` if a volume has data; a new file system has none."""
     if set(entries(place.folder)) - {"lost+found"}:
+        path = os.readlink(path_of(place.folder))
         raise VolumeError(
-            f"there is other data in its place, {os.readlink(path_of(place.folder))}; move that away first"
+            f"there is other data in its place, {path}; move that away first, or restore with --overwrite"
         )
 
 
@@ -167,6 +169,12 @@ def copy_attributes(source: int, target: int) -> None:
 
 def _move_entries(source: int, target: int) -> None:
     for name in entries(source):
+        mode = os.lstat(name, dir_fd=source).st_mode
+        is_closed = stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and os.geteuid() != 0
+        if is_closed:  # rename(2) has to change its entry ".."
+            os.chmod(name, mode | stat.S_IWUSR, dir_fd=source)
         os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
+        if is_closed:
+            os.chmod(name, mode, dir_fd=target)
     os.fsync(target)
     os.fsync(source)

@@ -30,7 +30,7 @@ from kernel.ports import Room, VolumeError
 
 from . import restic
 from .engine import Engine, EngineAway, Refused
-from .volume_places import NoVolume, Place, Places, path_of, size_of
+from .volume_places import NoVolume, Place, Places, path_of, remove_entry, size_of
 from .volume_staging import NotStaged, Staging, check_empty, copy_attributes, entries
 
 T = TypeVar("T")
@@ -293,10 +293,7 @@ class MachineVolumes:
         with suppress(NoVolume), self._open(volume) as place:
             self._places.check_unused(volume)
             for name in os.listdir(place.folder):
-                try:
-                    os.unlink(name, dir_fd=place.folder)
-                except IsADirectoryError:
-                    shutil.rmtree(name, dir_fd=place.folder)
+                remove_entry(name, place.folder)
             self._places.remove(volume, place)
 
     def _locked(self, volume: str) -> threading.RLock:

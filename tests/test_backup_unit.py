@@ -14,6 +14,7 @@ import pytest
 
 from fleet import backups, unitfile
 from kernel.ports import Room, VolumeError
+from runners import restic
 from runners.engine import Engine
 from runners.volumes import MachineVolumes
 
@@ -105,6 +106,10 @@ def test_a_file_that_cannot_be_read_fails_the_backup(repository: Repository) -> 
         wrapper.chmod(0o755)
     done = repository.back_up("db")
     assert done.returncode == 3 and "permission denied" in done.stderr
+    found = restic.snapshots(backups.opened(str(repository.path), {"restic-password": b"p"}), create=False)
+    assert [snapshot.is_complete for snapshot in found] == [False]
+    with pytest.raises(ValueError, match="no complete backup of db"):
+        backups.choose(found, "db", "latest")
 
 
 def test_a_restore_needs_no_lock_and_names_a_wrong_password(repository: Repository, tmp_path: Path) -> None:

@@ -7,6 +7,9 @@ import contextlib
 import itertools
 import os
 import stat
+import subprocess
+import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -216,3 +219,41 @@ def test_the_state_of_a_dynamic_user_moves(tmp_path: Path, machines) -> None:
 def test_a_name_cannot_lead_out_of_the_state_directories(machines, name: str) -> None:
     with pytest.raises(VolumeError, match="is no volume: expected a name like pgdata"):
         machines[1].prepare(name, "op", Room(0))
+
+
+AS_ANOTHER_USER = """
+import asyncio, ctypes, os, sys
+from kernel.ports import Room
+from runners.engine import Engine
+from runners.volumes import MachineVolumes
+source, target = (MachineVolumes(Engine("unix:///nowhere"), asyncio.new_event_loop(), root) for root in sys.argv[1:])
+if os.geteuid() == 0:
+    os.setresuid(1234, 1234, 1234)
+    ctypes.CDLL(None).prctl(4, 1)  # PR_SET_DUMPABLE: /proc/self/fd is its own again
+volume = "/var/lib/shop"
+target.prepare(volume, "op", Room(0, replaces=True))
+source.send(volume, "s")
+target.stage(volume, "op", "s")
+while piece := source.read("s"):
+    target.write("s", piece)
+target.finish("s")
+target.switch(volume, "op", True)
+target.clean(volume, "op")
+source.delete(volume)
+"""
+
+
+def test_a_host_that_is_not_root_handles_directories_that_it_cannot_write() -> None:
+    """The one above the volume, and read-only ones in it."""
+    with tempfile.TemporaryDirectory() as name:
+        roots = [Path(name, machine) for machine in "ab"]
+        for root in roots:
+            (root / "shop/closed").mkdir(parents=True)
+            (root / "shop/closed/rows").write_text(root.name)
+            for path in (root / "shop", *(root / "shop").rglob("*")) if os.geteuid() == 0 else ():
+                os.chown(path, 1234, 0)
+        for path in (*roots, *(root / "shop/closed" for root in roots), Path(name)):
+            path.chmod(0o555)
+        subprocess.run([sys.executable, "-c", AS_ANOTHER_USER, *roots], check=True)
+        assert os.listdir(roots[0] / "shop") == [] and os.listdir(roots[1] / "shop") == ["closed"]
+        assert tree(roots[1] / "shop/closed") == {"mode": 0o555, "rows": "a"}

@@ -115,6 +115,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         order.drain is not None,
         is_flapping,
         about.cannot_write,
+        order.drain.since if order.drain is not None else 0.0,
         order.drain.deadline if order.drain is not None else 0.0,
     )
 

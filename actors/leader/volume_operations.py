@@ -17,6 +17,7 @@ from brain.store import Item
 from fleet import volume_operations
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
 from fleet.volume_operations import KEPT_MAX, KEPT_S, Update, Work
+from fleet.volumes import is_awaited
 from kernel.actor import Ref
 from kernel.errors import Missing
 from kernel.ports import Ports, VolumeError
@@ -73,9 +74,11 @@ class VolumeOperations(LeaderActor):
             elif operation.id not in self._runs:
                 self._runs[operation.id] = _Run(self, operation.id)
                 self.start_task(self._runs[operation.id].carry_out())
+        newest = {operation.volume: operation for operation in stored_operations(self.items)}
         for number, operation in enumerate(reversed(finished)):
             self._runs.pop(operation.id, None)
-            if number >= KEPT_MAX or self.wall() - operation.since > KEPT_S:
+            is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
+            if is_old and not (is_awaited(operation) and newest[operation.volume].id == operation.id):
                 self.propose(["delete", key_of(VOLUME_OPERATIONS, operation.id)], term=self.term)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:

@@ -212,3 +212,10 @@ def test_a_volume_of_the_engine_moves_with_its_backups(bare: Shop) -> None:
         bare.ok("volume", "restore", "data", "--machine", "h2")
         wait_for_rows(data["h2"], 3)
         assert data["h2"].stat().st_mode == data["h1"].stat().st_mode == 0o41777
+
+        with engines["h1"].client() as other:  # the operator has put the volume into a directory of their own
+            other.remove_volume("data")
+            (bare.folder / "srv").mkdir()
+            other.create_volume("data", driver_opts={"type": "none", "o": "bind", "device": str(bare.folder / "srv")})
+        bare.ok("volume", "move", "data", "h1")
+        wait_for_rows(bare.folder / "srv", 4)

@@ -367,3 +367,81 @@ def test_a_request_of_a_former_leader_changes_nothing() -> None:
         fresh = ask(type="TakeTicket").value
         late = ask(type="Step", operation="x", action="delete", units=["db.service"], ticket=fresh)
         assert "db.service has not ended" in str(late.error) and here.data() == {"a2": {VOLUME: ROWS}}
+
+
+def test_a_restore_does_not_replace_the_data_of_another_instance() -> None:
+    with site() as here:
+        here.put(pg_="StateDirectory=pg\n[X-Argosy]\nMaxPerMachine=1\n")
+        here.fleet.do("unit.start", units=["pg@1", "pg@2"])
+        request = {"volume": "/var/lib/pg", "repository": REPOSITORY, "machine": here.where("pg@2")}
+        assert "--from names the one whose data" in here.refused("volume.restore", **request)
+        assert "has a volume /var/lib/pg of its own" in here.refused(
+            "volume.restore", source=here.where("pg@1"), **request
+        )
+
+
+@pytest.mark.parametrize("kind", ["move", "restore"])
+def test_no_unit_takes_the_place_of_the_stopped_database(kind: str) -> None:
+    """Neither where it was nor where it goes."""
+    with site() as here:
+        KINDS[kind][0](here)
+        here.put(rival=f"[X-Fleet]\nConflicts=db.service\nMachineMetadata=machine={KINDS[kind][1]}\n")
+        here.fleet.do("unit.start", units=["rival"], no_block=True)
+        assert check_outcome(here, kind).phase == "done" and here.running() == {"db"}
+
+
+def test_a_directory_inside_the_volume_is_not_taken_from_its_unit() -> None:
+    with site() as here:
+        here.put(
+            inner="StateDirectory=db/inner\n[X-Fleet]\nMachineID=m1\n",
+            everywhere="StateDirectory=db/g\n[X-Fleet]\nGlobal=yes\n",
+            late="StateDirectory=db/late\n[X-Fleet]\nMachineID=a1\n",
+        )
+        here.fleet.do("unit.start", units=["inner"])
+        said = here.refused("volume.restore", repository=REPOSITORY, machine="m1", overwrite=True)
+        assert "m1 has a volume /var/lib/db/inner of its own" in said
+        here.fleet.do("unit.start", units=["everywhere"])
+        assert "everywhere.service uses /var/lib/db/g on a1" in here.refused("volume.start-move", machine="a2")
+        here.fleet.do("unit.unload", units=["everywhere"])
+        here.move()
+        here.fleet.do("unit.start", units=["late"], no_block=True)
+        assert here.world.run_until(lambda: here.where("late"), 30)
+        assert here.operations()[-1].phase == "done" and "a1" not in here.operations()[-1].leftovers
+
+
+def test_a_unit_waits_for_a_volume_that_could_not_be_restored() -> None:
+    """It starts with an empty one only when the operator says so."""
+    with site() as here:
+        here.fleet.do("unit.unload", units=["db"])
+        here.fleet.do("volume.forget", volume=VOLUME)
+        here.restore(machine="a2", repository="/bakups")
+        here.fleet.do("unit.start", units=["db"], no_block=True)
+        here.world.run(10)
+        assert here.starts == [] and "could not be restored (on a2: restic" in here.why("db")
+        assert [row["state"] for row in here.fleet.do("volume.list")] == ["missing"]
+        here.fleet.do("volume.forget", volume=VOLUME)
+        here.until("db")
+
+
+def test_a_unit_returns_to_a_drained_machine_that_was_away() -> None:
+    with site() as here:
+        here.fleet.do("machine.drain", machine="a1", deadline_s=3600, no_block=True)
+        here.move()
+        here.reach("copying")
+        here.machine("a1").crash(power=True)
+        here.world.run(100)
+        here.machine("a1").start()
+        assert check_outcome(here, "move").reason == "a1 was lost"
+
+
+def test_the_first_of_two_lost_volumes_is_restored_without_an_error() -> None:
+    with site(unit=DB + "StateDirectory=logs\n") as here:
+        here.machine("a1").crash(power=True)
+        here.wait(lambda: here.state("a1") == "lost")
+        here.restore(machine="a2")
+        here.reach("done")
+        row = here.fleet.do("volume.operation", id=here.operations()[-1].id)
+        assert not row["failing"] and "db.service waits for /var/lib/logs" in row["notes"][-1]
+        here.restore(volume="/var/lib/logs", snapshot="cccc", machine="a2")
+        here.outcome()
+        assert here.starts == [("a2", BACKUP)]

@@ -66,8 +66,7 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
     [row] = stage.fleet.do("volume.list")
     assert row.pop("operation") == ""
     assert row == {"volume": VOLUME, "machine": home, "state": "ready", "moving_to": "", "units": ["db.service"]}
-    with pytest.raises(AssertionError, match="db.service uses it on m"):
-        stage.fleet.do("volume.forget", volume=VOLUME)
+    assert "db.service uses it on m" in stage.refusal("volume.forget", volume=VOLUME)
     stage.machine(home).crash(power=True)
     stage.wait(lambda: stage.state(home) == "lost" and not stage.running())
     assert stage.fleet.do("volume.list")[0]["state"] == "lost"

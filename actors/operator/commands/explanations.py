@@ -137,8 +137,14 @@ def _volume_operation(spec: UnitSpec, picture: Placements) -> tuple[str, bool]:
 
 
 def _lost_volume(spec: UnitSpec, picture: Placements) -> str:
-    """What the unit waits for if its data is on a lost machine."""
+    """What the unit waits for if its data is on a lost machine, or on none."""
     for volume in spec.volumes:
+        if picture.volumes.is_awaited(volume):
+            why = picture.volumes.operations(volume)[-1].reason
+            return (
+                f"its volume {volume} could not be restored ({why}); restore it again, "
+                f"or start with an empty volume: argosy volume forget {volume}"
+            )
         home = picture.volumes.home(volume, spec.name.full)
         if home and home not in picture.machines:
             name = picture.volumes.copies(volume)[home].machine

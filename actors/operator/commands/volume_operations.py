@@ -120,13 +120,18 @@ async def restore(call: Call, args: RestoreArguments) -> OperationRow:
     target = fleet.find_machine(args.machine) if args.machine else ""
     if not homes and not target:
         raise Missing(f"no machine has a volume {volume}; --machine names one to restore it on")
-    source = target if target in homes else find_copy(fleet, volume, args.source)[0] if homes else ""
+    if len(homes) > 1 and not args.source:
+        there = ", ".join(sorted(map(fleet.machine_name, homes)))
+        raise BadRequest(f"volume {volume} is on {there}: --from names the one whose data the backup replaces")
+    source = find_copy(fleet, volume, args.source)[0] if homes else ""
     if not target and not fleet.is_alive(source):
         raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
     await open_repository(call.actor, address)
     draft = _draft(call, "restore", volume, source, target or source)
     replaces = args.overwrite or is_in_place(draft)
-    return await _begin(call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces))
+    return await _begin(
+        call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces, awaited=not source)
+    )
 
 
 def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: str, target: str) -> VolumeOperation:
@@ -199,7 +204,15 @@ def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
             raise Failed(f"files of the last {one.kind} of {one.volume} are still being deleted; try again")
     # Its place in the order of operations must not depend on this host's clock.
     began = max([draft.began, *(one.began + 0.001 for one in stored)])
-    return replace(draft, volumes=plan.volumes, copied=plan.copied, units=plan.units, private=plan.private, began=began)
+    return replace(
+        draft,
+        volumes=plan.volumes,
+        copied=plan.copied,
+        units=plan.units,
+        placed=plan.placed,
+        private=plan.private,
+        began=began,
+    )
 
 
 async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
@@ -244,9 +257,15 @@ async def show(call: Call, args: OperationArguments) -> OperationRow:
 
 def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
     home = operation.target if operation.phase is VolumePhase.DONE else operation.source
-    starting, failing = (
-        _not_running(fleet, operation.units) if operation.phase.is_over and fleet.is_alive(home) else ([], [])
-    )
+    units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
+    lost = {
+        unit: name
+        for (name, machine), copy in all_copies(fleet).items()
+        if not fleet.is_alive(machine)
+        for unit in copy.units
+    }
+    starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
+    waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -259,7 +278,7 @@ def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
         snapshot=operation.snapshot_id,
         done_bytes=min(operation.done_bytes, operation.total_bytes),
         total_bytes=operation.total_bytes,
-        notes=operation.notes,
+        notes=(*operation.notes, *waiting[:_EXPLAINED_MAX]),
         canceled=operation.canceled,
         cleaning=any(map(fleet.is_alive, operation.leftovers)),
         starting=tuple(in_short(fleet, unit) for unit in starting[:_EXPLAINED_MAX]),
@@ -267,18 +286,15 @@ def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
     )
 
 
-def _not_running(fleet: FleetMirror, units: tuple[str, ...]) -> tuple[list[str], list[str]]:
-    """The services that are to run and are not up yet, and those that cannot come up without the operator."""
+def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[str]]:
+    """The services that are to run and are not up yet, and those that have failed."""
     starting, failing = [], []
-    lost = {
-        unit for (_, machine), copy in all_copies(fleet).items() if not fleet.is_alive(machine) for unit in copy.units
-    }
     for unit in units:
         record, spec = fleet.unit(unit), fleet.stored_units().spec(unit)
         if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
             continue
         states = fleet.states_of(unit).values()
-        if unit in lost or any(state.active == "failed" for state in states):
+        if any(state.active == "failed" for state in states):
             failing.append(unit)
         elif not any(state.is_well(record.run_id) for state in states):
             starting.append(unit)

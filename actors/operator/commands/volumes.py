@@ -14,7 +14,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet import volume_operations
-from fleet.records import VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
+from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
+from fleet.volumes import is_awaited
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
@@ -72,8 +73,8 @@ def refuse_busy(operations: list[VolumeOperation]) -> None:
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, lost, moving or restoring; ``moving_to``: the name of its next machine; ``operation``: a move or
-    restore that is under way, or the last one if that has failed.
+    ``state``: ready, lost, moving, restoring or missing; ``moving_to``: the name of its next machine;
+    ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
     volume: str
@@ -86,13 +87,20 @@ class VolumeRow(Struct):
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
     """All volumes, with the units that exist, and those that are being restored without a machine that has them."""
-    fleet, copies, last = call.fleet, all_copies(call.fleet), {}
+    fleet, copies, last, newest = call.fleet, all_copies(call.fleet), {}, {}
     for operation in inventory.volume_operations(fleet.items):
         machine = operation.target if operation.phase is VolumePhase.DONE else operation.source or operation.target
         last.update({(volume, machine): operation for volume in operation.volumes})
-        if not operation.source and not operation.phase.is_over:
-            copies.setdefault((operation.volume, machine), VolumeCopy(operation.target_name, ()))
-    return [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
+        newest[operation.volume] = operation
+    known = {volume for volume, _ in copies}
+    absent = [
+        one for one in newest.values() if one.volume not in known and one.awaited and one.phase is not VolumePhase.DONE
+    ]
+    rows = [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
+    for one in absent:
+        state = "missing" if one.phase.is_over else "restoring"
+        rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
+    return rows
 
 
 def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: VolumeOperation | None) -> VolumeRow:
@@ -124,14 +132,32 @@ class Forgotten(Struct):
 
 
 async def forget(call: Call, args: VolumeArguments) -> Forgotten:
-    """Let units start elsewhere without the data that a machine has; nothing is deleted there."""
+    """Let units start elsewhere without the data that a machine has, or that a restore has failed to bring.
+
+    Nothing is deleted on the machine.
+    """
+    failed = [
+        one for one in inventory.volume_operations(call.fleet.items) if one.volume == args.volume and is_awaited(one)
+    ]
+    keys = [key_of(VOLUME_OPERATIONS, one.id) for one in failed]
+    guards = [[key, "mod", "=", call.fleet.items(VOLUME_OPERATIONS)[key].mod] for key in keys[-1:]]
+    steps = [["put", keys[-1], replace(one, awaited=False).dump()] for one in failed[-1:]]
+    if failed and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
+        refuse_busy(running_on(call.fleet, args.volume))
+        await _change(call, args.volume, guards, steps)
+        return Forgotten(args.volume, failed[-1].target_name, [])
     machine, copy = find_copy(call.fleet, args.volume, args.machine)
     refuse_busy([one for one in running_on(call.fleet, args.volume) if call.fleet.is_alive(one.target)])
     using = _using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
     if using:
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
-    await call.transaction([], [["delete", key_of(VOLUMES, machine, args.volume)]])
+    await _change(call, args.volume, guards, [*steps, ["delete", key_of(VOLUMES, machine, args.volume)]])
     return Forgotten(args.volume, copy.machine, list(copy.units))
+
+
+async def _change(call: Call, volume: str, guards: list[list[Any]], steps: list[list[Any]]) -> None:
+    if not await call.transaction(guards, steps):
+        raise Failed(f"volume {volume} is being changed right now; try again")
 
 
 # -- copies that a client drives -----------------------------------------------------------------------
@@ -169,8 +195,7 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
     key, units = key_of(VOLUMES, source, volume), _using(fleet, source, copy)
     changed = replace(copy, target="" if target == source else fleet.machine_name(target))
     guard = [key, "mod", "=", fleet.items(VOLUMES)[key].mod]
-    if not await call.transaction([guard], [["put", key, changed.dump()]]):
-        raise Failed(f"volume {volume} is being changed right now; try again")
+    await _change(call, volume, [guard], [["put", key, changed.dump()]])
     await fleet.until(
         lambda: True if target == source or not _using(fleet, source, copy) else None,
         args.within,
