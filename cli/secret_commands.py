@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from fleet import secrets
+from kernel.host_port import host_of, is_loopback
 
 from .options import answers, lists, pass_session
 from .session import FAILED, USAGE, Session, die, warn
@@ -122,6 +123,8 @@ def registry_login(session: Session, host: str, username: str, password_stdin: b
     password, outcome = _password(password_stdin), "stored"
     try:
         if not no_check:
+            if is_loopback(host_of(host)) and not _is_local(session):
+                raise LoginUnchecked("it is a loopback address of the cluster's machines, not of this one")
             check_login(host, username, password)
             outcome = "checked and stored"
     except LoginRejected as error:
@@ -132,6 +135,12 @@ def registry_login(session: Session, host: str, username: str, password_stdin: b
         warn(f"warning: the login was not checked with {host}: {error}")
     session.ask("secret.set", registry=host, username=username, password=password)
     click.echo(f"{host}: login {outcome}")
+
+
+def _is_local(session: Session) -> bool:
+    """Whether all endpoints of the session are on this machine."""
+    session.client()  # finds the endpoints, and does not connect
+    return all(endpoint.startswith("unix://") or is_loopback(host_of(endpoint)) for endpoint in session.endpoints)
 
 
 def _password(from_stdin: bool) -> str:

@@ -82,8 +82,8 @@ def stored(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return passwords
 
 
-def login(host: str, password: str | bytes, *more: str) -> Result:
-    words = ["registry", "login", host, "-u", "me", "--password-stdin", *more]
+def login(host: str, password: str | bytes, *more: str, endpoint: str = "unix:///nonexistent") -> Result:
+    words = ["--endpoint", endpoint, "registry", "login", host, "-u", "me", "--password-stdin", *more]
     return CliRunner().invoke(cli, words, input=password, catch_exceptions=False)
 
 
@@ -100,6 +100,20 @@ def test_only_a_password_that_the_registry_accepts_is_stored(
     assert "rejects the login of me" in refused.stderr and "wr0ng" not in refused.output
     done = login(registry.host, "right\r\n")
     assert (done.exit_code, done.stderr, stored) == (0, "", ["right"])
+
+
+@pytest.mark.parametrize("endpoint", ["cluster.invalid:7001", "127.0.0.1:1,cluster.invalid:7001"])
+def test_a_loopback_registry_of_a_remote_cluster_is_not_asked(
+    registry: Registry, stored: list[str], endpoint: str
+) -> None:
+    done = login(registry.host, "other", endpoint=endpoint)
+    assert (done.exit_code, registry.requests, stored) == (0, [], ["other"])
+    assert "not checked" in done.stderr
+
+
+@pytest.mark.parametrize("endpoint", ["127.0.0.1:1", "localhost:1,[::1]:1"])
+def test_a_loopback_registry_of_a_local_cluster_is_asked(registry: Registry, stored: list[str], endpoint: str) -> None:
+    assert "checked and stored" in login(registry.host, "right", endpoint=endpoint).stdout
 
 
 def test_a_key_of_several_lines_is_checked_and_stored_whole(registry: Registry, stored: list[str]) -> None:
