@@ -46,7 +46,7 @@ def test_the_client_sends_nothing_for_a_slash_that_is_not_a_file(shell: Shell, t
 
 @pytest.mark.parametrize("verb", ["destroy", "stop", "unload", "load", "start", "restart"])
 def test_the_host_refuses_a_slash_in_a_name(shell: Shell, verb: str) -> None:
-    for name in ("n@/srv/web", "typo/web.service", "{a/,}web"):
+    for name in ("n@/srv/web", "n@/srv/web.service", "{n@/srv,a}/web.service", "{a/,}web"):
         with pytest.raises(BadRequest, match="no unit is called"):
             shell.ask(f"unit.{verb}", {"units": [name]})
     assert [(row["desired"], row["active"]) for row in shell.ask("unit.list", {})] == [("launched", "active")]
@@ -62,6 +62,18 @@ def test_the_host_does_not_take_an_instance_for_a_path(shell: Shell, verb: str) 
 def test_the_host_understands_the_paths_that_older_clients_send(shell: Shell) -> None:
     assert shell.ask("unit.cat", {"unit": "./deploy/web.service"}) == SERVICE
     assert shell.ask("unit.reload", {"units": ["./deploy/web.service"]})[0]["unit"] == "web.service"
+
+
+def test_the_host_takes_the_path_of_an_instance_except_to_destroy_it(shell: Shell, tmp_path: Path) -> None:
+    """Clients of version 0.2.0 send it as it was typed, because only the template has a file."""
+    (tmp_path / "api@.service").write_text(SERVICE)
+    shell.ok("unit", "submit", tmp_path / "api@.service")
+    for verb in ("start", "restart", "stop", "unload", "load"):
+        rows = shell.ask(f"unit.{verb}", {"units": ["deploy/api@{1..2}.service"]})
+        assert [row["unit"] for row in rows] == ["api@1.service", "api@2.service"]
+    for name in ("deploy/api@1.service", "typo/web.service"):
+        with pytest.raises(BadRequest, match="no unit is called"):
+            shell.ask("unit.destroy", {"units": [name]})
 
 
 def test_the_path_of_a_real_file_names_its_unit(shell: Shell, tmp_path: Path) -> None:

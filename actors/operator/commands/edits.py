@@ -24,16 +24,18 @@ EDIT_TRIES = 10
 Edits = dict[str, list[Any]]
 
 
-def unit_names(known: StoredUnits, texts: list[str], verb: str = "") -> list[str]:
+def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
     """The full names of units that a command names; ranges are expanded.
 
     With a ``verb`` a template with replicas stands for its instances: for all that it shall have
-    in a ``start``, else for those that exist.
+    in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit, as
+    clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
     """
+    parse = names.parse_name_or_path if paths else names.parse_name
     out: list[str] = []
     for text in texts:
         for name in names.expand(text):
-            unit = known.canonical(names.parse_name(name).full)
+            unit = known.canonical(parse(name).full)
             count = replicas(known, unit) if verb else None
             if count is None:
                 out.append(unit)

@@ -177,7 +177,7 @@ async def _bring(
     ``verb``: what this means for units that depend on them (``start``, ``stop`` or ``restart``).
     """
     fleet, is_start = call.fleet, desired is Desired.LAUNCHED
-    units = unit_names(fleet.stored_units(), args.units, verb)
+    units = unit_names(fleet.stored_units(), args.units, verb, paths=True)
     revision = await change_units(
         call, units, lambda known, left: want_with_others(fleet, known, left, verb, desired), in_parts=True
     )
@@ -256,8 +256,7 @@ async def reload(call: Call, args: UnitsArguments) -> list[dict[str, str]]:
     """Run ExecReload=, or what stands for it, on every machine where the units run."""
     fleet = call.fleet
     running = []
-    named = [names.parse_name_or_path(text).full if "/" in text else text for text in args.units]
-    for unit in unit_names(fleet.stored_units(), named):
+    for unit in unit_names(fleet.stored_units(), args.units, paths=True):
         machines = [machine for machine, state in fleet.states_of(unit).items() if state.active == "active"]
         if not machines:
             fleet.known_unit(unit)
