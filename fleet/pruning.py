@@ -4,9 +4,12 @@ A set is named after its folder unless ``--set`` names it, and many applications
 each unit also records its :class:`~fleet.records.Origin`, and the files of an apply are recognized as an application's
 when they come from
 
-- the same folder of the same git repository, in any checkout;
-- the same path on the same machine, and one of them is a unit of that application; or
-- anywhere else, if all of them are units of that application and at least one is unchanged.
+- the same folders of the same git repository, in any checkout, also with further folders;
+- the same path on the same machine, if all of them are units of that application or one is an unchanged unit of it;
+- a list of all files in the same tracked folders, if one of them is a unit of that application; or
+- anywhere else but another repository, if all of them are units of that application and at least one is unchanged.
+
+The last rule is a guess from content, so it never links a new place to units that the files leave out.
 
 Units without an origin, as version 0.2.0 stores them, form one application if one transaction created them.
 """
@@ -26,6 +29,8 @@ from .records import Origin, UnitRecord
 REMOTE, LOCAL, PATH = KINDS = ("remote", "local", "path")
 #: Characters of an origin's place.
 PLACE_CHARS_MAX = 300
+#: Folders that an origin lists, and characters of each of its digests.
+FOLDERS_MAX, DIGEST_CHARS = 16, 16
 
 
 class Stored(NamedTuple):
@@ -48,6 +53,12 @@ class Verdict(NamedTuple):
     gone: list[str]  # certainly this application's
     kept: list[str]  # not known to be this application's
     is_certain: bool  # False: some of those kept may well be, and only the operator knows
+    is_guess: bool  # only their content links the files to an application, and it has other units, too
+
+
+def digest(value: object) -> str:
+    """A short, stable name for strings, or for lists and tuples of them."""
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:DIGEST_CHARS]
 
 
 def set_name(folder: str) -> str:
@@ -61,7 +72,8 @@ def judge(units: Mapping[str, Stored], hashes: Mapping[str, str], group: str, or
     applications: dict[str, dict[str, UnitRecord]] = defaultdict(dict)
     for unit, stored in members.items():
         applications[stored.application][unit] = stored.record
-    own = {name for name, records in applications.items() if _is_same(records, hashes, origin)}
+    known = {name for name, records in applications.items() if _is_same_source(records, hashes, origin)}
+    own = known or {name for name, records in applications.items() if _is_same_content(records, hashes, origin)}
     unrelated = {name for name, records in applications.items() if _is_unrelated(records, hashes, origin)}
 
     missing = {unit for unit in members if unit not in hashes and names.parse(unit).template not in hashes}
@@ -75,7 +87,11 @@ def judge(units: Mapping[str, Stored], hashes: Mapping[str, str], group: str, or
             kept.append(unit)
     gone |= {unit for unit in followers if names.parse(unit).template in gone}
     is_certain = not kept or (bool(own) and all(members[unit].record.origin is not None for unit in kept))
-    return Verdict(min(own, default=_new_application(hashes, origin)), sorted(gone), kept, is_certain)
+    is_guess = not known and any(members[unit].application in own for unit in missing)
+    # other units stay linked to these files only if they come from exactly the same folders
+    continued = [name for name in known if not origin.listed and _is_at(applications[name], origin)]
+    new = digest((origin.place, sorted(hashes.items()), sorted(applications)))
+    return Verdict(min(continued, default=new), sorted(gone), kept, is_certain, is_guess)
 
 
 def _is_member(record: UnitRecord, group: str, origin: Origin) -> bool:
@@ -88,14 +104,37 @@ def _is_member(record: UnitRecord, group: str, origin: Origin) -> bool:
     return origin.kind != PATH and theirs.place == origin.place
 
 
-def _is_same(records: Mapping[str, UnitRecord], hashes: Mapping[str, str], origin: Origin) -> bool:
-    """See the module docstring."""
+def _is_at(records: Mapping[str, UnitRecord], origin: Origin) -> bool:
+    return any(record.origin is not None and record.origin.place == origin.place for record in records.values())
+
+
+def _is_same_source(records: Mapping[str, UnitRecord], hashes: Mapping[str, str], origin: Origin) -> bool:
+    """Whether an application was applied from where the files are: the first three rules of the module docstring."""
     shared = records.keys() & hashes.keys()
-    if any(record.origin is not None and record.origin.place == origin.place for record in records.values()):
-        return origin.kind != PATH or bool(shared)
-    if any(_is_other_repository(record, origin) for record in records.values()):
+    if origin.kind == PATH:
+        return _is_at(records, origin) and (len(shared) == len(hashes) or _has_unchanged(records, hashes))
+    if origin.listed:
+        is_complete = bool(origin.folders) or len(shared) == len(records)
+        return _is_at(records, origin) and bool(shared) and is_complete
+    return _is_at(records, origin) or all(_is_within(record.origin, origin) for record in records.values())
+
+
+def _is_within(theirs: Origin | None, origin: Origin) -> bool:
+    """Whether a unit was applied from tracked folders that are all among the given ones."""
+    if theirs is None or theirs.listed or not theirs.folders:
         return False
-    return len(shared) == len(hashes) and any(records[unit].hash == hashes[unit] for unit in shared)
+    return set(theirs.folders) <= set(origin.folders)
+
+
+def _is_same_content(records: Mapping[str, UnitRecord], hashes: Mapping[str, str], origin: Origin) -> bool:
+    """Whether the files look like a copy of an application's: the last rule of the module docstring."""
+    if any(_is_other_repository(record, origin) or _is_other_lineage(record, origin) for record in records.values()):
+        return False
+    return hashes.keys() <= records.keys() and _has_unchanged(records, hashes)
+
+
+def _has_unchanged(records: Mapping[str, UnitRecord], hashes: Mapping[str, str]) -> bool:
+    return any(record.hash == hashes.get(unit) for unit, record in records.items())
 
 
 def _is_unrelated(records: Mapping[str, UnitRecord], hashes: Mapping[str, str], origin: Origin) -> bool:
@@ -111,6 +150,14 @@ def _is_other_repository(record: UnitRecord, origin: Origin) -> bool:
     return theirs is not None and theirs.kind == origin.kind == REMOTE and theirs.place != origin.place
 
 
+def _is_other_lineage(record: UnitRecord, origin: Origin) -> bool:
+    """Whether both come from git, but not from the same folders of one history."""
+    theirs = record.origin
+    if theirs is None or PATH in (theirs.kind, origin.kind):
+        return False
+    return theirs.place != origin.place and theirs.lineage != origin.lineage
+
+
 def _follows_template(unit: str, units: Mapping[str, Stored], missing: set[str]) -> bool:
     """Whether a unit was made from one of the missing templates, and not applied with a file of its own."""
     template = names.parse(unit).template
@@ -118,7 +165,3 @@ def _follows_template(unit: str, units: Mapping[str, Stored], missing: set[str])
         return False
     record, source = units[unit].record, units[template].record
     return record.set is None or (record.set, record.hash) == (source.set, source.hash)
-
-
-def _new_application(hashes: Mapping[str, str], origin: Origin) -> str:
-    return hashlib.sha256(repr((origin.place, sorted(hashes.items()))).encode()).hexdigest()[:16]

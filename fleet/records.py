@@ -91,7 +91,11 @@ class Origin(Record, frozen=True, omit_defaults=True):
     place: str  # a folder in a repository, or on a machine
     kind: str  # remote (a repository with a URL), local (one without) or path (no repository)
     named: bool = False  # the set was named with --set, not after the folder
-    application: str = ""  # the same for all checkouts of one application; the host assigns it
+    application: str = ""  # shared by the units that were applied together; the host assigns it
+    listed: bool = False  # the command line names files, not only folders
+    #: digests of the places of the tracked folders, if the command line takes each of them whole
+    folders: tuple[str, ...] = ()
+    lineage: str = ""  # digest of the repository's first commit and the folders in it: the same in every copy
 
 
 class UnitRecord(Record, frozen=True, omit_defaults=True):

@@ -152,6 +152,61 @@ def test_files_that_are_applied_singly_do_not_prune_each_other(shell: Shell, tmp
     assert shell.units() == {"a", "b"}
 
 
+@pytest.mark.parametrize("has_git", [False, True])
+def test_applying_a_shared_file_does_not_take_over_its_application(shell: Shell, tmp_path: Path, has_git: bool) -> None:
+    blog, billing = write(tmp_path / "blog", "blog", "redis"), write(tmp_path / "billing", "redis")
+    if has_git:
+        commit(blog, "https://git.example/blog")
+        commit(billing)
+    prune(shell, blog)
+    shell.ok("unit", "apply", "deploy", cwd=billing)
+    done = shell.run("unit", "apply", "deploy", "--prune", cwd=write(billing, "redis", "billing"))
+    assert "blog.service (from " in done.stderr and "blog" in shell.units()
+
+
+@pytest.mark.parametrize("urls", [("", ""), ("https://git.example/blog", ""), ("", "https://git.example/billing")])
+def test_a_repository_without_a_url_is_an_application_of_its_own(
+    shell: Shell, tmp_path: Path, urls: tuple[str, str]
+) -> None:
+    prune(shell, commit(write(tmp_path / "blog", "blog", "redis"), urls[0]))
+    assert_refused(shell, commit(write(tmp_path / "billing", "redis"), urls[1]), "blog.service")
+
+
+def test_a_reused_path_and_a_shared_name_are_not_enough(shell: Shell, tmp_path: Path) -> None:
+    prune(shell, write(tmp_path, "web", "comments"))
+    assert_refused(shell, write(tmp_path, "web", "invoices", version=2), "comments.service")
+    shell.ok("unit", "apply", "deploy", cwd=tmp_path)
+    prune(shell, tmp_path)
+    assert shell.units() == {"web", "comments", "invoices"}
+
+
+@pytest.mark.parametrize("url", ["", "https://git.example/all"])
+def test_a_folder_does_not_prune_one_that_was_applied_with_it(shell: Shell, tmp_path: Path, url: str) -> None:
+    write(tmp_path / "all" / "a", "a", "old")
+    write(tmp_path / "all" / "b", "b")
+    root = commit(tmp_path / "all", url)
+    prune(shell, root / "a")
+    write(root / "a", "a")
+    shell.ok("unit", "apply", "a/deploy", "b/deploy", cwd=root)
+    prune(shell, root / "a")
+    assert shell.units() == {"a", "b"}
+
+
+def test_the_last_file_of_a_folder_does_not_prune_units_that_were_applied_singly(shell: Shell, tmp_path: Path) -> None:
+    root = commit(write(tmp_path / "all", "a", "b", "c"), "https://git.example/all")
+    shell.ok("unit", "apply", "deploy/a.service", "deploy/b.service", cwd=root)
+    for unit in ("a", "c"):
+        shell.ok("unit", "apply", f"deploy/{unit}.service", cwd=root)
+    shell.ok("unit", "apply", "deploy/b.service", "--prune", cwd=write(root, "b", version=2))
+    assert shell.units() == {"a", "b", "c"}
+
+
+def test_lists_of_files_that_share_one_do_not_prune_each_other(shell: Shell, tmp_path: Path) -> None:
+    folder = commit(write(tmp_path / "all", "a", "b", "redis"), "https://git.example/all") / "deploy"
+    shell.ok("unit", "apply", "a.service", "redis.service", cwd=folder)
+    assert_refused(shell, folder, "a.service", ("b.service", "redis.service"))
+
+
 def test_a_template_takes_its_instances_along_but_not_those_of_other_sets(shell: Shell, tmp_path: Path) -> None:
     prune(shell, write(tmp_path / "blog", "blog", "job@"))
     shell.ok("unit", "start", "job@by-hand")
@@ -163,10 +218,47 @@ def test_a_template_takes_its_instances_along_but_not_those_of_other_sets(shell:
 # -- the same application -------------------------------------------------------------------------------
 
 
-def test_a_folder_may_gain_change_and_lose_files_at_once(shell: Shell, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("units", "version"), [(("web", "new"), 1), (("web",), 2)])
+def test_a_path_prunes_if_one_file_is_unchanged_or_none_is_new(
+    shell: Shell, tmp_path: Path, units: tuple[str, ...], version: int
+) -> None:
     prune(shell, write(tmp_path, "web", "old"))
-    assert "old.service" in prune(shell, write(tmp_path, "web", "new", version=2))
-    assert shell.units() == {"web", "new"}
+    assert "old.service" in prune(shell, write(tmp_path, *units, version=version))
+    assert shell.units() == set(units)
+
+
+@pytest.mark.parametrize("url", ["", "https://git.example/blog"])
+@pytest.mark.parametrize("units", [("web",), ("web", "new")])
+def test_all_files_of_a_tracked_folder_prune_like_the_folder(
+    shell: Shell, tmp_path: Path, url: str, units: tuple[str, ...]
+) -> None:
+    root = commit(write(tmp_path / "blog", "web", "old"), url)
+    shell.ok("unit", "apply", *root.glob("deploy/*.service"), "--prune")
+    shell.ok("unit", "apply", *write(root, *units, version=2).glob("deploy/*.service"), "--prune")
+    assert shell.units() == set(units)
+
+
+@pytest.mark.parametrize("url", ["", "https://git.example/all"])
+def test_a_tracked_folder_prunes_when_another_is_added(shell: Shell, tmp_path: Path, url: str) -> None:
+    write(tmp_path / "all" / "a", "a", "old")
+    write(tmp_path / "all" / "b", "b")
+    root = commit(tmp_path / "all", url)
+    shell.ok("unit", "apply", "a/deploy", "--prune", cwd=root)
+    write(root / "a", "a")
+    shell.ok("unit", "apply", "a/deploy", "b/deploy", "--prune", cwd=root)
+    assert shell.units() == {"a", "b"}
+
+
+@pytest.mark.parametrize("change", ["path", "url", "no git"])
+def test_a_copy_of_a_local_repository_prunes(shell: Shell, tmp_path: Path, change: str) -> None:
+    prune(shell, commit(write(tmp_path / "blog", "web", "old")))
+    copy = write(shutil.copytree(tmp_path / "blog", tmp_path / "copy"), "web")
+    if change == "url":
+        git(copy, "remote", "add", "origin", "https://git.example/blog")
+    elif change == "no git":
+        shutil.rmtree(copy / ".git")
+    prune(shell, copy)
+    assert shell.units() == {"web"}
 
 
 def test_a_copy_without_git_prunes(shell: Shell, tmp_path: Path) -> None:
@@ -244,6 +336,25 @@ def test_an_older_client_prunes_only_what_is_certain(shell: Shell, tmp_path: Pat
     for unit in ("first", "second"):
         apply_as_older_client(shell, write(tmp_path / "billing", unit), "billing", prune=True)
     assert shell.units() == {"blog", "second"}
+
+
+def test_an_older_client_gets_a_remedy_that_works_if_its_set_may_be_a_folder(shell: Shell, tmp_path: Path) -> None:
+    """``unit apply . --set shop`` sends the same as ``unit apply .`` in a folder called shop."""
+
+    def apply(folder: str, version: int, *units: str) -> None:
+        content = f"{SERVICE}Environment=V={version}\n{FAST}"
+        files = [{"name": f"{unit}.service", "path": f"{folder}{unit}.service", "content": content} for unit in units]
+        shell.ask("unit.apply", {"files": files, "set": "shop", "prune": True})
+
+    apply("", 1, "web", "old")
+    with pytest.raises(BadRequest, match=r"old\.service.*'argosy unit destroy'.*'--set shop' with a client of"):
+        apply("", 2, "web")
+    shell.ok("unit", "destroy", "old")
+    apply("", 2, "web")
+    apply("/srv/deploy/", 1, "other")
+    assert shell.units() == {"other"}
+    prune(shell, write(tmp_path, "new"), "--set", "shop")
+    assert shell.units() == {"new"}
 
 
 def test_the_client_does_not_let_an_older_host_prune_by_name(shell: Shell, tmp_path: Path) -> None:

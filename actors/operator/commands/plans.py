@@ -97,7 +97,7 @@ class Plan:
     timed: set[str]  # services that these files' timers start
     counts: dict[str, int]  # the instances that templates shall have, where the files say it
     seen: dict[str, Seen]
-    origin: Origin  # with its application; without a place if the client did not say it
+    origin: Origin  # with its application; without a place if the units keep the origins that they have
     warnings: list[str]
 
     def names(self, *changes: str) -> list[str]:
@@ -128,7 +128,7 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
                 row.change = "start"
     origin = _origin(args)
     verdict = _judge(units, files, group, origin)
-    warnings = _about_kept(units, verdict, group) if args.prune else []
+    warnings = _about_kept(units, verdict, group, args.origin is None) if args.prune else []
     if args.prune:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
@@ -138,6 +138,8 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
     hashes = [[unit, unitfile.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
+    if verdict.is_guess and not args.prune and not origin.listed:
+        origin = replace(origin, place="")  # whose files these are stays open until an apply that prunes
     return Plan(rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings)
 
 
@@ -192,6 +194,11 @@ def _origin(args: PlanArguments) -> Origin:
             raise BadRequest(
                 f"origin: a place of 1 to {pruning.PLACE_CHARS_MAX} characters, and a kind: {', '.join(pruning.KINDS)}"
             )
+        digests = (args.origin.lineage, *args.origin.folders)
+        if len(args.origin.folders) > pruning.FOLDERS_MAX or max(map(len, digests)) > pruning.DIGEST_CHARS:
+            raise BadRequest(
+                f"origin: at most {pruning.FOLDERS_MAX} folders, and digests of {pruning.DIGEST_CHARS} characters"
+            )
         return args.origin
     folders = {pruning.set_name(PurePosixPath(file.path).parent.name) for file in args.files if file.path}
     return Origin("", pruning.PATH, named=folders.isdisjoint({"", "..", args.set}) and _group(args) != "default")
@@ -202,7 +209,7 @@ def _judge(units: StoredUnits, files: dict[str, str], group: str, origin: Origin
     return pruning.judge(stored, {unit: unitfile.content_hash(text) for unit, text in files.items()}, group, origin)
 
 
-def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str) -> list[str]:
+def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_older_client: bool) -> list[str]:
     """A warning if the set has units that are not pruned; raises :class:`BadRequest` if that may be wrong."""
     if not verdict.kept:
         return []
@@ -212,9 +219,15 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str) -> lis
         shown.append(f"{unit} (from {origin.place})" if origin is not None else unit)
     if len(verdict.kept) > KEPT_SHOWN_MAX:
         shown.append(f"and {len(verdict.kept) - KEPT_SHOWN_MAX} more")
+    remedy = f"'--set {group}' destroys them"
+    if is_older_client:
+        remedy = (
+            f"destroy them with 'argosy unit destroy', or use '--set {group}' with a client of version 0.3.0 or later "
+            "(this one does not say whether the set was named or is called after its folder)"
+        )
     text = (
         f"the set {group!r} also has units that may belong to another application: {', '.join(shown)}. "
-        f"If they do, give each application its own set with --set NAME; if not, '--set {group}' destroys them"
+        f"If they do, give each application its own set with --set NAME; if not, {remedy}"
     )
     if not verdict.is_certain:
         raise BadRequest(f"--prune: nothing was changed, because {text}")
