@@ -7,7 +7,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import dependencies, names, unitfile
+from fleet import dependencies, unitfile
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
 from kernel.errors import Failed, Missing
 
