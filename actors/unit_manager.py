@@ -370,6 +370,7 @@ class UnitManager(Actor):
         self._sessions.linked(event)
         service = self.service
         at_rest = service is None or service.is_idle or service.sub in (Sub.EXITED, Sub.AUTO_RESTART)
+        stopping = service if is_known and service is not None and service.active == "deactivating" else None
         if is_known:
             self._problem = ""
         if not is_known or not at_rest:  # otherwise no event was missed
@@ -380,6 +381,9 @@ class UnitManager(Actor):
             is_current = self.placement is not None and self.workload.notes.start == self.placement.start
             if service is not None and service.sub is Sub.DEAD and is_current:
                 self._recover(service, found)
+            elif service is not None and stopping is not None and not self.workload.empty:
+                self.workload.main_pid = found.main  # a run that is replaced or removed keeps its time to stop
+                self._act(service.resume_stop(False, stopping.result, bool(found.main)))
             elif not self.workload.empty:
                 self.workload.kill_all()
             elif service is not None and service.is_idle and not is_known:
