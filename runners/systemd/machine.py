@@ -66,6 +66,9 @@ class Machine:
         self.inherited: list[str] = []  # variables that systemd gives all services
         for folder in (places.RUN, places.RUN / "environment", places.RUN / "daemons", places.FILES):
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+        # a killed host leaves secrets, which also permit a start; a job that still needs them fails and is repeated
+        for file in (places.RUN / "environment").iterdir():
+            file.unlink()
         self._alive = os.open(places.HOST_LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         fcntl.flock(self._alive, fcntl.LOCK_SH)  # gates wait for it, and keep it only for a moment
         self._listeners: dict[str, Listener] = {}
