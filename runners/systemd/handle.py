@@ -175,6 +175,8 @@ class SystemdHandle(Handle):
 
     def _deliver(self, event: Event) -> None:
         part = self._kept.parts.get(self._unit)
+        if isinstance(event, StopAsked) and part is None:
+            return  # the service is inactive because Argosy has not started it
         if isinstance(event, (StartAsked, StopAsked)) and self._manual.is_stopping and part is not None:
             self._signalled = part.pid
         if not self._closed:
@@ -212,7 +214,7 @@ class SystemdHandle(Handle):
         self._save()
         ends = dict(kept.ends)
         self._report(Hello(Keeper(), kept.notes, running, ends, self._is_empty, said=kept.said, fenced=kept.fenced))
-        if isinstance(request, StartAsked) or (request is not None and self._unit in kept.parts):
+        if request is not None:
             self._report(request)
         self._manual.resume()
         self._look_soon()
@@ -255,6 +257,7 @@ class SystemdHandle(Handle):
         if part is None or self._closed:
             return
         if changed is None:
+            self._manual.pause()  # the greeting reports what was missed
             self._do(self._greet)
             return
         found = self._seen.setdefault(service, {})
@@ -534,7 +537,7 @@ class SystemdHandle(Handle):
         await self._manual.remove_gate()
         (places.FILES / self._unit).unlink(missing_ok=True)
         (self._folder / "systemd.json").unlink(missing_ok=True)
-        self._report(Lost("everything of it was ended"))
+        self._deliver(Lost("everything of it was ended"))  # closing drops the events that are held back
         self.close()
 
 

@@ -59,10 +59,14 @@ class ManualJobs:
 
     async def missed(self) -> Event | None:
         """The request that was made while nobody watched.  No others are reported until :meth:`resume`."""
-        self._is_paused = True
+        self.pause()
         await self.settled()
-        self.is_start_asked = False
+        self.is_start_asked = self._is_due = False
         return await self._request()
+
+    def pause(self) -> None:
+        """Look for no requests until :meth:`resume`."""
+        self._is_paused = True
 
     def resume(self) -> None:
         """Report requests from here on."""
@@ -96,8 +100,8 @@ class ManualJobs:
             (places.FILES / self._gate).unlink()
 
     def _gate_changed(self, changed: Mapping[str, object] | None) -> None:
-        """A start that systemd merges into an existing job shows only as a process of the gate."""
-        if changed and changed.get("MainPID"):
+        """A start shows only at the gate if systemd merges it into an existing job, or if there was no connection."""
+        if changed is None or changed.get("MainPID"):
             self._notice()
 
     def _notice(self) -> None:
@@ -107,7 +111,7 @@ class ManualJobs:
 
     async def _look(self) -> None:
         with suppress(Disconnected):  # the next connection finds what was missed
-            while self._is_due:
+            while self._is_due and not self._is_paused:
                 self._is_due = False
                 if request := await self._request():
                     self._on_event(request)

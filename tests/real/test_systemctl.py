@@ -223,3 +223,58 @@ def test_an_exclusive_unit_does_not_start_without_the_lease(machine: Cluster) ->
         os.kill(host, signal.SIGCONT)
     runs_anew(machine, "alone", old)
     wait_until("its last line", lambda: "asked" in machine.log("alone.service"))
+
+
+@pytest.mark.parametrize("verb", ["restart", "destroy"])
+def test_a_graceful_stop_outlives_a_reexec_of_systemd(machine: Cluster, tmp_path: Path, verb: str) -> None:
+    unit, go = f"graceful-{verb}", tmp_path / "go"
+    shutdown = f"trap : TERM; touch stopping; until test -e {go}; do sleep 0.1; done; touch clean; exit"
+    script = tmp_path / "script"
+    script.write_text(f"trap '{shutdown}' TERM; touch up; sleep 1000 & wait")
+    old = start(machine, unit, f"ExecStart=/bin/sh {script}", f"WorkingDirectory={tmp_path}")
+    wait_until("it is up", (tmp_path / "up").exists)
+    machine.ok("unit", verb, "--no-block", unit)
+    wait_until("its shutdown to begin", (tmp_path / "stopping").exists)
+    succeeds("daemon-reexec")
+    start(machine, f"after-{verb}", SLEEPS)  # so the host has connected again
+    go.touch()
+    wait_until("its end", lambda: not alive(old))
+    assert (tmp_path / "clean").exists()
+    if verb == "restart":
+        runs_anew(machine, unit, old)
+    else:
+        wait_until("it has left", lambda: not Path(f"/run/systemd/system/{unit}.service").exists())
+
+
+def test_a_start_before_the_host_has_reconnected_is_carried_out(machine: Cluster) -> None:
+    old = start(machine, "missed", SLEEPS)
+    succeeds("stop", "missed")
+    reaches(machine, "missed", sub="dead")
+    host = machine.host_pid("m1")
+    os.kill(host, signal.SIGSTOP)
+    try:
+        succeeds("daemon-reexec")
+        succeeds("start", "--no-block", "missed")
+        wait_until("the start to wait for the host", lambda: main_pid("missed:request"))
+    finally:
+        os.kill(host, signal.SIGCONT)
+    runs_anew(machine, "missed", old)
+
+
+def test_a_host_that_is_killed_during_a_start_leaves_no_environment_file(machine: Cluster) -> None:
+    """systemd still has the job, which fails without the file; the next host process starts the unit itself."""
+    Path("/run/systemd/system/obstacle.service").write_text(
+        "[Unit]\nBefore=interrupted.service\n[Service]\nType=oneshot\nExecStart=/bin/sleep 1000\n"
+    )
+    succeeds("start", "--no-block", "obstacle")
+    machine.submit("interrupted", f"[Service]\n{SLEEPS}\n[X-Argosy]\n{STAYS}\n")
+    machine.ask("unit.start", units=["interrupted"], no_block=True)
+    wait_until("its job", lambda: "interrupted.service" in systemctl("list-jobs").stdout)
+    folder = Path("/run/argosy/environment")
+    (folder / "abandoned.service").write_text('PW="s3cret"\n')  # of a unit that never starts again
+    machine.await_new_host("m1", machine.kill_host("m1"))
+    machine.await_ready()
+    succeeds("stop", "obstacle")
+    assert not (folder / "abandoned.service").exists()
+    runs_anew(machine, "interrupted", 0)
+    wait_until("no file to be left", lambda: not list(folder.iterdir()))
