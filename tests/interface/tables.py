@@ -1,0 +1,70 @@
+"""The parts of the interface that the code has as tables: keys, metrics, error codes and entry points."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterator
+from pkgutil import resolve_name
+
+from cli import config, context
+from fleet import container_keys, keys, native, timer
+from kernel.errors import OUTCOMES, Exit
+from metrics.catalogue import CATALOGUE
+
+from ..test_tidy import ROOMS, ROOT
+
+#: Files that installed launchers and running units start by their path, or with ``python -m``.
+PROGRAMS = (
+    "cli/etcd.py",
+    "cli/main.py",
+    "runners/boot.py",
+    "runners/container_guard.py",
+    "runners/shim/__main__.py",
+    "runners/systemd/__main__.py",
+)
+
+
+def sources(*packages: str) -> Iterator[str]:
+    """The text of each module in these packages."""
+    return (path.read_text() for package in packages for path in (ROOT / package).rglob("*.py"))
+
+
+def configuration() -> Iterator[str]:
+    defaults = config.HostConfig()
+    for key, kind in config.KEYS.items():
+        yield f"config {key} {kind.__name__} = {getattr(defaults, key.replace('-', '_'))!r}"
+    yield from (f"context {key}" for key in ("endpoints", *context.IDENTITY_KEYS))
+    for source in sources(*ROOMS):
+        yield from (f"variable {name}" for name in re.findall(r'"(ARGOSY_[A-Z_]*[A-Z])["=]', source))
+
+
+def unit_keys() -> Iterator[str]:
+    """Keys that a file may have: an ignored one counts, because refusing it would break the file."""
+    tables = {
+        "service": (keys.KEYS, keys.IGNORED, {"Service": native.KEYS}),
+        "timer": (timer.KEYS, timer.IGNORED),
+        "container": ({"Container": container_keys.KEYS}, {"Container": container_keys.IGNORED}),
+    }
+    for suffix, of_suffix in tables.items():
+        for table in of_suffix:
+            yield from (f"unit-key {suffix} [{section}] {key}" for section in table for key in table[section])
+
+
+def metrics() -> Iterator[str]:
+    for name, metric in CATALOGUE.items():
+        yield f"metric {name} {metric.kind}"
+        yield from (f"metric {name} label {label}" for label in metric.labels)
+
+
+def errors() -> Iterator[str]:
+    yield from (f"exit {status.value} {status.name.lower()}" for status in Exit)
+    for code, outcome in OUTCOMES.items():
+        yield f"error {code} http={outcome.http} grpc={outcome.grpc.name} exit={outcome.exit.value}"
+
+
+def entry_points() -> Iterator[str]:
+    for script, target in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"].items():
+        if callable(resolve_name(target)):
+            yield f"script {script} {target}"
+    yield from (f"program {path}" for path in PROGRAMS if (ROOT / path).is_file())
