@@ -17,7 +17,8 @@ PROGRAMS = [module for module in MODULES if module.endswith(".__main__")]
 
 
 def test_every_module_of_the_previous_release_imports() -> None:
-    assert [module for module in MODULES if module not in PROGRAMS and not is_importable(module)] == []
+    missing = [module for module in MODULES if module not in PROGRAMS and not is_importable(module)]
+    assert not missing, "\n".join(missing)
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

@@ -47,7 +47,8 @@ def is_served(host: Cluster, method: str, path: str) -> bool:
 def test_every_recorded_route_is_served(host: Cluster) -> None:
     routes = [line.split()[1:] for line in inventory.read() if line.startswith("route ")]
     assert routes
-    assert [f"{method} {path}" for path, method in routes if not is_served(host, method, path)] == []
+    missing = [f"{method} {path}" for path, method in routes if not is_served(host, method, path)]
+    assert not missing, "\n".join(missing)
 
 
 @pytest.mark.parametrize(
