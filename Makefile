@@ -29,7 +29,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	container image lock clean test-images debian-demo debian-test debian-qemu
+	container image lock reference clean test-images debian-demo debian-test debian-qemu
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -69,6 +69,10 @@ check: $(INSTALLED_TEST)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
+
+# Write docs/reference/ from the code.
+reference: $(INSTALLED)
+	$(BIN)/python docs/generate_reference.py
 
 # What is shipped.  `pip install .` needs no compiler, and gives the same program without compiled modules.
 WHEEL := dist/.built

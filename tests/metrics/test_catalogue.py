@@ -1,4 +1,4 @@
-"""The catalogue of metrics is what hosts measure, and what the documentation lists."""
+"""The catalogue of metrics is what hosts measure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from metrics.catalogue import CATALOGUE
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from tests.sim.stage import Stage
-from tests.test_tidy import ROOMS, ROOT, modules
+from tests.test_tidy import ROOMS, modules
 
 
 def test_every_metric_is_measured_and_nothing_else() -> None:
@@ -21,15 +21,6 @@ def test_every_metric_is_measured_and_nothing_else() -> None:
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "Sample" and isinstance(node.args[0], ast.Constant)
     }
     assert measured == set(CATALOGUE)
-
-
-def test_the_documentation_lists_every_metric() -> None:
-    lines = (ROOT / "docs" / "operations.md").read_text().splitlines()
-    listed = [line for line in lines if line.startswith(("| `argosy_", "| `etcd_", "| `grpc_", "| `process_"))]
-    assert listed == [
-        f"| `{name}` | {metric.kind} | {', '.join(metric.labels)} | {metric.help} |"
-        for name, metric in CATALOGUE.items()
-    ]
 
 
 def test_hosts_measure_what_the_catalogue_says() -> None:

@@ -3,15 +3,18 @@
 A block of commands is marked ``console``.  The prompt says where a command runs: ``$`` is the reader's own machine,
 ``alpha#`` is root on the host alpha.  A command with the comment "until Ctrl-C" or "in another terminal" stays open, and
 so does ``argosy start``, which ``systemctl`` ends and starts again.  ``ID.SECRET.DIGEST`` stands for the join token that
-was printed last.  All machines see the same home directory: what a reader copies is there.
+was printed last.  All machines see the same home directory: what a reader copies is there, and so is each
+``ini`` block that begins with its path in a comment.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import shlex
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,6 +23,7 @@ import pytest
 
 from ..test_tidy import ROOT
 from ..waiting import wait_until
+from . import engine
 from .cluster import argosy_command, environment
 from .namespaces import Network, missing
 
@@ -27,6 +31,7 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 #: Commands that are not run here, by their beginning, and why.
 ELSEWHERE = {
     "make demo": "tests/real/test_demo.py plays it",
+    "make test": "this is one of its tests",
     "argosy volume": "needs a volume: tests/real/test_volumes.py",
     "argosy secret set restic-password": "needs a volume: tests/real/test_volumes.py",
     "argosy release": "needs a system image: tests/real/test_release_commands.py",
@@ -36,14 +41,28 @@ ELSEWHERE = {
     "ssh debian@": "needs a machine that boots: tests/os/fleet.py",
     "argosy machine add": "needs machines with sshd: tests/real/test_debian_package.py",
     ". .venv/bin/activate": "the commands here have it on their path",
-    "/opt/argosy/bin/pip install": "tests/real/test_upgrade.py upgrades a cluster",
+    "apt install": "needs the package: tests/real/test_debian_package.py",
     "etcdctl role add argosy": "needs an etcd with users: tests/real/test_etcd_client.py",
     "etcdctl user add argosy": "needs an etcd with users: tests/real/test_etcd_client.py",
-    "systemctl restart argosy": "tests/real/test_upgrade.py upgrades a cluster",
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/test_unit_identity.py",
 }
 #: Pages that take a local cluster for granted.
 WITH_CLUSTER = {"compatibility.md", "locks.md", "scheduling.md"}
+#: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
+TOUR = ROOT / "docs" / "tour.md"
+#: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
+ENGINE = """
+import os, signal
+from tests.real.engine import IMAGE, EngineHere
+
+engine = EngineHere()
+engine.start()
+engine.make_image()
+engine.client().tag(IMAGE, "busybox", "1.37")
+os.symlink(engine.url.removeprefix("unix://"), "/run/docker.sock")
+print("the engine is up", flush=True)
+signal.pause()
+"""
 READER = "reader"
 HOSTS = ("alpha", "bravo", "charlie", "delta", "echo")
 TOKEN = re.compile(r"[\w-]+\.[\w-]+\.[0-9a-f]{64}")
@@ -99,8 +118,8 @@ class Machines:
     hosts: dict[str, tuple[Command, subprocess.Popen[bytes]]] = field(default_factory=dict)
     token: str = ""
 
-    def boot(self, name: str) -> None:
-        """Switch a machine on."""
+    def boot(self, name: str, with_cgroups: bool = False) -> None:
+        """Switch a machine on; ``ip netns exec`` gives it a ``/sys`` of its own, which has no control groups."""
         disk = self.folder / "disks" / name
         disk.mkdir(parents=True, exist_ok=True)
         setup = (
@@ -108,11 +127,31 @@ class Machines:
             "&& mount -t tmpfs run /run && echo up && exec sleep infinity"
         )
         separate = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--uts", "--mount"]
-        machine = subprocess.Popen(self.network.command(name, *separate, "sh", "-c", setup), stdout=subprocess.PIPE)
+        enter = (
+            ["nsenter", f"--net=/run/netns/{self.network.space(name)}"] if with_cgroups else self.network.command(name)
+        )
+        machine = subprocess.Popen([*enter, *separate, "sh", "-c", setup], stdout=subprocess.PIPE)
         self.running[name] = machine
         assert machine.stdout is not None
         with machine.stdout as said:
             assert said.readline() == b"up\n"
+
+    def start_engine(self, name: str) -> None:
+        """Switch a machine on that has a Docker Engine; the engine and its files end with the machine."""
+        self.boot(name, with_cgroups=True)
+        log = self.folder / "engine.log"
+        program = shlex.join(["env", "TMPDIR=/run", f"PYTHONPATH={ROOT}", sys.executable, "-c", ENGINE])
+        process = self.start(name, program, log)
+        self.open.append(process)
+        wait_until("the engine to start", lambda: process.poll() is not None or "the engine is up" in log.read_text())
+        assert process.poll() is None, log.read_text()
+
+    def save_files(self, page: Path) -> None:
+        """Write the files that a page tells the reader to save."""
+        for text, name in re.findall(r"^```ini\n(# (\S+)\n.*?)^```", page.read_text(), re.M | re.S):
+            path = self.folder / "home" / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
 
     def power_off(self, name: str) -> None:
         """Everything on a machine ends at once; its disk stays."""
@@ -212,17 +251,20 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
 
 @pytest.mark.parametrize(
     "page",
-    [
-        pytest.param(page, marks=() if page.name == "README.md" else pytest.mark.thorough)
-        for page in PAGES
-        if commands(page)
-    ],
+    [pytest.param(page, marks=() if page == TOUR else pytest.mark.thorough) for page in PAGES if commands(page)],
     ids=lambda page: page.name,
 )
 def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     """One after the other, as a reader types them."""
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
+    elif page.name == "upgrading.md":
+        machines.run(Command(0, "alpha", "argosy start --data-dir /var/lib/argosy --bootstrap"))
+    elif page.name == "tutorial.md":
+        if reason := engine.missing():
+            pytest.skip(reason)
+        machines.start_engine(READER)
+    machines.save_files(page)
     for command in commands(page):
         if command.text.startswith("argosy machine add --bootstrap"):  # the next commands need a cluster
             machines.run(Command(command.line, READER, "argosy up --machines 3 --detach"))
@@ -236,6 +278,6 @@ def test_no_exception_outlives_its_command() -> None:
     assert reasons - {""} == set(ELSEWHERE.values())
 
 
-def test_the_unit_file_in_the_readme_is_the_example() -> None:
+def test_the_unit_file_in_the_tour_is_the_example() -> None:
     """It is shown, and submitted from the folder of examples."""
-    assert (ROOT / "examples" / "hello" / "hello@.service").read_text() in (ROOT / "README.md").read_text()
+    assert (ROOT / "examples" / "hello" / "hello@.service").read_text() in TOUR.read_text()

@@ -1,0 +1,235 @@
+"""Write the pages in ``docs/reference/`` from the code: ``make reference``.
+
+``tests/test_manual.py`` fails when a page differs from what this program writes.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import fields
+from pathlib import Path
+
+import click
+
+from cli import config, etcd
+from cli.main import SECTIONS, cli
+from fleet import container_keys, keys, native, timer
+from metrics.catalogue import CATALOGUE
+
+DOCS = Path(__file__).resolve().parent
+REFERENCE = DOCS / "reference"
+#: For each section of a unit file, the headings of ``units.md`` below which its keys are described.
+DESCRIBED_IN = {
+    "Unit": ("[Unit]", "Dependencies"),
+    "Service": ("[Service]: processes and restarts", "[Service]: environment and limits", "[Unit]"),
+    "Container": ("Containers",),
+    "Timer": ("Timers",),
+    "Install": ("Files and names",),
+    "X-Fleet": ("[X-Fleet]",),
+    "X-Argosy": ("[X-Argosy]",),
+}
+TOML_TYPES = {str: "string", bool: "boolean", list: "list of strings", dict: "table of strings"}
+
+
+def anchor(heading: str) -> str:
+    """The anchor that GitHub gives a heading."""
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
+def prose(text: str) -> str:
+    """Plain text as one line of Markdown; what stands between backticks is code already."""
+    parts = " ".join(text.split()).split("`")
+    parts[::2] = [re.sub(r"([\\*<\[])", r"\\\1", part) for part in parts[::2]]
+    return "`".join(parts)
+
+
+def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """A table whose cells are Markdown."""
+    lines = ["| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |" for row in (header, *rows)]
+    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
+
+
+def page(title: str, source: str, blocks: Iterable[str]) -> str:
+    """A whole page, which names the code that it is made from."""
+    notice = f"<!-- Generated from {source} by `make reference`. Do not edit. -->"
+    return "\n\n".join([notice, f"# {title}", *blocks]) + "\n"
+
+
+# -- commands ----------------------------------------------------------------------------------
+
+
+def subcommands(context: click.Context, names: Iterable[str] | None = None) -> Iterator[click.Context]:
+    """The commands directly below a group, without the hidden ones."""
+    group = context.command
+    if isinstance(group, click.Group):
+        for name in group.list_commands(context) if names is None else names:
+            command = group.get_command(context, name)
+            if command is not None and not command.hidden:
+                yield click.Context(command, context, name)
+
+
+def options(context: click.Context) -> Iterator[str]:
+    """The table of a command's options, as ``--help`` describes them; nothing if it has none."""
+    records = [option.get_help_record(context) for option in context.command.params if isinstance(option, click.Option)]
+    if rows := [(f"`{flags}`", prose(text)) for flags, text in filter(None, records)]:
+        yield table(("option", "meaning"), rows)
+
+
+def describe(context: click.Context) -> Iterator[str]:
+    """A command, and those below it."""
+    command = context.command
+    yield f"{'###' if context.parent is context.find_root() else '####'} {context.command_path}"
+    yield f"```text\n{' '.join([context.command_path, *command.collect_usage_pieces(context)])}\n```"
+    yield from map(prose, inspect.cleandoc(command.help or "").split("\n\n"))
+    yield from options(context)
+    for below in subcommands(context):
+        yield from describe(below)
+
+
+def commands() -> Iterator[str]:
+    """Every command of ``argosy``, in the order of its help, and the flags of ``etcd``."""
+    root = click.Context(cli, info_name="argosy")
+    yield "`argosy COMMAND --help` prints the same text. These options stand before the command:"
+    yield from options(root)
+    variables = [f"`{option.envvar}` sets `{option.opts[0]}`" for option in cli.params if option.envvar]
+    yield f"{'; '.join(variables)}. All commands have the same [exit statuses](../operations.md#exit-statuses)."
+    sections = {title: list(subcommands(root, names.split())) for title, names in SECTIONS.items()}
+    links = {
+        title: ", ".join(f"[{context.info_name}](#{anchor(context.command_path)})" for context in contexts)
+        for title, contexts in sections.items()
+    }
+    yield table(("task", "commands"), links.items())
+    for title, contexts in sections.items():
+        yield f"## {title}"
+        for context in contexts:
+            yield from describe(context)
+    yield "## The executable etcd"
+    yield (
+        "`etcd` runs the store alone, [for etcd's clients](../compatibility.md). Each flag takes one or two dashes,\n"
+        "and is also a variable: `--data-dir` is `ETCD_DATA_DIR`."
+    )
+    rows = [(f"`--{flag}`", default and f"`{default}`", prose(text)) for flag, default, text in etcd.FLAGS]
+    yield table(("flag", "default", "meaning"), rows)
+
+
+# -- configuration -----------------------------------------------------------------------------
+
+
+def configuration() -> Iterator[str]:
+    """Every setting of a host."""
+    yield (
+        "Each setting is a flag of `argosy start` (`--data-dir`), a variable (`ARGOSY_DATA_DIR`) and a key of the\n"
+        "TOML file that `--config` names (`data-dir`); the first of these that is set applies. The Debian package\n"
+        "reads `/etc/argosy/host.toml`. `argosy check-config FILE` reports all errors in a file."
+    )
+    yield (
+        "In a variable, commas separate the items of a list and the `KEY=VALUE` pairs of a table. A host that\n"
+        "joins a cluster has [other defaults](../operations.md#more-hosts) for `data-dir` and `transport`."
+    )
+    defaults, rows = config.HostConfig(), []
+    for setting in fields(config.HostConfig):
+        key, default = setting.name.replace("_", "-"), getattr(defaults, setting.name)
+        shown = f"`{json.dumps(default)}`" if default or default is False else ""
+        rows.append((f"`{key}`", TOML_TYPES[config.KEYS[key]], shown, prose(setting.metadata["help"])))
+    yield table(("key", "type", "default", "meaning"), rows)
+
+
+# -- unit keys ---------------------------------------------------------------------------------
+
+
+def listed(names: Iterable[str]) -> str:
+    """Keys, sorted."""
+    return " ".join(f"`{name}=`" for name in sorted(names))
+
+
+def by_reason(reasons: Mapping[str, str]) -> list[tuple[str, str]]:
+    """A row for each reason, with its keys."""
+    grouped: dict[str, list[str]] = {}
+    for key, reason in reasons.items():
+        grouped.setdefault(reason, []).append(key)
+    return [(listed(names), prose(reason)) for reason, names in grouped.items()]
+
+
+def descriptions(section: str, names: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """For each key, a link to the part of ``units.md`` that describes it; raises if there is none."""
+    _, *parts = re.split(r"^#+ (.*)$", (DOCS / "units.md").read_text(), flags=re.M)
+    texts = dict(zip(parts[::2], parts[1::2], strict=True))
+    for name in sorted(names):
+        condition = re.fullmatch(r"(?:Condition|Assert)(\w+)", name)
+        pattern = rf"\b{condition[1]}\b" if condition else rf"[` ]{name}="
+        heading = next((heading for heading in DESCRIBED_IN[section] if re.search(pattern, texts[heading])), None)
+        if heading is None:
+            raise LookupError(f"docs/units.md must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
+        yield f"`{name}=`", f"[{prose(heading)}](../units.md#{anchor(heading)})"
+
+
+def unit_keys() -> Iterator[str]:
+    """Every key that the parser of unit files knows."""
+    yield (
+        "Every key that `argosy unit verify` knows; [units.md](../units.md) has their meanings and defaults. All\n"
+        "other keys are refused. Keys that start with `X-` belong to other programs and are ignored, except in\n"
+        "[X-Fleet], where an unknown rule must not be lost."
+    )
+    supported: dict[str, Iterable[str]] = {
+        **keys.KEYS,
+        "Container": container_keys.KEYS.keys() - container_keys.REFUSED.keys(),
+        "Timer": timer.KEYS["Timer"],
+    }
+    for section in sorted(supported, key=list(DESCRIBED_IN).index):
+        yield f"## [{section}]"
+        if section == "Timer":
+            yield f"Of the keys of [Unit], a timer has {listed(timer.KEYS['Unit'])}."
+        yield table(("key", "described in"), descriptions(section, supported[section]))
+    yield "## Keys that only systemd carries out"
+    yield (
+        "These keys of [Service] take effect where [systemd runs the units](../units.md#systemd-as-the-supervisor).\n"
+        "A unit with one of the following is placed only on such machines:"
+    )
+    yield listed(native.NEEDED)
+    yield "The built-in supervisor runs a unit with the following keys, and **ignores** them:"
+    yield listed(native.OPTIONAL)
+    yield "## Accepted without effect"
+    ignored = {"service or container": {**keys.IGNORED, "Container": container_keys.IGNORED}, "timer": timer.IGNORED}
+    rows = [
+        (kind, f"[{section}]", *row)
+        for kind, sections in ignored.items()
+        for section, reasons in sections.items()
+        for row in by_reason(reasons)
+    ]
+    yield table(("unit", "section", "keys", "why"), rows)
+    yield "## Refused keys of Quadlet"
+    yield table(("keys", "why"), by_reason(container_keys.REFUSED))
+
+
+# -- metrics -----------------------------------------------------------------------------------
+
+
+def metrics() -> Iterator[str]:
+    """Every metric, by the name that a query uses."""
+    yield (
+        "Every HTTP port serves these at `/metrics`. A histogram has the series `NAME_bucket`, `NAME_sum` and\n"
+        "`NAME_count`. [deploy/](../../deploy/README.md) has alert rules and a dashboard that use them."
+    )
+    rows = [
+        (f"`{name}{'_total' if kind == 'counter' else ''}`", kind, ", ".join(labels), prose(text))
+        for kind, name, text, labels in CATALOGUE.values()
+    ]
+    yield table(("name", "type", "labels", "meaning"), rows)
+
+
+def pages() -> dict[Path, str]:
+    """The text of each page."""
+    return {
+        REFERENCE / "commands.md": page("Commands", "the commands' help", commands()),
+        REFERENCE / "configuration.md": page("Configuration of a host", "the fields of HostConfig", configuration()),
+        REFERENCE / "unit-keys.md": page("Keys of unit files", "the parser's tables", unit_keys()),
+        REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
+    }
+
+
+if __name__ == "__main__":
+    for path, text in pages().items():
+        path.write_text(text)

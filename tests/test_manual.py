@@ -1,0 +1,68 @@
+"""The reference pages match the code, links lead somewhere, and every benchmark run that is kept is cited."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from docs.generate_reference import REFERENCE, anchor, descriptions, pages, prose, table
+
+from .test_tidy import ROOT
+
+PAGES = sorted(
+    [*ROOT.glob("*.md"), ROOT / "bench" / "README.md"]
+    + [page for folder in ("docs", "deploy", "examples") for page in (ROOT / folder).rglob("*.md")]
+)
+
+
+def without_blocks(page: Path) -> str:
+    """A page without its blocks of code."""
+    return re.sub(r"^```.*?^```", "", page.read_text(), flags=re.M | re.S)
+
+
+def links(page: Path) -> Iterator[tuple[Path, str]]:
+    """The file and the anchor of each link into the repository."""
+    for target in re.findall(r"\]\((?!https?:)([^)\s]+)\)", without_blocks(page)):
+        name, _, fragment = target.partition("#")
+        yield (page.parent / name if name else page), fragment
+
+
+def exists(path: Path, fragment: str) -> bool:
+    """Whether a link has a target."""
+    if not fragment or not path.exists():
+        return path.exists()
+    return fragment in map(anchor, re.findall(r"^#+ (.*)$", without_blocks(path), re.M))
+
+
+def test_the_reference_matches_the_code() -> None:
+    assert {page: page.read_text() for page in REFERENCE.iterdir()} == pages(), "run `make reference`"
+
+
+def test_a_unit_key_without_a_description_is_an_error() -> None:
+    with pytest.raises(LookupError, match="Undescribed="):
+        list(descriptions("X-Argosy", ["Port", "Undescribed"]))
+
+
+def test_help_texts_are_not_read_as_markdown() -> None:
+    assert prose("backup@* or\n  <none>, `a*b`") == r"backup@\* or \<none>, `a*b`"
+    assert table(["option"], [["voter|agent"]]).endswith(r"| voter\|agent |")
+
+
+def test_every_link_has_a_target() -> None:
+    broken = [(page, *link) for page in PAGES for link in links(page) if not exists(*link)]
+    assert not broken
+
+
+def test_every_page_is_linked_from_another() -> None:
+    linked = {path.resolve() for page in PAGES for path, _ in links(page) if path != page}
+    assert not set((ROOT / "docs").rglob("*.md")) - linked
+
+
+def test_every_committed_benchmark_run_is_cited() -> None:
+    listing = subprocess.run(["git", "ls-files", "bench/results"], cwd=ROOT, capture_output=True, text=True, check=True)
+    cited = {path.stem for path, _ in links(ROOT / "docs" / "performance.md")}
+    assert not {Path(name).stem for name in listing.stdout.split()} - cited
