@@ -1,7 +1,7 @@
 """All metrics of a host, in the order in which ``/metrics`` shows them.
 
 The name of a counter gets the ending ``_total`` there, as Prometheus has it.  A name is never changed:
-dashboards and alert rules use it.  ``docs/operations.md`` has the same list.
+dashboards and alert rules use it.  ``make reference`` writes the list in the manual.
 """
 
 from __future__ import annotations

@@ -50,8 +50,8 @@ class MachineLease:
         identity: Identity,
         record: Callable[[], MachineRecord],
         on_change: Callable[[], None],
-        on_unregistered: Callable[[], None],
-        on_disk_error: Callable[[OSError], None],
+        on_unregistered: Callable[[], None] = lambda: None,
+        on_disk_error: Callable[[OSError], None] | None = None,
     ) -> None:
         """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
 
@@ -195,7 +195,7 @@ class MachineLease:
         try:
             self._ports.processes.set_lease(seconds * STOP_SHARE - passed, seconds * KILL_SHARE - passed)
         except OSError as error:
-            if error.errno not in _DISK_ERRORS:
+            if error.errno not in _DISK_ERRORS or self._on_disk_error is None:
                 raise
             self._is_abandoned = True
             self.lose("its file cannot be written")

@@ -6,11 +6,12 @@ are also asked directly, and their answers replace their records.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
 
+from fleet.records import MachineRecord
 from kernel.problems import PROBLEM_CHARS_MAX
 
 from ..replica.messages import ReplicaStatus
@@ -43,11 +44,11 @@ def of_status(status: ReplicaStatus) -> Condition:
     return _condition(known, bool(known))
 
 
-async def conditions(call: Call, members: Iterable[str]) -> dict[str, Condition]:
-    """By id, those of all machines; ``members`` are asked.  Of a lost machine: what it reported last."""
+async def conditions(call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]) -> dict[str, Condition]:
+    """By id, those of the machines with these records; ``members`` are asked.  Of a lost machine: what it reported last."""
     asked = sorted(members)
     answers = await call.on_all([(member, "raft.status", Arguments()) for member in asked], ASK_S)
-    found = {machine: _condition(r.problems, r.cannot_write) for machine, r in call.fleet.machines().items()}
+    found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}
     for member, answer in zip(asked, answers, strict=True):
         if not isinstance(answer, Exception):
             found[member] = of_status(msgspec.convert(answer, ReplicaStatus))

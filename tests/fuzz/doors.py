@@ -40,6 +40,7 @@ from gateway.v3.request import PATHS
 from kernel.actor import Actor
 from kernel.address import Address
 from kernel.mailbox import Mailbox
+from kernel.problems import Problems
 from metrics.exporter import Exporter
 
 NOW_MS = 1_000
@@ -196,6 +197,7 @@ class Door(Gateway):
             lambda error: None,
             fleet,
         )
+        self.system = SimpleNamespace(problems=Problems(lambda message: None))
         self.faults = Faults()
         logger = logging.getLogger("argosy")
         logger.addHandler(self.faults)

@@ -15,7 +15,7 @@ from .cluster import Cluster
 
 OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manager", "updater", "control", "gateway")
 #: Killed one by one with machines that need them (``test_agents``), and here all at once.
-MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys")
+MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys", "volume-operations", "volumes")
 
 
 @pytest.fixture(scope="module")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -144,11 +145,12 @@ def test_a_picture_that_forgets_a_state_is_noticed(compared: Compared, monkeypat
             original(self, key, *items)
 
     monkeypatch.setattr(Scheduler, "on_change", forgetful)
-    try:
-        play(1, rounds=4)
-    except FleetFailure:
-        pass
-    assert any("states: kept" in difference for difference in compared.differences)
+    for seed in range(1, 11):  # in some runs every state changes together with its placement
+        with suppress(FleetFailure):
+            play(seed, rounds=4)
+        if any("states: kept" in difference for difference in compared.differences):
+            return
+    pytest.fail(f"no difference in the states was found: {compared.differences[:3]}")
 
 
 def test_what_one_pass_cannot_look_at_has_its_turn_in_the_next(monkeypatch: pytest.MonkeyPatch) -> None:

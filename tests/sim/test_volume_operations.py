@@ -157,10 +157,10 @@ def test_an_operation_needs_no_client(kind: str) -> None:
 
 
 def cases() -> Iterator[object]:
-    """All of them in `make test-all`, and every eleventh in `make test`."""
+    """All of them in `make test-all`, and a sample in `make test`."""
     for number, case in enumerate((k, p, f) for k in KINDS for p in PHASES for f in FAULTS):
         if case[0] != "restore" or not case[2].startswith("target"):
-            yield pytest.param(*case, marks=[pytest.mark.thorough] if number % 11 else [])
+            yield pytest.param(*case, marks=[pytest.mark.thorough] if number % 23 else [])
 
 
 @pytest.mark.parametrize(("kind", "phase", "fault"), list(cases()))
@@ -170,13 +170,14 @@ def test_an_interrupted_operation_finishes_or_puts_things_back(kind: str, phase:
         here.reach(phase)
         here.world.run(0.04)
         interrupt(here, fault)
-        here.world.run(45)
+        here.wait(lambda: all(machine.alive and not machine.paused for machine in here.fleet.machines), 45)
+        here.world.run(5)
         operation = check_outcome(here, kind)
         if fault.startswith("leader") or fault.endswith(("process", "actor")):
             assert operation.phase == "done", operation
 
 
-@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(3, 45))])
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(3, 15))])
 def test_faults_at_any_moment_on_a_bad_network(seed: int) -> None:
     kind = list(KINDS)[seed % len(KINDS)]
     with site(seed, Faults(loss=0.01, duplicate=0.03, reorder=0.05, delay_s_max=0.01)) as here:

@@ -86,7 +86,7 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
             status = replace(status, leader="")
     members = {*status.voters, *status.learners}
     answering = members & {*status.active, status.id} if status.leader == status.id else members
-    return _status(call, status, await conditions(call, answering))
+    return _status(call, status, await conditions(call, call.fleet.machines(), answering))
 
 
 async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:

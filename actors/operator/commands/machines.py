@@ -95,11 +95,12 @@ async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
         voters = set((await call.status()).voters)
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
-    found = await conditions(call, _members(fleet, fleet.machines()))
+    records = fleet.machines()
+    found = await conditions(call, records, _members(fleet, records))
     units = Counter(machine for places in fleet.places().values() for machine in places)
     rows = [
         _row(fleet, machine, record, machine in voters, units[machine], found[machine])
-        for machine, record in fleet.machines().items()
+        for machine, record in records.items()
     ]
     return sorted(rows, key=lambda row: row.name)
 
@@ -155,7 +156,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     record = fleet.machines()[machine]
-    found = await conditions(call, _members(fleet, {machine: record}))
+    found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
     if machine not in found:
         raise Missing(f"machine {record.name} has just been removed")
     drain = fleet.orders(machine).drain
