@@ -45,7 +45,7 @@ def of_status(status: ReplicaStatus) -> Condition:
 
 
 async def conditions(call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]) -> dict[str, Condition]:
-    """By id, those of the machines with these records; ``members`` are asked.  Of a lost machine: what it reported last."""
+    """By id, those of these machines; ``members`` are asked.  Of a lost machine: what it reported last."""
     asked = sorted(members)
     answers = await call.on_all([(member, "raft.status", Arguments()) for member in asked], ASK_S)
     found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}
