@@ -30,6 +30,7 @@ from transport.router import CONTROL, LinkDown, Router
 
 from .replica import distance
 from .replica.applier import Applier
+from .replica.committed import DIVERGED, Committed, CompareLog, Mark
 from .replica.comparison import COMPARE_S, Comparison
 from .replica.expiry import Expiry
 from .replica.log_writer import LogWriter
@@ -124,6 +125,7 @@ class RaftPeer(Actor):
         self.expiry = Expiry(self.replica, self, self.proposals, self.reads)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
+        self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
         self._is_pumping = False
         self._last_tick = self._measured_at = 0.0
         self._transferred_at = 0.0  # when a slow disk last made this peer transfer leadership
@@ -143,13 +145,14 @@ class RaftPeer(Actor):
         try:
             await self.on_disk(lambda done: disk.submit([], done))  # after the writes of the previous incarnation
             opened = journal.open()
+            mark = self.committed.read() if self.committed is not None else Mark()
             await self.on_disk(lambda done: disk.submit(journal.settle(), done))
         except (DamagedLogError, DiskError) as error:
             self.system.fatal(error)  # restarting the actor does not repair the file
             return
-        self._begin(opened)
+        self._begin(opened, mark)
 
-    def _begin(self, opened: Opened) -> None:
+    def _begin(self, opened: Opened, mark: Mark) -> None:
         """Start Raft with the state that was read from disk."""
         replica = self.replica
         config = opened.meta.config if opened.meta is not None else Config(frozenset())
@@ -157,6 +160,8 @@ class RaftPeer(Actor):
         raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, draw, settings.raft)
         replica.raft, replica.store, replica.is_up = raft, opened.store, True
         self.snapshots.index = opened.log.snapshot_index
+        if self.committed is not None:
+            self.committed.begin(mark)
         if config.voters == {replica.machine}:
             for _ in range(settings.raft.election_ticks * 2):  # the only voter: it needs no votes of others
                 if raft.role is Role.FOLLOWER:
@@ -205,6 +210,8 @@ class RaftPeer(Actor):
             self.membership.tick(now)
         self.expiry.tick(gap)
         self._check_disk(now)
+        if self.committed is not None:
+            self.committed.tick(now)
         if now - self._measured_at >= MEASURE_S:
             self._measured_at = now
             self._follow_round_trip()
@@ -278,6 +285,8 @@ class RaftPeer(Actor):
     def _on_message(self, message: Message) -> None:
         if self.snapshots.installing:
             return  # the snapshot replaces the log; Raft tolerates lost messages
+        if self.committed is not None and not self.committed.admits(message):
+            return
         self.replica.counters.received(message, self.now())
         self.replica.raft.step(message)
         self.kick()
@@ -394,6 +403,8 @@ class RaftPeer(Actor):
 
     @handles(SnapshotChunk)
     def _on_snapshot_chunk(self, message: SnapshotChunk) -> int | Promise:
+        if self.committed is not None and self.committed.has_diverged:
+            raise ReplicaError(CORRUPT, DIVERGED)
         return self.snapshots.take(message)
 
     # -- leases -------------------------------------------------------------------------------
@@ -464,6 +475,11 @@ class RaftPeer(Actor):
     def _on_state_hash(self, _: StateHash) -> list[int]:
         now_ms = self.replica.log_time_ms()
         return [self.replica.store.revision, self.replica.store.hash, now_ms if self.replica.log_clock.is_known else 0]
+
+    @handles(CompareLog)
+    def _on_compare_log(self, message: CompareLog) -> None:
+        if self.committed is not None:
+            self.committed.compare(message)
 
     @handles(Quarantine)
     def _on_quarantine(self, message: Quarantine) -> None:

@@ -19,7 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from .messages import Kind, Message
-from .raftlog import Entry
+from .raftlog import Entry, RaftLog
 
 #: Bytes that the store needs for an entry besides its data: its key, and the key's metadata.
 ENTRY_BYTES = 256
@@ -114,8 +114,20 @@ class HostLog(NamedTuple):
 
 
 def has_lost(record: Record, logs: Collection[HostLog]) -> bool:
-    """Whether the store has forgotten a committed entry or a vote; ``record`` must be newer than ``logs``."""
-    return any(log.commit > record.last or log.end[0] > record.term for log in logs)
+    """Whether the store has forgotten a committed entry or a vote; ``record`` must be newer than ``logs``.
+
+    A log that a later leader has superseded does not count: it cannot be written back, and its host reports that.
+    """
+    return any((log.commit > record.last and log.end[0] >= record.last_term) or log.end[0] > record.term for log in logs)
+
+
+def replaces_committed(log: RaftLog, append: Message) -> bool:
+    """Whether a leader's append shows that its log differs from the committed part of a host's."""
+    index = min(append.index + len(append.entries), log.commit)
+    if index < append.index:
+        return False
+    term = append.entries[index - append.index - 1][0] if index > append.index else append.log_term
+    return term > log.snapshot_term if index < log.snapshot_index else term != log.term(index)
 
 
 def is_ahead(log: HostLog, request: Message) -> bool:

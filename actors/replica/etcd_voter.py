@@ -34,6 +34,7 @@ from kernel.mailbox import Promise
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from transport.router import LinkDown, Router
 
+from .committed import CompareLog
 from .etcd_health import EtcdHealth
 from .etcd_survey import Survey
 from .messages import (
@@ -75,11 +76,6 @@ BATCHES_AT_ONCE = 16
 WAITING_MAX = 100
 #: Seconds between two checks of etcd, and between two while writes fail.
 CHECK_S, RECHECK_S = 5.0, 1.0
-DIVERGED = (
-    "etcd diverged: it was restored from a backup, and a host that was cut off has continued the log without writes "
-    "that this host has. To keep them, stop all hosts and run `argosy cluster recover` here; to give them up, start "
-    "this host with --resync"
-)
 #: Messages that are answered; the others are for peers that follow a leader.
 _ANSWERED = frozenset({Kind.APPEND, Kind.HEARTBEAT, Kind.VOTE, Kind.PRE_VOTE})
 _VOTES = frozenset({Kind.VOTE, Kind.PRE_VOTE})
@@ -174,14 +170,12 @@ class EtcdVoter(Actor):
         else:
             self._health.clear("probe")
             self._health.clear("entries")
-        has_diverged = False
         if _votes_alone(raft):
-            committed = raft.log.commit, raft.log.term(raft.log.commit)
+            index, term = raft.log.commit, raft.log.term(raft.log.commit)
             try:
-                has_diverged = (await self._fetch()).record.contradicts(*committed)
+                self._raft.tell(CompareLog((await self._fetch()).record, index, term))
             except (EtcdError, msgspec.DecodeError):
                 return
-        self.system.problems.report("etcd-diverged", DIVERGED if has_diverged else "", cannot_write=True)
 
     # -- messages of the Raft peer ------------------------------------------------------------------
 
