@@ -118,7 +118,9 @@ def has_lost(record: Record, logs: Collection[HostLog]) -> bool:
 
     A log that a later leader has superseded does not count: it cannot be written back, and its host reports that.
     """
-    return any((log.commit > record.last and log.end[0] >= record.last_term) or log.end[0] > record.term for log in logs)
+    return any(
+        (log.commit > record.last and log.end[0] >= record.last_term) or log.end[0] > record.term for log in logs
+    )
 
 
 def replaces_committed(log: RaftLog, append: Message) -> bool:
