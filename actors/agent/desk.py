@@ -6,7 +6,7 @@ Every voter has one.  An agent may see and change only what is its own: see ``ri
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -104,7 +104,11 @@ class Desk(StoreClient):
             shared = await self._shared.commit(agent, message.command, granted)
             if shared is not None:
                 return shared
-        command = await self._judge(lambda store: rights.permitted(store, agent, message.command, granted))
+        rule = partial(rights.permitted, agent=agent, command=message.command, granted=granted)
+        command = await self._judge(rule)
+        if command[0] == "txn" and sum(map(len, command[2:4])) < sum(map(len, message.command[2:4])):
+            # Steps were left out, which the agent is not told: this replica may lack the placement that allows them.
+            command = await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
         result = await self.change(command, timeout)
         if command[0] == "lease_grant":
             self._granted[agent] = command[1]

@@ -14,7 +14,7 @@ from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentFollow
 from actors.agent.rights import check_command, check_range, permitted
 from actors.operator.command import Command
-from actors.replica.messages import KeepAlive, Propose, Range, TimeToLive
+from actors.replica.messages import KeepAlive, Propose, Query, Range, TimeToLive
 from actors.store_client import to_json
 from brain.store import Store, prefix_end
 from fleet import unitfile
@@ -600,3 +600,26 @@ def test_a_watch_that_the_peer_dropped_begins_again() -> None:
             host.raft.actor_inbox.actor.watches.remove(follow.watch)
         world.run(agent.FOLLOW_S)
         _unit_on_agent(fleet)
+
+
+def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its replica lacks the placement that allows it; the agent would take it for written."""
+    real = desk.Desk.ask
+
+    def lagging(self: desk.Desk, ref: Any, message: Any, timeout: float) -> Any:
+        if not isinstance(message, Query) or message.linearizable:
+            return real(self, ref, message, timeout)
+
+        def without_placements(store: Store) -> Any:
+            with monkeypatch.context() as patch:
+                patch.setattr(agent_rights, "announces", lambda *args: False)
+                return message.function(store)
+
+        return real(self, ref, Query(without_placements), timeout)
+
+    monkeypatch.setattr(desk.Desk, "ask", lagging)
+    with World(1, Faults()) as world:
+        fleet = _fleet(world)
+        _unit_on_agent(fleet)
+        world.run(1)
+        assert [key for key in fleet.machines[0].host.raft.view.store.live if key.startswith(b"/services/")]
