@@ -76,6 +76,7 @@ class Machine:
         #: systemd starts processes only when no request waits
         self.starting = asyncio.Semaphore(_STARTS_MAX)
         self._is_fenced = asyncio.Event()  # the fence works
+        self._is_fence_disturbed = False  # somebody has queued a job for it since its last start began
         self._tasks = [systemd.loop.create_task(work) for work in (self._keep_fence(), self._receive())]
         systemd.watch_jobs(places.FENCE, self._restore_fence)
 
@@ -102,6 +103,7 @@ class Machine:
 
     def _restore_fence(self) -> None:
         """Somebody stops or restarts the fence, which exclusive units cannot do without."""
+        self._is_fence_disturbed = True
         if self._is_fenced.is_set():
             self._is_fenced.clear()
             self._tasks = [task for task in self._tasks if not task.done()]
@@ -112,7 +114,12 @@ class Machine:
         while not self._is_fenced.is_set():
             await self.systemd.ready()
             try:
+                self._is_fence_disturbed = False
                 if await self._start_fence() == "done":
+                    [state] = await self.systemd.states(places.FENCE)
+                    if self._is_fence_disturbed or state.job or state.active != "active":
+                        await asyncio.sleep(_AGAIN_S)
+                        continue
                     if not self.is_lease_over():
                         self.lease_renewed()  # the fence of a host with another directory may have forbidden it
                     self._is_fenced.set()

@@ -199,10 +199,15 @@ def test_a_restart_together_with_the_host_process_is_completed_by_the_next_one(m
 
 @pytest.mark.parametrize("verb", ["restart", "stop"])
 def test_the_fence_comes_back(machine: Cluster, verb: str) -> None:
-    """Without it, exclusive units would outlive the lease."""
-    old = wait_until("the fence to run", lambda: main_pid("argosy-fence"))
-    systemctl(verb, "argosy-fence")
-    wait_until("another fence to run", lambda: main_pid("argosy-fence") not in (0, old))
+    """Without it, exclusive units would outlive the lease.  A stop may be canceled before the process gets its signal."""
+
+    def runs() -> bool:
+        return "argosy-fence" not in systemctl("list-jobs").stdout and bool(main_pid("argosy-fence"))
+
+    wait_until("the fence to run", runs)
+    for _ in range(5):  # each comes while the host is still answering the one before
+        systemctl(verb, "argosy-fence")
+    wait_until("the fence to run again", runs)
 
 
 def test_an_exclusive_unit_does_not_start_without_the_lease(machine: Cluster) -> None:
