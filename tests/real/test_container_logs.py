@@ -30,17 +30,22 @@ def assert_every_gap_has_a_marker(texts: list[str], count: int) -> None:
 
 
 def flooding(host: Host, count: int, size: str) -> Unit:
-    """A container that has printed 1, and prints the other numbers after :func:`release`."""
+    """A container that has printed 1, and prints the other numbers and ends after :func:`release`."""
     unit = host.unit()
     script = f"echo 1; until test -e /tmp/go; do sleep 0.05; done; busybox seq 2 {count}"
+    script += "; until test -e /tmp/end; do sleep 0.05; done"
     unit.start(f"LogOpt=max-size={size}", f"Exec=/bin/sh -c '{script}'")
     wait_until("its first line", unit.log)
     return unit
 
 
-def release(engine: EngineHere) -> None:
+def release(engine: EngineHere, count: int) -> None:
+    """It ends once the engine has stored its last line: a busy engine drops what is still in the pipe at the exit."""
     with engine.client() as client:
-        client.exec_start(client.exec_create(all_containers(engine)[0]["Id"], ["/bin/touch", "/tmp/go"]), detach=True)
+        container = all_containers(engine)[0]["Id"]
+        client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/go"]), detach=True)
+        wait_until("its last line", lambda: client.logs(container, tail=1) == b"%d\n" % count, look_s=0.5)
+        client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/end"]), detach=True)
 
 
 def test_lines_that_the_engine_rotated_away_while_the_host_was_down_leave_a_marker(
@@ -49,7 +54,7 @@ def test_lines_that_the_engine_rotated_away_while_the_host_was_down_leave_a_mark
     old = make_host()
     flooding(old, 3000, "20k")
     old.end()
-    release(engine)
+    release(engine, 3000)
     wait_until("it has ended", lambda: not all_containers(engine)[0]["State"]["Running"])
     texts = make_host().unit().log()
     assert len(texts) < 3000
@@ -61,6 +66,6 @@ def test_a_container_that_prints_faster_than_it_is_read_loses_nothing_silently(
     make_host: Callable[..., Host], engine: EngineHere
 ) -> None:
     unit = flooding(make_host(), 300_000, "1m")
-    release(engine)
+    release(engine, 300_000)
     wait_until("its end", lambda: unit.seen(Ended), 180)
     assert_every_gap_has_a_marker(unit.log(), 300_000)
