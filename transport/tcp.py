@@ -170,9 +170,9 @@ class _Link(asyncio.Protocol):
 
     def round_trips_s(self) -> list[float]:
         """The kernel's smoothed and shortest round trip (``TCP_INFO``); empty if the link is not open."""
-        if self.peer is None or self.closed:
+        connection = self.transport.get_extra_info("socket") if self.peer is not None and not self.closed else None
+        if connection is None:  # a TLS transport forgets it before the link is told that it is lost
             return []
-        connection = self.transport.get_extra_info("socket")
         try:
             answer = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_ROUND_TRIPS.size)
             return [microseconds / 1e6 for microseconds in _TCP_ROUND_TRIPS.unpack(answer)]
