@@ -406,7 +406,7 @@ def test_a_directory_inside_the_volume_is_not_taken_from_its_unit() -> None:
         here.fleet.do("unit.unload", units=["everywhere"])
         here.move()
         here.fleet.do("unit.start", units=["late"], no_block=True)
-        assert here.world.run_until(lambda: here.where("late"), 30)
+        assert here.world.run_until(lambda: "late" in here.running(), 30)
         assert here.operations()[-1].phase == "done" and "a1" not in here.operations()[-1].leftovers
 
 
