@@ -19,9 +19,9 @@ from brain.store import Item, Store
 from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
 from kernel.actor import handles
 from kernel.mailbox import Promise
-from kernel.ports import Ports
 from metrics.sample import Sample
 
+from .ports import Ports
 from .replica.messages import NO_LEADER, TIMED_OUT, LeaderChanged, Query, Range, ReplicaError, ReplicaStatus, Status
 from .replica.state import Replica
 from .store_client import StoreClient

@@ -18,10 +18,10 @@ from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.workloads import Containers
 from kernel.actor import ActorStop, Ref, handles
-from kernel.ports import DiskError, Ports
+from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
-from kernel.workloads import Containers
 from metrics.sample import Sample
 
 from .local.identity import Identity
@@ -29,6 +29,7 @@ from .local.lease import LEASE_S, MachineLease
 from .local.record import RecordWriter
 from .local.states import UnitStates
 from .local.store import StoreAccess
+from .ports import Ports
 from .secret_keys import Decrypt
 from .store_client import StoreClient
 from .unit.messages import Assign, Gone, Here, LeaseState, MayStart, Placement, ReadSecrets, Report, Started

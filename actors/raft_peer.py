@@ -22,12 +22,13 @@ from brain.store import Store
 from brain.wal import DamagedLogError
 from kernel.actor import Actor, handles
 from kernel.mailbox import Promise
-from kernel.ports import DiskError, Ports
+from kernel.ports import DiskError
 from kernel.task import Wait
 from metrics.sample import Sample
 from transport.errors import RemoteError
 from transport.router import CONTROL, LinkDown, Router
 
+from .ports import Ports
 from .replica import distance
 from .replica.applier import Applier
 from .replica.committed import DIVERGED, Committed, CompareLog, Mark

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from brain.store import Store
-from fleet.backups import opened, secrets_of
 from fleet.records import SECRETS, key_of
+from fleet.volumes.backups import opened, secrets_of
 from kernel.backups import Repository
 from kernel.errors import Missing
 

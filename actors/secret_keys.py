@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from brain.store import Item, Store, prefix_end
-from fleet.keyring import KEY_BYTES, Keyring, SecretError
+from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
 from fleet.records import CURRENT_KEY, MACHINES, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, key_of, name_in
 from fleet.version import DECRYPTS_SECRETS, older_voters
 from kernel.actor import handles

@@ -12,17 +12,17 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from fleet import execution, unitfile
+from fleet import workloads
 from fleet.records import StateRecord
 from fleet.recovery import Found, Notes, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
-from fleet.spec import Condition, UnitSpec
-from kernel import workloads
+from fleet.unitfile import execution, parser
+from fleet.unitfile.spec import Condition, UnitSpec
 from kernel.actor import Actor, handles
-from kernel.ports import Ports
 from metrics.sample import Sample
 
+from .ports import Ports
 from .unit import messages
 from .unit.commands import Commands
 from .unit.health import Health
@@ -97,9 +97,9 @@ class UnitManager(Actor):
 
     def _load(self, placement: Placement) -> None:
         self._loaded = placement
-        machine = unitfile.Machine(self._here.id, self._here.name, self._here.boot_id)
+        machine = parser.MachineSpecifiers(self._here.id, self._here.name, self._here.boot_id)
         try:
-            self.service = Service(unitfile.load_shared(self.unit, placement.content, machine))
+            self.service = Service(parser.load_shared(self.unit, placement.content, machine))
             self._problem = ""
         except ValueError as error:  # it was checked when it was submitted, but perhaps by another version
             self.service = None

@@ -14,7 +14,7 @@ from typing import Any, Literal, TypeVar
 import msgspec
 from msgspec import Struct
 
-from fleet import backups
+from fleet.volumes import backups
 from kernel.actor import Actor, handles
 from kernel.backups import Repository, Snapshot
 from kernel.errors import ArgosyError, BadRequest

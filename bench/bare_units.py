@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 
 from actors.unit.messages import Assign, Gone, Placement
 from fleet.records import StateRecord
-from runners.simulated import Books
+from runners.sim.processes import Books
 
 from .pacing import PacedMachine
 

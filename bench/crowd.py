@@ -7,7 +7,7 @@ import time
 from typing import Any
 
 from cli.session import Session
-from runners.marks import kill_marked
+from runners.units.labels import kill_marked
 from tests.real.hosts import Hosts
 
 from .lab import Lab, median, percentile

@@ -20,10 +20,10 @@ from pykka import ActorRegistry
 from pysyncobj import FAIL_REASON, SyncObj  # type: ignore[import-untyped]
 from pysyncobj.batteries import ReplDict  # type: ignore[import-untyped]
 
-import cli.host
+import host.process
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import Propose
-from cli.config import load
+from host.config import load
 
 from .lab import percentile
 from .waiting import until
@@ -127,7 +127,7 @@ def main(system: str, own: str, *others: str) -> int:
     """The command."""
     if system == "argosy":
         threading.Thread(target=_serve_store, daemon=True).start()
-        return cli.host.run(load(str(Path(own) / "host.toml"), {}))
+        return host.process.run(load(str(Path(own) / "host.toml"), {}))
     shared = ReplDict()
     peer = SyncObj(own, others, consumers=[shared])
     serve(shared, peer.isReady, peer._isLeader)

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cli import local
+from cli.provision import local_cluster
 
 from . import wrk
 from .doors import compare
@@ -90,7 +90,7 @@ def _pysyncobj(folder: Path) -> _Dicts:
 
 
 def _hosts(folder: Path) -> _Dicts:
-    local.create(folder, PEERS, free_offset(PEERS))
+    local_cluster.create(folder, PEERS, free_offset(PEERS))
     return _Dicts(folder, [["argosy", str(folder / f"m{number + 1}")] for number in range(PEERS)])
 
 

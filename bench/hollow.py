@@ -22,11 +22,11 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
-from actors.agent.desk import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
+from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from brain import snapshot
 from brain.store import Store
-from cli import local
+from cli.provision import local_cluster
 from fleet.records import AGENTS, AgentRecord
 
 from .hollow_child import PROFILE_VARIABLE, machine_id
@@ -167,7 +167,7 @@ class HollowFleet(ArgosyCluster):
 
     def start(self) -> None:
         """Start the voters, which know all machines already."""
-        local.create(self.folder, VOTERS, self.offset)
+        local_cluster.create(self.folder, VOTERS, self.offset)
         for number in range(VOTERS):
             self._admit(self.home(number))
             journal = self.journals.add(self.folder / f"voter{number}.journal")

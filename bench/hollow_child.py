@@ -28,21 +28,21 @@ from typing import Any, cast
 
 import uvloop
 
-import actors.company
-import cli.host
-from actors.company import Environment, boot_agent
+import actors.host_actors
+import host.process
+from actors.host_actors import Environment, boot_agent
 from actors.machine import Identity
-from cli.config import load
-from cli.membership import Membership
-from cli.terminal import log_to_stderr
+from actors.ports import Ports
+from cli.output.terminal import log_to_stderr
+from host.config import load
+from host.membership import Membership
 from kernel.actor import Ref
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
-from kernel.ports import Ports
 from kernel.sim import SimMachine, SimTimer, World
-from runners import collector, descriptors
-from runners.real import RealClock, RealRng
-from runners.simulated import Books, SimProcesses, Workloads
-from runners.simulated_volumes import SimVolumes
+from runners.machine import descriptors, garbage_collector
+from runners.machine.clock import RealClock, RealRng
+from runners.sim.processes import Books, SimProcesses, Workloads
+from runners.sim.volumes import SimVolumes
 from transport import ca, tls
 from transport.handshake import AGENT
 from transport.tcp import TcpNet
@@ -161,7 +161,7 @@ def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: Books) -> tupl
 def voter(home: Path, journal: str) -> int:
     """What ``argosy start`` does, with simulated workloads."""
 
-    class HollowHost(cli.host.Host):
+    class HollowHost(host.process.HostProcess):
         """A host whose units run nothing."""
 
         def _ports(self, rng: RealRng, keyring: Any) -> Ports:
@@ -174,10 +174,10 @@ def voter(home: Path, journal: str) -> int:
             if PROFILE_VARIABLE in os.environ:
                 _profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
 
-    cli.host.Host = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
-    cli.host.LoopDispatcher, cli.host.RealClock = slow_dispatcher, SlowClock  # type: ignore[misc]  # as above
+    host.process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
+    host.process.LoopDispatcher, host.process.RealClock = slow_dispatcher, SlowClock  # type: ignore[misc]  # as above
     log_to_stderr()
-    return cli.host.run(load(str(home / "host.toml"), {}))
+    return host.process.run(load(str(home / "host.toml"), {}))
 
 
 def _profile_on_signal(loop: asyncio.AbstractEventLoop, path: str) -> None:
@@ -220,7 +220,7 @@ class Machines:
         self._dispatcher, self._pool = slow_dispatcher(self._loop), PoolDispatcher("hollow")
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
-        actors.company.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
+        actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
 
     async def start(self, first: int, end: int) -> None:
         """Start machines one after another, each when few others are without a lease."""
@@ -282,7 +282,7 @@ async def machines(folder: Path, journal: str, first: int, end: int) -> None:
     await share.start(first, end)
     gc.collect()
     gc.freeze()
-    gc.callbacks.append(collector.Freezer())
+    gc.callbacks.append(garbage_collector.Freezer())
     asyncio.get_running_loop().add_reader(0, share.read_orders)
     await asyncio.Event().wait()
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from cli import local
+from cli.provision import local_cluster
 
 from . import wrk
 from .doors import compare
@@ -25,7 +25,13 @@ def _attacks(url: str) -> Iterator[None]:
     """All of them at the doors of one host."""
     http = urlsplit(url).port
     assert http is not None
-    command = [sys.executable, "-m", "bench.attack_child", str(http), str(http - local.HTTP + local.TRANSPORT)]
+    command = [
+        sys.executable,
+        "-m",
+        "bench.attack_child",
+        str(http),
+        str(http - local_cluster.HTTP + local_cluster.TRANSPORT),
+    ]
     process = subprocess.Popen([*bound("SIGKILL"), *command], stdout=subprocess.PIPE, cwd=ROOT, start_new_session=True)
     try:
         assert process.stdout is not None

@@ -10,7 +10,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from cli import local
+from cli.provision import local_cluster
 from cli.session import Session
 
 from .ports import free_offset
@@ -39,7 +39,7 @@ class ArgosyCluster:
         """Start it and wait until all machines are ready."""
         self.folder.mkdir(parents=True, exist_ok=True)
         if self._engine and not (self.folder / "cluster.json").exists():
-            local.create(self.folder, self.machines, self.offset)
+            local_cluster.create(self.folder, self.machines, self.offset)
             for config in self.folder.glob("m*/host.toml"):
                 config.write_text(f'engine = "{self._engine}"\n' + config.read_text())
         options = flags(machines=str(self.machines), dir=str(self.folder), port_offset=str(self.offset))
@@ -50,11 +50,11 @@ class ArgosyCluster:
 
     def url(self, machine: int) -> str:
         """The HTTP door of a machine."""
-        return f"http://127.0.0.1:{local.HTTP + 1 + machine + self.offset}"
+        return f"http://127.0.0.1:{local_cluster.HTTP + 1 + machine + self.offset}"
 
     def session(self, machine: int | None = None) -> Session:
         """A link of its own to one machine, or to any."""
-        endpoint = "" if machine is None else f"127.0.0.1:{local.TRANSPORT + 1 + machine + self.offset}"
+        endpoint = "" if machine is None else f"127.0.0.1:{local_cluster.TRANSPORT + 1 + machine + self.offset}"
         return Session(context=str(self.folder / "context.toml"), endpoint=endpoint, timeout=30.0)
 
     def ask(self, verb: str, machine: int | None = None, wait_s: float = 5.0, **args: Any) -> Any:
@@ -96,19 +96,19 @@ class ArgosyCluster:
     def kill(self, machine: int) -> None:
         """SIGKILL to the host process alone; it stays off until it is booted."""
         (self.home(machine) / "off").touch()
-        os.kill(local.host_pid(self.home(machine)), signal.SIGKILL)
+        os.kill(local_cluster.host_pid(self.home(machine)), signal.SIGKILL)
 
     def power_off(self, machine: int) -> None:
         """SIGKILL to the host process and all that it ran."""
-        local.kill(self.folder, f"m{machine + 1}")
+        local_cluster.kill(self.folder, f"m{machine + 1}")
 
     def boot(self, machine: int) -> None:
         """Switch a machine on again."""
-        local.boot(self.folder, f"m{machine + 1}")
+        local_cluster.boot(self.folder, f"m{machine + 1}")
 
     def pids(self) -> list[int]:
         """The host processes."""
-        return [local.host_pid(self.home(n)) for n in range(self.machines)]
+        return [local_cluster.host_pid(self.home(n)) for n in range(self.machines)]
 
     def metric(self, machine: int, name: str) -> float:
         """One plain sample of a host's metrics page."""
@@ -128,4 +128,4 @@ class ArgosyCluster:
                 self._process.kill()
                 self._process.wait(10)
         if (self.folder / "cluster.json").exists():
-            local.stop_cluster(self.folder)
+            local_cluster.stop_cluster(self.folder)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from brain.restore import refound
 from brain.store import Store, StoreError
-from cli.membership import Membership
+from host.membership import Membership
 from transport import tls
 
 NAME = "alone"

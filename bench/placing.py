@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 import time
 
-from fleet import placement
-from fleet.placement import Candidate, Placements
-from fleet.unitfile import load
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Candidate, Placements
+from fleet.unitfile.parser import load
 
 from .lab import Lab, median
 from .table import Row

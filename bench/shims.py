@@ -12,10 +12,10 @@ from typing import TypeVar
 
 import uvloop
 
-from kernel.workloads import Event, Hello, Lost, Process, Started
-from runners.marks import kill_marked
-from runners.processes import Processes
+from fleet.workloads import Event, Hello, Lost, Process, Started
+from runners.processes.port import Processes
 from runners.shim.facts import parent_of
+from runners.units.labels import kill_marked
 
 from .lab import Lab, median, percentile
 from .table import Row

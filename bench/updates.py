@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from fleet import release
+from fleet.updates import release
 from kernel.sim import Faults, World
-from runners.slots import Slots
+from runners.slots.store import Slots
 from tests.sim.slots import Publisher
 from tests.sim.stage import Stage
 

@@ -12,6 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from kernel._aliases import keep_old_names
+
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
 KEY = OWN_PREFIX + b"auth"
@@ -50,7 +52,7 @@ class User(NamedTuple):
 
 
 @dataclass(slots=True)
-class Book:
+class AuthState:
     """The parsed state; never changed once it is shared."""
 
     enabled: bool = False
@@ -85,10 +87,10 @@ def _above(key: bytes, end: bytes | None) -> bytes:
     return key + b"\0" if end is None else end
 
 
-def load(value: bytes | None) -> Book:
+def load(value: bytes | None) -> AuthState:
     """Users and roles from their stored form; raises ``ValueError`` if it is damaged."""
     if value is None:
-        return Book()
+        return AuthState()
     raw = json.loads(value)
     roles = {
         name: [
@@ -97,10 +99,10 @@ def load(value: bytes | None) -> Book:
         for name, grants in raw["roles"].items()
     }
     users = {name: User.of(name, entry["hash"], entry["roles"]) for name, entry in raw["users"].items()}
-    return Book(raw["enabled"], raw["revision"], raw["secret"], users, roles)
+    return AuthState(raw["enabled"], raw["revision"], raw["secret"], users, roles)
 
 
-def dump(book: Book) -> bytes:
+def dump(book: AuthState) -> bytes:
     """The reverse of :func:`load`."""
     roles = {
         name: [[right, low.hex(), None if high is None else high.hex()] for right, low, high in grants]
@@ -111,11 +113,11 @@ def dump(book: Book) -> bytes:
     return f'{json.dumps(raw, sort_keys=True)[:-1]}, "users": {{{users}}}}}'.encode()
 
 
-def book_of(store: Keyspace) -> Book:
+def book_of(store: Keyspace) -> AuthState:
     """Users and roles of a store; raises ``ValueError`` if they are damaged."""
     item = store.live.get(KEY)
     if item is None:
-        return Book()
+        return AuthState()
     if store.book is None or store.book[0] is not item.value:
         store.book = item.value, load(item.value)
     return store.book[1]  # type: ignore[no-any-return]
@@ -159,7 +161,7 @@ def check_size(store: Keyspace, command: list[Any], size: int) -> None:
         raise AuthError("invalid auth management", f"bytes_max: the book of users has at most {BYTES_MAX} bytes")
 
 
-def _changed(store: Keyspace, verb: str, arguments: dict[str, Any]) -> Book:
+def _changed(store: Keyspace, verb: str, arguments: dict[str, Any]) -> AuthState:
     """Users and roles after a change; raises :class:`AuthError`."""
     known = book_of(store)
     book = replace(known, revision=known.revision + 1, users=dict(known.users), roles=dict(known.roles))
@@ -183,13 +185,13 @@ def change(store: Keyspace, verb: str, arguments: dict[str, Any]) -> dict[str, A
     return {"revision": store.commit()}
 
 
-def _user(book: Book, name: str) -> User:
+def _user(book: AuthState, name: str) -> User:
     if name not in book.users:
         raise AuthError("user name not found", f"there is no user {name!r}")
     return book.users[name]
 
 
-def _role(book: Book, name: str) -> list[Grant]:
+def _role(book: AuthState, name: str) -> list[Grant]:
     if name not in book.roles:
         raise AuthError("role name not found", f"there is no role {name!r}")
     return book.roles[name]
@@ -200,7 +202,7 @@ def _refuse_full(names: dict[str, Any]) -> None:
         raise AuthError("invalid auth management", f"names_max: {NAMES_MAX} exist already")
 
 
-def _user_add(book: Book, name: str, hash: str, roles: list[str] | None = None) -> None:
+def _user_add(book: AuthState, name: str, hash: str, roles: list[str] | None = None) -> None:
     if not name:
         raise AuthError("user name is empty", "a user has a name")
     if name in book.users:
@@ -209,32 +211,32 @@ def _user_add(book: Book, name: str, hash: str, roles: list[str] | None = None) 
     book.users[name] = User.of(name, str(hash), dict.fromkeys(map(str, roles or ())))
 
 
-def _user_delete(book: Book, name: str) -> None:
+def _user_delete(book: AuthState, name: str) -> None:
     _user(book, name)
     if book.enabled and name == ROOT:
         raise AuthError("invalid auth management", "root cannot be deleted while authentication is on")
     del book.users[name]
 
 
-def _user_password(book: Book, name: str, hash: str) -> None:
+def _user_password(book: AuthState, name: str, hash: str) -> None:
     book.users[name] = User.of(name, str(hash), _user(book, name).roles)
 
 
-def _user_roles(book: Book, name: str, roles: list[str]) -> None:
+def _user_roles(book: AuthState, name: str, roles: list[str]) -> None:
     """Exactly these, whether they exist (yet) or not; v2 allows that."""
     if book.enabled and name == ROOT and ROOT not in roles:
         raise AuthError("invalid auth management", "root keeps its role while authentication is on")
     book.users[name] = User.of(name, _user(book, name).hash, sorted({str(role) for role in roles}))
 
 
-def _user_grant(book: Book, name: str, role: str) -> None:
+def _user_grant(book: AuthState, name: str, role: str) -> None:
     user = _user(book, name)
     if role != ROOT:
         _role(book, role)
     book.users[name] = User.of(name, user.hash, sorted({*user.roles, role}))
 
 
-def _user_revoke(book: Book, name: str, role: str) -> None:
+def _user_revoke(book: AuthState, name: str, role: str) -> None:
     user = _user(book, name)
     if role not in user.roles:
         raise AuthError("role is not granted to the user", f"{name!r} does not have {role!r}")
@@ -243,12 +245,12 @@ def _user_revoke(book: Book, name: str, role: str) -> None:
     _take_role(book, name, role)
 
 
-def _take_role(book: Book, name: str, role: str) -> None:
+def _take_role(book: AuthState, name: str, role: str) -> None:
     user = book.users[name]
     book.users[name] = User.of(name, user.hash, [other for other in user.roles if other != role])
 
 
-def _role_add(book: Book, name: str) -> None:
+def _role_add(book: AuthState, name: str) -> None:
     if not name:
         raise AuthError("role name is empty", "a role has a name")
     if name in book.roles:
@@ -257,7 +259,7 @@ def _role_add(book: Book, name: str) -> None:
     book.roles[name] = []
 
 
-def _role_delete(book: Book, name: str) -> None:
+def _role_delete(book: AuthState, name: str) -> None:
     if book.enabled and name == ROOT:
         raise AuthError("invalid auth management", "the role root stays while authentication is on")
     _role(book, name)
@@ -266,18 +268,18 @@ def _role_delete(book: Book, name: str) -> None:
         _take_role(book, user, name)
 
 
-def _role_drop(book: Book, name: str) -> None:
+def _role_drop(book: AuthState, name: str) -> None:
     """v2 leaves the name with its users, where a new role of that name would find them."""
     _role(book, name)
     del book.roles[name]
 
 
-def _role_sort(book: Book, name: str) -> None:
+def _role_sort(book: AuthState, name: str) -> None:
     """v2 orders a role's patterns when it is changed."""
     book.roles[name] = sorted(_role(book, name), key=lambda grant: (grant[1], grant[2] or b""))
 
 
-def _role_grant(book: Book, name: str, right: str, key: bytes, end: bytes | None) -> None:
+def _role_grant(book: AuthState, name: str, right: str, key: bytes, end: bytes | None) -> None:
     grants = _role(book, name)
     if right not in (READ, WRITE, READ + WRITE) or type(key) is not bytes:
         raise ValueError(right)
@@ -287,7 +289,7 @@ def _role_grant(book: Book, name: str, right: str, key: bytes, end: bytes | None
     book.roles[name] = [*kept, (right, key, end)]
 
 
-def _role_revoke(book: Book, name: str, key: bytes, end: bytes | None, right: str = READ + WRITE) -> None:
+def _role_revoke(book: AuthState, name: str, key: bytes, end: bytes | None, right: str = READ + WRITE) -> None:
     """Take the range away, or one of its two rights (v2)."""
     grants = _role(book, name)
     found = [grant for grant in grants if grant[1:] == (key, end)]
@@ -298,7 +300,7 @@ def _role_revoke(book: Book, name: str, key: bytes, end: bytes | None, right: st
     book.roles[name] = kept + ([(left, key, end)] if left else [])
 
 
-def _enable(book: Book, secret: str, guest: bool) -> None:
+def _enable(book: AuthState, secret: str, guest: bool) -> None:
     if ROOT not in book.users:
         raise AuthError("root user does not exist", "a user named root comes first")
     if ROOT not in book.users[ROOT].roles:
@@ -309,7 +311,7 @@ def _enable(book: Book, secret: str, guest: bool) -> None:
     book.enabled, book.secret = True, str(secret)
 
 
-def _disable(book: Book) -> None:
+def _disable(book: AuthState) -> None:
     book.enabled = False
 
 
@@ -329,3 +331,6 @@ _VERBS: dict[str, Any] = {
     "enable": _enable,
     "disable": _disable,
 }
+
+
+keep_old_names(globals())

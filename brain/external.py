@@ -18,6 +18,8 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kernel._aliases import keep_old_names
+
 from .messages import Kind, Message
 from .raftlog import Entry, RaftLog
 
@@ -25,7 +27,7 @@ from .raftlog import Entry, RaftLog
 ENTRY_BYTES = 256
 
 
-class Record(Struct, frozen=True):
+class LogRecord(Struct, frozen=True):
     """What the voter has promised, and where its log ends."""
 
     term: int = 0
@@ -52,7 +54,7 @@ class Record(Struct, frozen=True):
         """The space that the entries since the snapshot take in the store."""
         return self.size + (self.last - self.snapshot) * ENTRY_BYTES
 
-    def after_loss(self, term: int) -> Record:
+    def after_loss(self, term: int) -> LogRecord:
         """The record once a loss is noticed: all terms up to ``term`` are over."""
         next_term = max(self.term, term) + 1
         return replace(self, term=next_term, vote="", lost_term=next_term)
@@ -83,11 +85,11 @@ class Record(Struct, frozen=True):
             index -= 1
         return index
 
-    def in_term(self, term: int) -> Record:
+    def in_term(self, term: int) -> LogRecord:
         """The record once a message of this term was heard."""
         return replace(self, term=term, vote="") if term > self.term else self
 
-    def with_snapshot(self, index: int, term: int, pieces: int) -> Record:
+    def with_snapshot(self, index: int, term: int, pieces: int) -> LogRecord:
         """The record once a snapshot up to ``index`` is complete; entries after it stay if they fit."""
         if not self.matches(index, term):
             return replace(self, last=index, snapshot=index, pieces=pieces, spans=((index, term),), size=0)
@@ -98,7 +100,7 @@ class Record(Struct, frozen=True):
 class Merged(NamedTuple):
     """The record after an append, and the entries that are new in the log."""
 
-    record: Record
+    record: LogRecord
     first: int  # index of the first new entry
     entries: tuple[Entry, ...]
     last: int  # index up to which the log has what was sent
@@ -113,7 +115,7 @@ class HostLog(NamedTuple):
     is_current: bool  # false: it has restarted, and more may be committed than it knows
 
 
-def has_lost(record: Record, logs: Collection[HostLog]) -> bool:
+def has_lost(record: LogRecord, logs: Collection[HostLog]) -> bool:
     """Whether the store has forgotten a committed entry or a vote; ``record`` must be newer than ``logs``.
 
     A log that a later leader has superseded does not count: it cannot be written back, and its host reports that.
@@ -137,7 +139,7 @@ def is_ahead(log: HostLog, request: Message) -> bool:
     return log.end > (request.log_term, request.index) or log.commit > request.index
 
 
-def grants(record: Record, leader: str, request: Message) -> bool:
+def grants(record: LogRecord, leader: str, request: Message) -> bool:
     """Whether a candidate gets the vote, or would; ``leader`` holds leadership, empty for nobody.
 
     A leader that is alive is deposed only when leadership is transferred on purpose.
@@ -149,7 +151,7 @@ def grants(record: Record, leader: str, request: Message) -> bool:
     return is_free and is_up_to_date and request.term > record.term
 
 
-def merge(record: Record, append: Message) -> Merged | None:
+def merge(record: LogRecord, append: Message) -> Merged | None:
     """Add a leader's entries; None if the logs differ before them."""
     before = append.index
     if before < record.snapshot:
@@ -165,10 +167,13 @@ def merge(record: Record, append: Message) -> Merged | None:
     return Merged(record, 0, (), end)
 
 
-def _extended(record: Record, first: int, entries: tuple[Entry, ...]) -> Record:
+def _extended(record: LogRecord, first: int, entries: tuple[Entry, ...]) -> LogRecord:
     spans = [span for span in record.spans if span[0] < first]
     for offset, (term, _, _) in enumerate(entries):
         if term != spans[-1][1]:
             spans.append((first + offset, term))
     size = record.size + sum(len(entry[2]) for entry in entries)
     return replace(record, last=first + len(entries) - 1, spans=tuple(spans), size=size)
+
+
+keep_old_names(globals())

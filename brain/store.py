@@ -11,6 +11,8 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from kernel._aliases import keep_old_names
+
 from . import auth, kv, locks, tree
 from .image import Image
 from .keyspace import OWN_PREFIX, Change, Event, Item, Keyspace, StoreError, TreeNote, prefix_end
@@ -21,7 +23,7 @@ __all__ = ["COMMANDS", "OWN_PREFIX", "Change", "Event", "Item", "Store", "StoreE
 logger = logging.getLogger("argosy.store")
 
 
-class Command:
+class CommandHandler:
     """A command of the store: its function, and the checks of its arguments."""
 
     def __init__(
@@ -93,23 +95,26 @@ def _change_of_tree(value: Any) -> bool:
     return value[0].startswith("v2_") and value[0] in COMMANDS and COMMANDS[value[0]].accepts(value[1:])
 
 
-COMMANDS: dict[str, Command] = {
-    "put": Command(kv.put, (data, optional(data), optional(number)), 1),
-    "delete": Command(kv.delete, (data, optional(data), flag), 2),
-    "txn": Command(kv.txn, (each(compare), each(step), each(step), flag), 1),
-    "lease_grant": Command(kv.grant_lease, (number, whole)),
-    "lease_extend": Command(kv.extend_leases, (each(number), whole)),
-    "lease_revoke": Command(kv.revoke_leases, (each(number), flag), 1),
-    "compact": Command(kv.compact, (whole, flag), 1),
-    "history": Command(kv.set_history, (number, number)),
-    "auth": Command(auth.change, (text, table)),
-    "lock": Command(locks.apply, (text, text, table)),
-    "locksmith": Command(_locksmith, (_change_of_tree,)),
-    "expire": Command(tree.expire),
-    "v2_set": Command(tree.set_node, (text, data, optional(number), flag, flag), 1),
-    "v2_create": Command(tree.create, (text, data, optional(number), flag, flag)),
-    "v2_update": Command(tree.update, (text, optional(data), optional(number), flag)),
-    "v2_cas": Command(tree.compare_and_swap, (text, data, optional(number), optional(data), number, flag)),
-    "v2_delete": Command(tree.delete, (text, flag, flag)),
-    "v2_cad": Command(tree.compare_and_delete, (text, optional(data), number)),
+COMMANDS: dict[str, CommandHandler] = {
+    "put": CommandHandler(kv.put, (data, optional(data), optional(number)), 1),
+    "delete": CommandHandler(kv.delete, (data, optional(data), flag), 2),
+    "txn": CommandHandler(kv.txn, (each(compare), each(step), each(step), flag), 1),
+    "lease_grant": CommandHandler(kv.grant_lease, (number, whole)),
+    "lease_extend": CommandHandler(kv.extend_leases, (each(number), whole)),
+    "lease_revoke": CommandHandler(kv.revoke_leases, (each(number), flag), 1),
+    "compact": CommandHandler(kv.compact, (whole, flag), 1),
+    "history": CommandHandler(kv.set_history, (number, number)),
+    "auth": CommandHandler(auth.change, (text, table)),
+    "lock": CommandHandler(locks.apply, (text, text, table)),
+    "locksmith": CommandHandler(_locksmith, (_change_of_tree,)),
+    "expire": CommandHandler(tree.expire),
+    "v2_set": CommandHandler(tree.set_node, (text, data, optional(number), flag, flag), 1),
+    "v2_create": CommandHandler(tree.create, (text, data, optional(number), flag, flag)),
+    "v2_update": CommandHandler(tree.update, (text, optional(data), optional(number), flag)),
+    "v2_cas": CommandHandler(tree.compare_and_swap, (text, data, optional(number), optional(data), number, flag)),
+    "v2_delete": CommandHandler(tree.delete, (text, flag, flag)),
+    "v2_cad": CommandHandler(tree.compare_and_delete, (text, optional(data), number)),
 }
+
+
+keep_old_names(globals())

@@ -24,15 +24,15 @@ from actors.replica.state import TICK_S, PeerSettings
 from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_MIN
 from brain.kv import HISTORY_AGE_MS_MIN
 from brain.raft import Settings
-from gateway.door import ETCD_VERSION
+from gateway.server import ETCD_VERSION
+from host.config import HostConfig
+from host.membership import HostError, Membership, lock_directory, write_founding
+from host.process import VERSION, StoreOnly, serve
 from kernel.host_port import host_of, is_loopback, join_host_port
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 
-from .config import HostConfig
-from .host import VERSION, StoreOnly, serve
-from .membership import HostError, Membership, lock_directory, write_founding
-from .terminal import log_to_stderr
+from .output.terminal import log_to_stderr
 
 logger = logging.getLogger("argosy.etcd")
 

@@ -8,34 +8,34 @@ import click
 
 from fleet.version import VERSION
 
+from .output.terminal import protect
 from .session import USAGE, Session
-from .terminal import protect
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
-    "up": ("local_commands", "up"),
-    "down": ("local_commands", "down"),
-    "local": ("local_commands", "local"),
-    "start": ("local_commands", "start"),
-    "check-config": ("local_commands", "check_config"),
-    "version": ("local_commands", "version"),
-    "demo": ("local_commands", "demo"),
-    "demo-update": ("local_commands", "demo_update"),
+    "up": ("commands.local", "up"),
+    "down": ("commands.local", "down"),
+    "local": ("commands.local", "local"),
+    "start": ("commands.local", "start"),
+    "check-config": ("commands.local", "check_config"),
+    "version": ("commands.local", "version"),
+    "demo": ("commands.local", "demo"),
+    "demo-update": ("commands.local", "demo_update"),
     "examples": ("examples", "examples"),
-    "cluster": ("cluster_commands", "cluster"),
-    "machine": ("machine_commands", "machine"),
-    "unit": ("deploy_commands", "unit"),
-    "kv": ("kv_commands", "kv"),
-    "lock": ("lock_commands", "lock"),
-    "actor": ("actor_commands", "actor"),
-    "volume": ("volume_commands", "volume"),
-    "secret": ("secret_commands", "secret"),
-    "registry": ("secret_commands", "registry"),
-    "access": ("access_commands", "access"),
-    "events": ("overview_commands", "events"),
-    "top": ("overview_commands", "top"),
-    "release": ("release_commands", "release_group"),
-    "os": ("os_commands", "os_group"),
+    "cluster": ("commands.cluster", "cluster"),
+    "machine": ("commands.machine", "machine"),
+    "unit": ("commands.deploy", "unit"),
+    "kv": ("commands.kv", "kv"),
+    "lock": ("commands.lock", "lock"),
+    "actor": ("commands.actor", "actor"),
+    "volume": ("commands.volume", "volume"),
+    "secret": ("commands.secret", "secret"),
+    "registry": ("commands.secret", "registry"),
+    "access": ("commands.access", "access"),
+    "events": ("commands.overview", "events"),
+    "top": ("commands.overview", "top"),
+    "release": ("commands.release", "release_group"),
+    "os": ("commands.os_image", "os_group"),
 }
 #: The same, as the help lists them.
 SECTIONS = {

@@ -14,11 +14,11 @@ from typing import Any, NoReturn
 from actors.operator.command import Command
 from kernel.errors import Exit, outcome_of
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
+from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.local import MACHINE_SOCKET, LocalClient
 
-from .context import Context, ContextError
-from .terminal import terminal_of
+from .output.terminal import terminal_of
 
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 #: Seconds of a command's time that are kept to find out why there was no answer.
@@ -119,7 +119,7 @@ class Session:
         """Once in a run, after an answer: the link stands."""
         context, self._stale = self._stale, None
         if context is not None and isinstance(self._client, Client):
-            from .renewal import refresh
+            from .context_renewal import refresh
 
             refresh(self._client, context)
 

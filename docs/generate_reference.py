@@ -14,9 +14,11 @@ from pathlib import Path
 
 import click
 
-from cli import config, etcd
+from cli import etcd
 from cli.main import SECTIONS, cli
-from fleet import container_keys, keys, native, timer
+from fleet.container import keys as container_keys
+from fleet.unitfile import keys, native, timer
+from host import config
 from metrics.catalogue import CATALOGUE
 
 DOCS = Path(__file__).resolve().parent

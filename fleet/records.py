@@ -86,7 +86,7 @@ class NextVersion(Record, frozen=True):
 
 
 class Origin(Record, frozen=True, omit_defaults=True):
-    """Where ``unit apply`` read a unit's file; ``fleet/pruning.py`` tells applications apart by it."""
+    """Where ``unit apply`` read a unit's file; ``fleet/deploy/pruning.py`` tells applications apart by it."""
 
     place: str  # a folder in a repository, or on a machine
     kind: str  # remote (a repository with a URL), local (one without) or path (no repository)
@@ -316,7 +316,7 @@ class VolumePhase(StrEnum):
 
 
 class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A move or a restore; see ``fleet/volume_operations.py``.  Machines by id, times in seconds since 1970."""
+    """A move or a restore; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
 
     id: str
     kind: Literal["move", "restore"]
@@ -603,7 +603,7 @@ class ReleaseRollout(Record, frozen=True, omit_defaults=True):
 
     sequence: int
     version: str
-    plan: dict[str, Any]  # of ``fleet/waves.py``
+    plan: dict[str, Any]  # of ``fleet/updates/waves.py``
     state: str  # running, paused or halted
     reason: str
     began: float
@@ -638,7 +638,7 @@ REFUSALS = b"/_argosy/refusals/"  # AuditEntry by caller and time
 SECRETS = b"/_argosy/secrets/"  # EncryptedSecret
 CURRENT_KEY = b"/_argosy/secret-key"  # CurrentKey
 LOCKS = b"/_argosy/locks/"  # see brain/locks.py
-RELEASES = b"/_argosy/releases/"  # by channel and sequence; signed: see fleet/release.py
+RELEASES = b"/_argosy/releases/"  # by channel and sequence; signed: see fleet/updates/release.py
 ROLLOUTS_OF_RELEASES = b"/_argosy/release-rollouts/"  # ReleaseRollout by channel
 TRUST = b"/_argosy/release-trust"
 UPDATES = b"/_argosy/updates/"  # UpdateStatus by machine

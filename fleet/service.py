@@ -27,7 +27,7 @@ from .service_types import (
     Run,
     Sub,
 )
-from .spec import Command, UnitSpec
+from .unitfile.spec import ExecCommand, UnitSpec
 
 __all__ = ["Exit", "Service", "seconds_of"]
 
@@ -379,7 +379,7 @@ class Service:
 
     def _next_step(self) -> list[Action]:
         state = self.sub
-        commands: list[Command] = getattr(self.spec, _COMMANDS[state])
+        commands: list[ExecCommand] = getattr(self.spec, _COMMANDS[state])
         if self._step >= len(commands):
             return self._steps_done(state)
         is_main = state is Sub.START and self.spec.type not in ("oneshot", "forking")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TypeAlias
 
-from .spec import Command, UnitSpec
+from .unitfile.spec import ExecCommand, UnitSpec
 
 
 class Sub(StrEnum):
@@ -142,7 +142,7 @@ class Run:
     """Run a command; ``ended(step, exit)`` is called when it ends."""
 
     step: str
-    command: Command
+    command: ExecCommand
     main: bool = False
 
 

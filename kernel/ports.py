@@ -7,14 +7,13 @@ real; ``kernel/sim.py`` implements them with virtual time and drawn faults.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kernel.errors import ArgosyError
 
+from ._aliases import keep_old_names
 from .backups import Repository, Snapshot
 from .boot_record import BootRecord
-from .workloads import Containers, Processes
 
 T = TypeVar("T")
 #: Disk operations, in order.
@@ -307,22 +306,4 @@ class Etcd(Protocol):
         """Renew a lease; false if it has ended."""
 
 
-@dataclass(frozen=True, slots=True)
-class Ports:
-    """All ports of one host."""
-
-    clock: Clock
-    rng: Rng
-    disk: Disk
-    net: Net
-    processes: Processes
-    #: None on a machine without an engine
-    containers: Containers | None = None
-    #: None on a machine that is updated by other means
-    slots: Slots | None = None
-    #: the keys of the cluster's secrets; None on a machine without a vote, and where only the store runs
-    keyring: PrivateFile | None = None
-    #: None where only the store runs
-    volumes: Volumes | None = None
-    #: where the cluster's log and vote are kept; None if the hosts keep and vote themselves
-    etcd: Etcd | None = None
+keep_old_names(globals())

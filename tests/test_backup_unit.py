@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from fleet import backups, unitfile
+from fleet.unitfile import parser
+from fleet.volumes import backups
 from kernel.ports import Room, VolumeError
-from runners import restic
-from runners.engine import Engine
-from runners.volumes import MachineVolumes
+from runners.containers.engine import Engine
+from runners.volumes import restic
+from runners.volumes.port import MachineVolumes
 
 from .waiting import wait_until
 
@@ -38,7 +39,7 @@ class Repository:
     def back_up(self, name: str, keep: int = 30) -> subprocess.CompletedProcess[str]:
         """Run the service's command as its supervisor would."""
         text = backups.Backup(name, str(self.volume(name)), str(self.path)).unit(keep)
-        [command] = unitfile.load("backup.service", text)[0].exec_start
+        [command] = parser.load("backup.service", text)[0].exec_start
         words = command.expand({})
         return subprocess.run(
             words, cwd=self.folder / name, env=self.environment, capture_output=True, text=True, check=False

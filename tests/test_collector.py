@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from runners.collector import SLOW_S, Freezer
+from runners.machine.garbage_collector import SLOW_S, Freezer
 
 
 @pytest.mark.parametrize(("seconds", "is_visited"), [(SLOW_S / 2, True), (SLOW_S * 2, False)])

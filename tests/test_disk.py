@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from kernel.ports import DiskError
-from runners import disk
-from runners.disk import RESERVE_BYTES, RealDisk
+from runners.storage import disk
+from runners.storage.disk import RESERVE_BYTES, RealDisk
 
 
 class Room:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runners.engine_pace import Pace
+from runners.containers.engine_pace import Pace
 
 MS = 1000
 

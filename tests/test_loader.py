@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from kernel.boot_record import BootRecord, SlotImage
-from runners import loader, verity
-from runners.loader_slots import LoaderSlots
+from runners.slots import loader, verity
+from runners.slots.loader_port import LoaderSlots
 
 Boot = Callable[[str], LoaderSlots]
 TREE = verity.HashTree("cd" * 32, 8192, 16384)

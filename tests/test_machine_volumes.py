@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from kernel.ports import Room, VolumeError
-from runners.engine import Engine
-from runners.volumes import MachineVolumes
+from runners.containers.engine import Engine
+from runners.volumes.port import MachineVolumes
 
 VOLUME = "/var/lib/shop/data"
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from runners import sealing
-from runners.sealing import SealedFile, SealError, systemd_creds
+from runners.storage import sealing
+from runners.storage.sealing import SealedFile, SealError, systemd_creds
 from transport.tls import PrivateFile
 
 CONTENT = b"the keys"

@@ -9,19 +9,19 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from fleet import execution, unitfile
-from kernel.workloads import Process
-from runners import supervisor
-from runners.systemd import machine, places, unit_file
+from fleet.unitfile import execution, parser
+from fleet.workloads import Process
+from runners.processes import supervisor
+from runners.systemd import machine, paths, unit_file
 from runners.systemd.processes import supervisor_of
 from runners.systemd.record import Kept
 
-PLACE = unit_file.Place("u.service", "1" * 32, places.SLICE, "/run/e", "/run/p")
+PLACE = unit_file.Place("u.service", "1" * 32, paths.SLICE, "/run/e", "/run/p")
 
 
 def written(text: str, *argv: str) -> list[str]:
     """The lines for the start of a unit."""
-    spec, _ = unitfile.load("u.service", f"[Service]\n{text}\nExecStart=/bin/true")
+    spec, _ = parser.load("u.service", f"[Service]\n{text}\nExecStart=/bin/true")
     command = spec.exec_start[0]
     setup = execution.arguments(spec, command, True, "g")
     process = Process(argv or command.expand({}), {}, True, setup, execution.native(spec, "start.0"))
@@ -67,7 +67,7 @@ def test_services_have_object_paths() -> None:
 def test_the_name_of_an_instance_stays_within_its_key() -> None:
     """Whoever starts an instance chooses %I: it may begin no line, and swallow none (systemd.syntax(7))."""
     unit = "u@\\x0dExecStartPre\\x3d-bin-evil\\x5c.service"
-    spec, _ = unitfile.load(unit, "[Unit]\nDescription=%I\n[Service]\nReadWritePaths=%I\nDynamicUser=yes\nExecStart=/x")
+    spec, _ = parser.load(unit, "[Unit]\nDescription=%I\n[Service]\nReadWritePaths=%I\nDynamicUser=yes\nExecStart=/x")
     command = spec.exec_start[0]
     setup = execution.arguments(spec, command, True, "g")
     process = Process(("/x",), {}, True, setup, execution.native(spec, "start.0"))
@@ -78,11 +78,11 @@ def test_the_name_of_an_instance_stays_within_its_key() -> None:
 
 def test_no_unit_takes_the_place_of_the_fence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Files of earlier starts are replaced, that of the process which ends exclusive units is not."""
-    monkeypatch.setattr(places, "FILES", tmp_path)
-    for name in ("api@1.service", places.FENCE):
+    monkeypatch.setattr(paths, "FILES", tmp_path)
+    for name in ("api@1.service", paths.FENCE):
         (tmp_path / name).write_text("# Written by Argosy\n")
     assert machine._find_stranger([str(tmp_path)], "api@1.service") == ""
-    assert machine._find_stranger([str(tmp_path)], places.FENCE) == str(tmp_path / places.FENCE)
+    assert machine._find_stranger([str(tmp_path)], paths.FENCE) == str(tmp_path / paths.FENCE)
 
 
 @pytest.mark.parametrize(

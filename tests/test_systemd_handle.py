@@ -11,14 +11,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from kernel.workloads import Event, Hello, Lost, StartAsked
-from runners.systemd import places
+from fleet.workloads import Event, Hello, Lost, StartAsked
+from runners.systemd import paths
 from runners.systemd.bus import UnitState, Watcher
 from runners.systemd.handle import SystemdHandle
 from runners.systemd.record import Kept, Part
 
 UNIT = "a.service"
-GATE = places.gate_of(UNIT)
+GATE = paths.gate_of(UNIT)
 
 
 class FakeSystemd:
@@ -64,8 +64,8 @@ async def turns(count: int = 100) -> None:
 
 @pytest.fixture(autouse=True)
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(places, "FILES", tmp_path)
-    monkeypatch.setattr(places, "RUN", tmp_path)
+    monkeypatch.setattr(paths, "FILES", tmp_path)
+    monkeypatch.setattr(paths, "RUN", tmp_path)
     (tmp_path / UNIT).touch()
 
 

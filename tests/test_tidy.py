@@ -19,14 +19,15 @@ ROOT = Path(__file__).resolve().parent.parent
 #: Each room may import the rooms listed for it; see docs/architecture.md.
 ROOMS: dict[str, set[str]] = {
     "metrics": set(),
-    "kernel": {"fleet", "metrics"},
+    "kernel": {"metrics"},
     "brain": {"kernel"},
     "fleet": {"kernel"},
     "transport": {"kernel", "metrics"},
     "runners": {"fleet", "kernel", "metrics"},
     "actors": {"brain", "fleet", "runners", "transport", "kernel", "metrics"},
     "gateway": {"actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
-    "cli": {"gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
+    "host": {"gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
+    "cli": {"host", "gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
 }
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
 #: Rooms without a clock, a socket or a random source; time comes through ports.
@@ -40,6 +41,7 @@ ADAPTERS = {
     "kernel/current.py",
     "kernel/sim.py",
 }
+PURE_KERNEL = {"_aliases", "backups", "cbor", "errors", "host_port"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 
@@ -59,7 +61,7 @@ def imported(tree: ast.Module) -> Iterator[str]:
 
 @pytest.mark.parametrize("room", sorted(ROOMS))
 def test_imports_go_one_way(room: str) -> None:
-    """cli -> gateway -> actors -> {brain, runners, transport} -> kernel -> {fleet, metrics}."""
+    """cli -> host -> gateway -> actors -> {brain, runners, transport} -> fleet -> kernel -> metrics."""
     for path, tree in modules(room):
         foreign = {name for name in imported(tree) if name in ROOMS and name != room}
         assert foreign <= ROOMS[room], f"{path.relative_to(ROOT)} imports {foreign - ROOMS[room]}"
@@ -90,12 +92,6 @@ def test_no_modules_import_each_other() -> None:
     assert not graph, f"a circle of imports is among {sorted(graph)}"
 
 
-def test_the_kernel_knows_units_only_in_its_ports() -> None:
-    """Actors, mailboxes and the simulator are general."""
-    users = {path.name for path, tree in modules("kernel") if "fleet" in set(imported(tree))}
-    assert users == {"workloads.py"}
-
-
 @pytest.mark.parametrize("room", ["brain", "fleet"])
 def test_pure_rooms_import_only_pure_modules_of_the_kernel(room: str) -> None:
     """No actors in the pure core."""
@@ -103,7 +99,7 @@ def test_pure_rooms_import_only_pure_modules_of_the_kernel(room: str) -> None:
         for node in ast.walk(tree):
             if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
                 modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
-                assert modules_taken <= {"kernel.backups", "kernel.cbor", "kernel.errors", "kernel.host_port"}, path
+                assert {name.removeprefix("kernel.") for name in modules_taken} <= PURE_KERNEL, path
 
 
 @pytest.mark.parametrize("room", sorted(PURE))
@@ -154,8 +150,7 @@ def test_files_and_functions_stay_readable(room: str) -> None:
 def test_every_module_says_what_it_is_for(room: str) -> None:
     """One paragraph at the top of each file."""
     for path, tree in modules(room):
-        if path.name != "__init__.py":
-            assert ast.get_docstring(tree), path
+        assert ast.get_docstring(tree), path
 
 
 def test_no_file_is_unused() -> None:
@@ -166,8 +161,8 @@ def test_no_file_is_unused() -> None:
         "runners.shim.__main__",
         "runners.systemd.__main__",
         "runners.container_guard",
-        "runners.simulated",
-        "runners.simulated_volumes",
+        "runners.sim.processes",
+        "runners.sim.volumes",
         "kernel.sim",
     }
     names: set[str] = {f"cli.{module}" for module, _ in COMMANDS.values()}
@@ -192,7 +187,7 @@ def test_no_file_is_unused() -> None:
 
 def test_message_numbers_are_unique_and_stable() -> None:
     """What crosses hosts has a number that is never given to another type."""
-    import actors.company  # noqa: F401 - these two register everything
+    import actors.host_actors  # noqa: F401 - these two register everything
     import gateway.relay  # noqa: F401
     from transport.codec import _by_number
 

@@ -1,0 +1,1 @@
+"""CBOR over TCP with mutual TLS: messages between hosts, and from clients."""

@@ -17,12 +17,12 @@ from msgspec.structs import replace
 
 from brain.store import Change, Event, Item, StoreError
 from kernel.actor import Actor, handles
-from kernel.ports import Ports
 from metrics.sample import Sample
 from transport.errors import LinkLostError, RemoteError
 from transport.router import Router
 
 from ..local.lease import LEASE_S, RENEW_SHARE
+from ..ports import Ports
 from ..replica.membership import RemovedError
 from ..replica.messages import (
     CORRUPT,

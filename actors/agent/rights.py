@@ -17,7 +17,7 @@ from msgspec import to_builtins
 
 from brain import kv, locks
 from brain.store import OWN_PREFIX, Store, StoreError, prefix_end
-from fleet import names, secrets, unitfile
+from fleet.deploy.rollout import Phase
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -44,7 +44,7 @@ from fleet.records import (
     key_of,
     names_in,
 )
-from fleet.rollout import Phase
+from fleet.unitfile import names, parser, secrets
 from transport.handshake import AGENT
 
 from ..leader.inventory import orders
@@ -94,21 +94,21 @@ def secret_named(key: bytes) -> str:
     return key[len(SECRETS) :].decode("utf-8", "replace") if key.startswith(SECRETS) else ""
 
 
-def _machine(store: Store, agent: str) -> unitfile.Machine:
+def _machine(store: Store, agent: str) -> parser.MachineSpecifiers:
     """What specifiers in unit files stand for on an agent."""
     alive = store.live.get(key_of(ALIVE, agent))
     about = json.loads(alive.value) if alive is not None else {}
-    return unitfile.Machine(agent, about.get("name", ""), about.get("boot_id", ""))
+    return parser.MachineSpecifiers(agent, about.get("name", ""), about.get("boot_id", ""))
 
 
 @lru_cache(CLAIMS_MAX)
-def _claims(unit: str, placement: bytes, machine: unitfile.Machine) -> tuple[bytes, frozenset[str]]:
+def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> tuple[bytes, frozenset[str]]:
     """The key that a placed unit is announced with, and the secrets and logins that its file names."""
     try:
-        spec = unitfile.load(unit, json.loads(placement)["content"], machine)[0]
+        spec = parser.load(unit, json.loads(placement)["content"], machine)[0]
     except ValueError:
         return b"", frozenset()
-    return spec.announcement.encode(), frozenset(unitfile.secret_names(spec))
+    return spec.announcement.encode(), frozenset(parser.secret_names(spec))
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:

@@ -10,8 +10,9 @@ import logging
 from typing import Any, ClassVar
 
 from brain.store import Item, prefix_end
-from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdRange, Ports
+from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdRange
 
+from ..ports import Ports
 from .leader_actor import LeaderActor
 
 logger = logging.getLogger("argosy.raft")

@@ -6,8 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
-from fleet.members import keep
-from fleet.placement import Candidate, Placements
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -27,7 +25,9 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.spec import UnitSpec
+from fleet.scheduling.members import keep
+from fleet.scheduling.placement import Candidate, Placements
+from fleet.unitfile.spec import UnitSpec
 
 #: Why units left machines, where that matters for later decisions.
 LOST, FAILED_THERE = "its machine was lost", "it failed there"

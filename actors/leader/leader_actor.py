@@ -11,8 +11,8 @@ from typing import Any, ClassVar
 
 from brain.store import Item
 from kernel.actor import handles
-from kernel.ports import Ports
 
+from ..ports import Ports
 from ..replica.messages import LeaderChanged, Propose
 from ..store_client import Mirror, StoreClient
 

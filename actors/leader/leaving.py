@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain.store import Item
-from fleet import placement
 from fleet.records import REBALANCE, Desired, RebalancePlan
+from fleet.scheduling import placement
 
 from .decisions import Pass
 from .inventory import FAILED_THERE

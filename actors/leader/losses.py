@@ -6,7 +6,7 @@ import logging
 import math
 from collections.abc import Set as AbstractSet
 
-from fleet import placement
+from fleet.scheduling import placement
 
 from ..machine import LEASE_S
 from .view import View

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from fleet import placement
-from fleet.placement import matching
 from fleet.records import PlaceRecord
-from fleet.spec import UnitSpec
+from fleet.scheduling import placement
+from fleet.scheduling.placement import matching
+from fleet.unitfile.spec import UnitSpec
 
 from .decisions import Pass
 

@@ -7,10 +7,11 @@ from typing import Any
 
 import msgspec
 
-from fleet import dependencies, syntax
-from fleet.dependencies import Phase
 from fleet.records import DONE, REACTED, UNITS, Desired, End, JobEnd, key_of, load_ends
-from fleet.spec import UnitSpec
+from fleet.scheduling import dependencies
+from fleet.scheduling.dependencies import Phase
+from fleet.unitfile import syntax
+from fleet.unitfile.spec import UnitSpec
 
 from .decisions import Pass
 from .relations import phase_of

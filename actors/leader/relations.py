@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from brain.store import Item
-from fleet import dependencies
-from fleet.dependencies import Phase
 from fleet.records import Desired, PlaceRecord
+from fleet.scheduling import dependencies
+from fleet.scheduling.dependencies import Phase
 
 from .view import View
 

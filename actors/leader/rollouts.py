@@ -1,6 +1,6 @@
 """Rollouts: brings new versions to units, beside the Raft leader.
 
-``fleet/rollout.py`` decides what to change next.  This actor collects the state of the targets,
+``fleet/deploy/rollout.py`` decides what to change next.  This actor collects the state of the targets,
 asks it, and writes the answer in a transaction that holds only while nobody else has changed the
 same units.  All that it knows is stored, so the next leader goes on.
 """
@@ -16,7 +16,8 @@ from msgspec.structs import replace
 
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet import rollout
+from fleet.deploy import rollout
+from fleet.deploy.rollout import Target, surge_names
 from fleet.records import (
     ALIVE,
     PLACES,
@@ -38,12 +39,11 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.rollout import Target, surge_names
 from kernel.errors import BadRequest
-from kernel.ports import Ports
 from transport.router import Router
 
 from ..operator.command import Command
+from ..ports import Ports
 from .leader_actor import LeaderActor, NotWritten, Transaction
 from .stored_units import StoredUnits, new_record
 

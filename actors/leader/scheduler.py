@@ -19,8 +19,6 @@ from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
-from fleet import unitfile
-from fleet.backlog import Backlog
 from fleet.records import (
     ALIVE,
     DONE,
@@ -38,13 +36,15 @@ from fleet.records import (
     UnitRecord,
     names_in,
 )
-from fleet.spec import UnitSpec
+from fleet.scheduling.backlog import Backlog
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 from fleet.version import KEEPS_VOLUMES, older_voters
-from kernel.ports import Ports
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
 from ..local.lease import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S
+from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
 from .leader_actor import LeaderActor, NotWritten
@@ -294,7 +294,7 @@ class Scheduler(LeaderActor):
         known = self._specs.get(unit)
         if known is None or known[0] != wanted.hash:
             try:
-                spec: UnitSpec | None = unitfile.load_shared(unit, wanted.content)
+                spec: UnitSpec | None = parser.load_shared(unit, wanted.content)
             except ValueError:
                 spec = None
             known = self._specs[unit] = wanted.hash, spec

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from brain.keyspace import SHARED_MAX
 from brain.store import Item
-from fleet import dependencies, names, unitfile
 from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
-from fleet.spec import UnitSpec
+from fleet.scheduling import dependencies
+from fleet.unitfile import names, parser
+from fleet.unitfile.spec import UnitSpec
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join(dependencies.RELATIONS).encode())
@@ -37,7 +38,7 @@ def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
     New units run on during a partition unless their files say otherwise; records of version 0.1.0 mean ``stop``.
     """
     default = "keep" if template is None else template.on_partition
-    return UnitRecord(content, unitfile.content_hash(content), Desired.INACTIVE, on_partition=default)
+    return UnitRecord(content, parser.content_hash(content), Desired.INACTIVE, on_partition=default)
 
 
 class StoredUnit(NamedTuple):
@@ -90,7 +91,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
             for unit, item in self._items.items():
                 if b"Alias=" in item.value and not unit.endswith(".timer"):
                     try:
-                        spec = unitfile.load(unit, self[unit].record.content)[0]
+                        spec = parser.load(unit, self[unit].record.content)[0]
                     except ValueError:
                         continue
                     self._aliases.update(dict.fromkeys(spec.aliases, unit))
@@ -127,7 +128,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
         if not source or not unit.endswith(".service"):
             return None
         try:
-            return self.by_own_names(unitfile.load_shared(unit, self[source].record.content))
+            return self.by_own_names(parser.load_shared(unit, self[source].record.content))
         except ValueError:
             return None
 
@@ -172,9 +173,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
         if record is None:
             template = self[self.source(unit)].record
             if unit.endswith(".timer"):
-                unitfile.check(unit, template.content)
+                parser.check(unit, template.content)
             else:
-                unitfile.load_shared(unit, template.content)
+                parser.load_shared(unit, template.content)
             record = new_record(template.content, template)
         changed = replace(record, desired=Desired(desired), run=record.run + again)
         return ["put", key_of(UNITS, unit), changed.dump()] if changed != stored else None

@@ -13,12 +13,12 @@ from typing import Any, ClassVar
 from msgspec.structs import replace
 
 from brain.store import Item
-from fleet import timer, unitfile
 from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerRecord, UnitRecord, key_of, name_in
-from fleet.timer import Target, TimerSpec
+from fleet.unitfile import parser, timer
+from fleet.unitfile.timer import Target, TimerSpec
 from kernel.actor import Timer
-from kernel.ports import Ports
 
+from ..ports import Ports
 from ..unit_keys import UnitKeys
 from .leader_actor import LeaderActor, NotWritten
 from .stored_units import StoredUnits, start
@@ -117,7 +117,7 @@ class Timers(LeaderActor):
         key = (name, wanted.hash)
         if key not in self._specs:
             try:
-                self._specs[key] = unitfile.load_timer(name, wanted.content)
+                self._specs[key] = parser.load_timer(name, wanted.content)
             except ValueError as error:  # checked at submit; another version may have taken it
                 logger.error("%s", error)
                 self._specs[key] = None

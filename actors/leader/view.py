@@ -11,9 +11,6 @@ from dataclasses import replace
 from typing import Any
 
 from brain.store import Item
-from fleet import unitfile
-from fleet.dependencies import Graph
-from fleet.members import Members, keep
 from fleet.records import (
     ALIVE,
     DONE,
@@ -38,7 +35,10 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.spec import UnitSpec
+from fleet.scheduling.dependencies import Graph
+from fleet.scheduling.members import Members, keep
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
 from .stored_units import StoredUnits
@@ -225,7 +225,7 @@ class View:
         before, now = self._targets.pop(unit, ""), ""
         if unit in self.units:
             try:
-                now = self.stored.canonical(unitfile.load_timer(unit, self.units[unit].content).unit)
+                now = self.stored.canonical(parser.load_timer(unit, self.units[unit].content).unit)
             except ValueError:  # checked at submit; another version may have accepted it
                 pass
         if now:

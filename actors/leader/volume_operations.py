@@ -1,6 +1,6 @@
 """Moves and restores volumes, beside the Raft leader.
 
-``fleet/volume_operations.py`` decides the next step.  This actor reads the facts, has the machines do the work, and
+``fleet/volumes/operations.py`` decides the next step.  This actor reads the facts, has the machines do the work, and
 stores the result.  Every phase can be begun again, so the next leader goes on from what is stored.
 """
 
@@ -14,15 +14,16 @@ from typing import Any, ClassVar
 from msgspec.structs import replace
 
 from brain.store import Item
-from fleet import volume_operations
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
-from fleet.volume_operations import KEPT_MAX, KEPT_S, Update, Work
-from fleet.volumes import is_awaited
+from fleet.volumes import operations
+from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
+from fleet.volumes.usage import is_awaited
 from kernel.actor import Ref
 from kernel.errors import Missing
-from kernel.ports import Ports, VolumeError
+from kernel.ports import VolumeError
 from transport.router import Router
 
+from ..ports import Ports
 from ..replica.messages import Query
 from ..repositories import open_repository
 from ..volume_worker import Workers
@@ -119,7 +120,7 @@ class _Run:
     async def _go_on(self) -> float:
         """Take one step; returns the seconds to wait before the next."""
         stored = await self._read()
-        decision = volume_operations.decide(stored.operation, stored.facts)
+        decision = operations.decide(stored.operation, stored.facts)
         if decision is Work.WAIT:
             is_for_units = stored.operation.phase is VolumePhase.STOPPING
             return LOOK_S if is_for_units else RETRY_S
@@ -128,7 +129,7 @@ class _Run:
             return RETRY_S
         await self._write(*update)
         self._attempts = 0
-        logger.info("volume %s: %s", stored.operation.volume, volume_operations.summary(update[1].operation))
+        logger.info("volume %s: %s", stored.operation.volume, operations.summary(update[1].operation))
         return 0.0
 
     async def _attempt(self, operation: VolumeOperation, work: Work) -> tuple[Stored, Update] | None:
@@ -151,11 +152,11 @@ class _Run:
         stored = await self._still_due(work)
         if operation.phase.is_over:
             machine = operation.target if work is Work.TIDY_TARGET else operation.source
-            return stored, volume_operations.tidied(stored.operation, machine, problem)
+            return stored, operations.tidied(stored.operation, machine, problem)
         if problem:
-            failure = volume_operations.fail(stored.operation, stored.facts, problem)
+            failure = operations.fail(stored.operation, stored.facts, problem)
             return (stored, failure) if failure is not None else None
-        return stored, volume_operations.advance(learned if work is Work.CHECK else stored.operation, stored.facts)
+        return stored, operations.advance(learned if work is Work.CHECK else stored.operation, stored.facts)
 
     async def _report(self, work: Work, size: int) -> None:
         """Confirm that the work is due, and store its progress from time to time."""
@@ -171,7 +172,7 @@ class _Run:
 
     async def _still_due(self, work: Work) -> Stored:
         stored = await self._read()
-        if volume_operations.decide(stored.operation, stored.facts) is not work:
+        if operations.decide(stored.operation, stored.facts) is not work:
             raise _Outdated
         return stored
 

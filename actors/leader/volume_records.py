@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from brain.store import Item, Store, prefix_end
-from fleet import backups, unitfile
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -25,7 +24,9 @@ from fleet.records import (
     key_of,
     names_in,
 )
-from fleet.volume_operations import Facts, Update, holds
+from fleet.unitfile import parser
+from fleet.volumes import backups
+from fleet.volumes.operations import Facts, Update, holds
 
 from .leader_actor import Transaction
 
@@ -58,7 +59,7 @@ class Stored:
                 record = UnitRecord.load(item.value)
                 content = backups.relocated(record.content, path)
                 if content != record.content:
-                    found[_backup_key(volume)] = replace(record, content=content, hash=unitfile.content_hash(content))
+                    found[_backup_key(volume)] = replace(record, content=content, hash=parser.content_hash(content))
         return found
 
 
@@ -109,7 +110,7 @@ def _users(store: Store, operation: VolumeOperation, known: set[str]) -> tuple[s
 
 def _uses(unit: str, content: str, volumes: tuple[str, ...]) -> bool:
     try:
-        return any(volume in volumes for volume in unitfile.load_shared(unit, content).volumes)
+        return any(volume in volumes for volume in parser.load_shared(unit, content).volumes)
     except ValueError:  # the scheduler removes a unit that it cannot read
         return False
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from fleet.records import VolumeOperation, VolumePhase
-from fleet.volume_operations import Work, is_in_place
+from fleet.volumes.operations import Work, is_in_place
 from kernel.backups import Repository
 from kernel.errors import code_of
 from kernel.ports import Room, VolumeError

@@ -12,9 +12,9 @@ from collections.abc import Callable
 
 from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
-from kernel.ports import Ports
 from kernel.turns import Turns
 
+from ..ports import Ports
 from .identity import Identity
 from .store import StoreAccess, put, unmodified
 

@@ -1,0 +1,1 @@
+"""Executes operators' commands on a host: arguments, rights and the audit log."""

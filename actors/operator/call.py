@@ -20,11 +20,12 @@ import msgspec
 
 from brain.store import Store
 from fleet.records import Role
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
-from kernel.ports import Ports
 from kernel.task import Wait
 from transport.router import Router
 
+from ..ports import Ports
 from ..replica.messages import Propose, Query, ReplicaStatus, Status
 from ..store_client import StoreClient
 from .access import Principal
@@ -62,7 +63,7 @@ class Authority(Protocol):
 
 
 @dataclass(slots=True)
-class Host:
+class HostInfo:
     """The host that carries out a command."""
 
     machine: str  # its id
@@ -80,7 +81,7 @@ class Call:
     def __init__(
         self,
         actor: StoreClient,
-        host: Host,
+        host: HostInfo,
         fleet: FleetMirror,
         who: Principal | None = None,
         logged: Logged | None = None,
@@ -199,3 +200,6 @@ class Definition(Generic[A]):
 def plain(value: Any) -> Any:
     """Records as the dictionaries that clients get."""
     return msgspec.to_builtins(value, builtin_types=(bytes,))
+
+
+keep_old_names(globals())

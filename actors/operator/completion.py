@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from fleet import unitfile
 from fleet.records import Desired, StateRecord, UnitRecord
+from fleet.unitfile import parser
 
 from .commands.edits import finished_run, is_timer
 from .fleet_mirror import FleetMirror
@@ -39,7 +39,7 @@ class Completion:
         stored, found = self._fleet.stored_units(), set()
         for timer in filter(is_timer, stored):
             try:
-                found.add(stored.canonical(unitfile.load_timer(timer, stored[timer].record.content).unit))
+                found.add(stored.canonical(parser.load_timer(timer, stored[timer].record.content).unit))
             except ValueError:
                 continue
         return found

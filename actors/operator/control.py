@@ -11,14 +11,14 @@ from contextlib import contextmanager
 from inspect import isawaitable
 from typing import Any, TypeAlias
 
-from fleet import names, syntax
+from fleet.unitfile import names, syntax
 from kernel.actor import handles
 from kernel.errors import BadRequest
-from kernel.ports import Ports
 from transport.router import FromAgent, FromClient, Router
 
-from ..agent.desk import is_known
 from ..agent.errors import UnknownAgent
+from ..agent.server import is_known
+from ..ports import Ports
 from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
 from ..store_client import StoreClient
@@ -26,7 +26,7 @@ from . import access, rights
 from .access import EtcdRequest, FromToken, FromUser, Principal
 from .arguments import Arguments
 from .audit import AuditLog
-from .call import Authority, Call, Definition, Host, plain
+from .call import Authority, Call, Definition, HostInfo, plain
 from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
 
@@ -56,7 +56,7 @@ class Control(StoreClient):
         commands: Commands,
     ) -> None:
         super().__init__(raft_ref)
-        self.host = Host(machine, cluster, version, ports, router, authority)
+        self.host = HostInfo(machine, cluster, version, ports, router, authority)
         self.fleet = FleetMirror(self, machine, ports.clock)
         self._commands = commands
         self._audit = AuditLog(self, machine)

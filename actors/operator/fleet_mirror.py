@@ -8,8 +8,6 @@ from functools import partial
 from typing import Any
 
 from brain.store import Item
-from fleet import names, unitfile
-from fleet.placement import Placements
 from fleet.records import (
     ALIVE,
     DONE,
@@ -35,7 +33,9 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.spec import UnitSpec
+from fleet.scheduling.placement import Placements
+from fleet.unitfile import names, parser
+from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
@@ -300,7 +300,7 @@ class FleetMirror:
         specs: dict[str, UnitSpec | None] = {}
         for unit, record in self.units().items():
             try:
-                specs[unit] = unitfile.load_shared(unit, record.content)
+                specs[unit] = parser.load_shared(unit, record.content)
             except ValueError:
                 continue
         return placements(self.items, specs, self.wall())

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
 
-from fleet import dropins, names, syntax, unitfile
 from fleet.records import Access, Role, StateRecord
-from fleet.spec import UnitSpec
+from fleet.unitfile import dropins, names, parser, syntax
+from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 
 from ..leader.stored_units import StoredUnits
@@ -111,7 +111,7 @@ def _check_file(file: UnitFile, known: StoredUnits) -> None:
     if content == stored:
         return
     check_change(unit, stored, content)
-    if unit.endswith(".service") and (spec := unitfile.load(unit, content)[0]).container is None:
+    if unit.endswith(".service") and (spec := parser.load(unit, content)[0]).container is None:
         _refuse_root(unit, spec)
 
 

@@ -1,0 +1,1 @@
+"""Parts of the Raft peer: proposals, reads, snapshots, membership and the applied state."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from brain import external
-from brain.external import Record
+from brain.external import LogRecord
 from brain.protocol import EXTERNAL
 from brain.raft import Kind, Message
 from kernel.ports import Disk, DiskError
@@ -40,7 +40,7 @@ _FIELDS: Final = struct.Struct("<QQ?")
 class CompareLog:
     """To the Raft peer: etcd's record, and an entry that this host knew to be committed before it was read."""
 
-    record: Record
+    record: LogRecord
     index: int
     term: int
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from brain import external
-from brain.external import HostLog, Record
+from brain.external import HostLog, LogRecord
 from brain.messages import Message
 from kernel.actor import Actor
 from transport.router import Router
@@ -50,7 +50,7 @@ class Survey:
         """Ask again before the next decision."""
         self._valid_until = 0.0
 
-    async def take(self, own: ReplicaStatus, record: Record) -> None:
+    async def take(self, own: ReplicaStatus, record: LogRecord) -> None:
         """Ask all other hosts."""
         others = [host for host in own.voters if host != own.id]
         questions = [(self._router.ref(host, "control"), Command("raft.status", {})) for host in others]
@@ -62,7 +62,7 @@ class Survey:
         self._newest = own.name_of(max(self.logs, key=lambda host: (self.logs[host].end, host)))
         self._valid_until = self._actor.now() + VALID_S
 
-    def allows(self, record: Record, request: Message) -> bool:
+    def allows(self, record: LogRecord, request: Message) -> bool:
         """Whether this host, to which etcd would give its vote, may have it."""
         ahead = [log for log in self.logs.values() if external.is_ahead(log, request)]
         if record.is_incomplete:

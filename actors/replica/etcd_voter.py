@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from brain import external, snapshot
 from brain.codec import decode, encode
-from brain.external import Record
+from brain.external import LogRecord
 from brain.messages import Kind, Message
 from brain.protocol import EXTERNAL
 from brain.raft import QUIET, Raft
@@ -113,7 +113,7 @@ class _Known:
     """What etcd had when it was last asked."""
 
     def __init__(self, record: EtcdPair | None, leader: EtcdPair | None) -> None:
-        self.record = msgspec.json.decode(record.value, type=Record) if record is not None else Record()
+        self.record = msgspec.json.decode(record.value, type=LogRecord) if record is not None else LogRecord()
         self.revision = record.revision if record is not None else 0
         self.leader = leader.value.decode() if leader is not None else ""
         self.leader_revision = leader.revision if leader is not None else 0
@@ -275,7 +275,7 @@ class EtcdVoter(Actor):
     async def _change(
         self,
         known: _Known,
-        record: Record,
+        record: LogRecord,
         *puts: tuple[bytes, bytes, int],
         deletes: tuple[tuple[bytes, bytes], ...] = (),
     ) -> bool:
@@ -488,7 +488,7 @@ class EtcdVoter(Actor):
 
     # -- to a peer that lacks entries -----------------------------------------------------------------
 
-    async def _bring_up_to_date(self, record: Record) -> None:
+    async def _bring_up_to_date(self, record: LogRecord) -> None:
         """Give this host's peer what it lacks, so that it can win the vote."""
         raft = self._replica.raft
         if not _votes_alone(raft):
@@ -509,7 +509,7 @@ class EtcdVoter(Actor):
             at += len(entries)
         self._raft.tell(LinkDown(EXTERNAL))  # it does not lead: an election may begin
 
-    async def _give_snapshot(self, record: Record, term: int) -> bool:
+    async def _give_snapshot(self, record: LogRecord, term: int) -> bool:
         offset = 0
         for number in range(record.pieces):
             [found] = await self._read(EtcdRange(self._keys.snapshot(record.snapshot, number)))
@@ -525,7 +525,7 @@ class EtcdVoter(Actor):
             offset += len(data)
         return True
 
-    async def _entries_after(self, index: int, record: Record) -> list[Entry]:
+    async def _entries_after(self, index: int, record: LogRecord) -> list[Entry]:
         """Some entries that follow ``index``; none if the log has changed since ``record``."""
         first = await self._batch_at(index + 1)
         if not first:
@@ -547,7 +547,7 @@ def _votes_alone(raft: Raft) -> bool:
     return raft.config.voters == {EXTERNAL} and not raft.config.outgoing
 
 
-def _wants_snapshot(record: Record, store_bytes: int) -> bool:
+def _wants_snapshot(record: LogRecord, store_bytes: int) -> bool:
     """Whether a snapshot is due.  It replaces a log of at least its own size, so it at most doubles what is written."""
     is_long = record.size > SNAPSHOT_BYTES or record.last - record.snapshot > SNAPSHOT_ENTRIES
     return not record.snapshot or (is_long and record.log_bytes >= store_bytes)
@@ -577,7 +577,7 @@ def _answer(kind: int, to: Message, index: int, context: int = 0) -> Message:
     return Message(kind, EXTERNAL, to.frm, to.term, index, context=context)
 
 
-def _refusal(to: Message, record: Record, hint: int) -> Message:
+def _refusal(to: Message, record: LogRecord, hint: int) -> Message:
     """The logs differ before these entries, or the leader's term is over."""
     return Message(
         Kind.APPEND_REPLY, EXTERNAL, to.frm, record.term, to.index, record.term_at(hint), reject=True, hint=hint

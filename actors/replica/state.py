@@ -16,13 +16,14 @@ from brain.protocol import EXTERNAL
 from brain.raft import Config, HardState, Kind, Message, Raft, Role, Settings
 from brain.raftlog import RaftLog
 from brain.store import Store
-from kernel.ports import DiskError, Ports
+from kernel.ports import DiskError
 from kernel.stats import Histogram, Latency
 from kernel.system import System
 from kernel.task import Wait
 from kernel.turns import Turns
 from transport.router import CONTROL
 
+from ..ports import Ports
 from .messages import CORRUPT, MemberInfo, ReplicaError, ReplicaStatus
 
 #: Called when a batch of disk operations has ended.

@@ -1,0 +1,1 @@
+"""Parts of the unit manager, which supervises one unit on this machine."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleet import container, container_arguments, execution, unitfile
-from fleet.host_ports import tcp_targets
+from fleet.container import arguments, section
 from fleet.recovery import is_start
+from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
 from fleet.service_types import Run
-from fleet.spec import Command, UnitSpec
-from kernel.workloads import Inside, Instance, Process, Processes, Session
+from fleet.unitfile import execution, parser
+from fleet.unitfile.spec import ExecCommand, UnitSpec
+from fleet.workloads import Inside, Instance, Process, Processes, Session
 
 from .messages import Here
 from .secrets import UnitSecrets
@@ -31,10 +32,10 @@ class Commands:
     def secret_names(self, spec: UnitSpec, step: str) -> list[str]:
         """The secrets that must be read before this command can run."""
         if spec.container is not None:
-            return container.secret_names(spec.container) if step.startswith("start.") else []
+            return section.secret_names(spec.container) if step.startswith("start.") else []
         if not spec.secrets or not self._needs_secrets(step):
             return []
-        return unitfile.secret_names(spec)
+        return parser.secret_names(spec)
 
     def _needs_secrets(self, step: str) -> bool:
         return is_start(step) and not self._secrets.are_of(self._workload.notes.invocation)
@@ -54,9 +55,7 @@ class Commands:
         environment = {**self.environment(spec), **self._read_files(spec.container.environment_files)}
         if step.startswith("start."):
             labels = {"argosy.generation": str(notes.fence)}
-            made = container_arguments.run_arguments(
-                spec.container, self._unit, environment, labels, notes.ports, secrets
-            )
+            made = arguments.run_arguments(spec.container, self._unit, environment, labels, notes.ports, secrets)
             self._workload.handle.run(step, made)
         else:
             self._workload.handle.run(step, Inside(action.command.expand(environment), environment))
@@ -75,7 +74,7 @@ class Commands:
             environment.setdefault("TERM", "xterm-256color")
         command: Process | Inside = Inside(argv, environment)
         if spec.container is None:
-            setup = execution.arguments(spec, Command(argv), False, self._group)
+            setup = execution.arguments(spec, ExecCommand(argv), False, self._group)
             command = Process(argv, environment, False, setup, execution.native(spec, name))
         return self._workload.handle.enter(name, command, size, on_news)
 

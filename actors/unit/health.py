@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleet.spec import HealthCheck, UnitSpec
-from kernel.ports import Ports
+from fleet.unitfile.spec import HealthCheck, UnitSpec
+from fleet.workloads import Probe
 from kernel.turns import Turns
-from kernel.workloads import Probe
 
+from ..ports import Ports
 from .commands import Commands
 
 #: Seconds between checks during HealthStartPeriod=, while the unit is not healthy yet.

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from fleet import unit_identity
-from fleet.secrets import UNITS_OWN, Secret
-from fleet.spec import UnitSpec
 from fleet.unit_identity import TOKEN_FILE
+from fleet.unitfile.secrets import UNITS_OWN, Secret
+from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import Credentials
 from kernel.ports import Rng
-from kernel.workloads import Credentials
 
 
 class UnitSecrets:

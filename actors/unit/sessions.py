@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from fleet.spec import UnitSpec
+from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import Ended, Event, Failed, Hello, Session, Started
 from kernel.actor import Timer
 from kernel.errors import ArgosyError, CodedError
 from kernel.mailbox import Promise
 from kernel.ports import Rng
 from kernel.turns import Turns
-from kernel.workloads import Ended, Event, Failed, Hello, Session, Started
 
 from .commands import Commands
 from .messages import Enter, Exchange

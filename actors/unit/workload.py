@@ -8,7 +8,7 @@ from enum import Enum
 from msgspec.structs import replace
 
 from fleet.recovery import End, Found, Notes
-from kernel.workloads import Ended, Event, Failed, Handle, Hello, Lost, Runner, Started
+from fleet.workloads import Ended, Event, Failed, Handle, Hello, Lost, Runner, Started
 
 
 class Link(Enum):

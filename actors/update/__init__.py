@@ -1,0 +1,1 @@
+"""Updates of this machine: download, staging, reboot and the health check afterwards."""

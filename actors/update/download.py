@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from fleet.release import Statement
+from fleet.updates.release import Statement
 from kernel.ports import Slots
 from kernel.turns import Turns
 

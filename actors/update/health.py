@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from fleet.workloads import Probe, Processes
 from kernel.turns import Turns
-from kernel.workloads import Probe, Processes
 
 from ..replica.messages import ReplicaStatus, Status
 

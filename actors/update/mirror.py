@@ -7,7 +7,6 @@ import json
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
-from fleet import update_policy
 from fleet.records import (
     ALIVE,
     ORDERS,
@@ -25,7 +24,8 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.update_policy import Policy
+from fleet.updates import policy as update_policy
+from fleet.updates.policy import Policy
 
 from ..machine import Identity
 from ..store_client import Mirror

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from brain import locks
 from brain.store import Item
-from fleet import release
 from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, ReleaseRollout, key_of
-from fleet.release import ReleaseError, Statement, Trust
+from fleet.updates import release
+from fleet.updates.release import ReleaseError, Statement, Trust
 from kernel.boot_record import BadImage
 
 logger = logging.getLogger("argosy.updater")

@@ -1,6 +1,6 @@
 """The updater: installs this machine's next version, while its units run elsewhere.
 
-``fleet/updating.py`` decides what to do from facts.  This actor collects them, takes one step of an
+``fleet/updates/states.py`` decides what to do from facts.  This actor collects them, takes one step of an
 update at a time, and publishes where it is.  Everything that it needs after a restart is in the boot
 record, in the store (orders, reboot lock), or checked again.
 """
@@ -15,17 +15,17 @@ from typing import Any, TypeVar
 from msgspec.structs import replace as changed
 
 from brain import locks
-from fleet import updating, waves
 from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResult, UpdateStatus, key_of
-from fleet.release import Statement
-from fleet.updating import Decision, Facts, State, Step
+from fleet.updates import states, waves
+from fleet.updates.release import Statement
+from fleet.updates.states import Decision, Facts, State, Step
 from kernel.actor import handles
 from kernel.boot_record import BootRecord
-from kernel.ports import Ports
 from metrics.sample import Sample
 
 from ..lock_manager import Acquire, Claim, ClaimsOf, Release, SetPhase
 from ..machine import Identity
+from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
 from ..store_client import StoreClient
 from .download import Download
@@ -161,7 +161,7 @@ class Updater(StoreClient):
         if keys is not None:
             self.start_task(self._keep_keys(keys.dump()))
         facts = self._facts(self._claim(claims))
-        self.decision = updating.decide(facts)
+        self.decision = states.decide(facts)
         self._publish()
         step = self.decision.step
         # another step may be taken while this machine waits for the lock

@@ -19,11 +19,11 @@ from brain.tree import TreeError
 from kernel.address import Address
 from kernel.errors import code_of
 
-from ..access import Access, basic
-from ..feed import Batch, Feed
+from ..auth.password_queue import CHECKS_PER_CLIENT_MAX
+from ..auth.users import Access, basic
 from ..http.request import Request
-from ..large_range import LargeListing
-from ..password_queue import CHECKS_PER_CLIENT_MAX
+from ..subscriptions import Batch, WatchSubscription
+from ..v3.large_range import LargeListing
 from . import convert
 from .convert import Form, FormError
 
@@ -256,7 +256,7 @@ class _WatchRequest:
         self._stream = stream
         self._index = index
         low, end = convert.watch_range(keys.path, recursive)
-        self._feed = Feed(keys.door, low, end, index, self)
+        self._feed = WatchSubscription(keys.door, low, end, index, self)
         self._begun = False
 
     def start(self) -> None:

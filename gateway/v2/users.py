@@ -38,7 +38,7 @@ def auth_get(call: AdminCall, rest: list[str]) -> None:
         raise PlainError(404, "404 page not found")
 
 
-def _user_json(call: AdminCall, book: auth.Book, name: str) -> dict[str, Any]:
+def _user_json(call: AdminCall, book: auth.AuthState, name: str) -> dict[str, Any]:
     roles = book.users[name].roles
     for role in roles:
         if role not in book.roles and role != ROOT:
@@ -215,7 +215,7 @@ def _rights(permissions: Any) -> dict[tuple[bytes, bytes | None], str]:
     return out
 
 
-def _role_json(book: auth.Book, name: str) -> dict[str, Any]:
+def _role_json(book: auth.AuthState, name: str) -> dict[str, Any]:
     rights: dict[str, list[str]] = {READ: [], WRITE: []}
     grants = book.roles.get(name, [])
     if name == ROOT:

@@ -17,12 +17,12 @@ from brain.kv import Found
 from brain.store import OWN_PREFIX, Store, prefix_end
 from kernel.errors import Grpc
 
-from ..large_range import LargeRange
 from ..members import MemberError
 from . import cluster, convert, users
 from .call import Call, Then
 from .convert import V3Error, auth_error
 from .encoding import BadMessage, b64, documents, lean, read
+from .large_range import LargeRange
 from .messages import BY_PATH, STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages

@@ -17,7 +17,7 @@ from brain.kv import Options, Pair
 from brain.store import OWN_PREFIX, Store, prefix_end
 from kernel.errors import code_of
 
-from ..feed import Batch, Feed
+from ..subscriptions import Batch, WatchSubscription
 from . import convert
 from .encoding import lean
 
@@ -59,7 +59,7 @@ class Queue:
         self._name = name
         self._waiting: dict[bytes, list[Campaign]] = {}  # by the key of the claim
         prefix = name + b"/"
-        self._feed = Feed(door, prefix, prefix_end(prefix), door.store().revision + 1, self)
+        self._feed = WatchSubscription(door, prefix, prefix_end(prefix), door.store().revision + 1, self)
 
     def join(self, campaign: Campaign) -> None:
         """Wake the campaign when it is first, or when its claim is gone."""
@@ -219,7 +219,7 @@ class Observe:
         self._name = name
         self._shown: tuple[bytes, int] = (b"", 0)
         prefix = name + b"/"
-        self._feed = Feed(call.door, prefix, prefix_end(prefix), 0, self)
+        self._feed = WatchSubscription(call.door, prefix, prefix_end(prefix), 0, self)
 
     def start(self) -> None:
         """From now on."""

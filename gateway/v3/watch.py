@@ -8,7 +8,7 @@ from typing import Any
 from brain import auth
 from kernel.errors import code_of
 
-from ..feed import DOOR_WATCHES_MAX, Batch, Feed
+from ..subscriptions import DOOR_WATCHES_MAX, Batch, WatchSubscription
 from . import convert
 from .call import Call, Message
 from .convert import V3Error
@@ -36,7 +36,7 @@ class _Watch:
         self._fragment = asked["fragment"]
         self.progress = asked["progress_notify"]
         self._quiet = True
-        self.feed = Feed(stream.door, self._key, self._end, max(0, asked["start_revision"]), self)
+        self.feed = WatchSubscription(stream.door, self._key, self._end, max(0, asked["start_revision"]), self)
 
     def watching(self, revision: int) -> None:
         """It stands."""

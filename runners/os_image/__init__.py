@@ -1,0 +1,1 @@
+"""Builds the bootable system image and its installer."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePath
 from typing import BinaryIO
 
-from .. import loader, verity
+from ..slots import loader, verity
 from . import debian
 from .tools import ImageError, run
 

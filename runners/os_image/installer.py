@@ -11,7 +11,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from .. import loader, verity
+from ..slots import loader, verity
 from . import debian, disk
 from .disk import MIB
 from .tools import DISK_TOOLS, ImageError, require, run

@@ -12,7 +12,7 @@ import signal
 import sys
 
 from . import child
-from .doors import Doors
+from .descriptors import Descriptors
 from .facts import BUSY
 from .shim import Shim
 
@@ -37,7 +37,7 @@ def main() -> None:
     except BlockingIOError:
         os.write(ready_write, b"b")
         return
-    doors = Doors(lock)
+    doors = Descriptors(lock)
     shim = os.fork()
     child.libc.prctl(child.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     if shim == 0:

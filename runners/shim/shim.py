@@ -16,7 +16,7 @@ import time
 
 from . import child
 from .child import EXEC, HANDLED
-from .doors import Doors
+from .descriptors import Descriptors
 from .facts import boottime, descendants, has_ended, parent_of, start_time
 from .fence import Fence
 from .groups import Group
@@ -42,7 +42,7 @@ _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid
 
 
 class Shim:
-    def __init__(self, lease_path: str, doors: Doors, guarded: bool) -> None:
+    def __init__(self, lease_path: str, doors: Descriptors, guarded: bool) -> None:
         """``guarded``: another process takes over if this one dies."""
         self.fence = Fence(lease_path)
         self.link = Link(doors.server)

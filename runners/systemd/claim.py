@@ -6,7 +6,7 @@ import fcntl
 import os
 from pathlib import Path
 
-from . import places
+from . import paths
 
 
 def claim(base: Path) -> int:
@@ -14,8 +14,8 @@ def claim(base: Path) -> int:
 
     Raises ``ValueError`` if another host has it, or has left units that still run.
     """
-    places.RUN.mkdir(mode=0o755, parents=True, exist_ok=True)
-    handle = os.open(places.RUN / "owner", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    paths.RUN.mkdir(mode=0o755, parents=True, exist_ok=True)
+    handle = os.open(paths.RUN / "owner", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
     owner = os.read(handle, 4096).decode("utf-8", "surrogateescape")
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -32,5 +32,5 @@ def claim(base: Path) -> int:
 
 def _has_units() -> bool:
     """Whether processes of units run."""
-    group = places.slice_group(is_fenced=False)
-    return any(places.members(folder) for folder in group.glob("*/") if folder.name != places.FENCE)
+    group = paths.slice_group(is_fenced=False)
+    return any(paths.members(folder) for folder in group.glob("*/") if folder.name != paths.FENCE)

@@ -18,8 +18,8 @@ from typing import Any
 
 import msgspec
 
-from fleet.container_arguments import ContainerRun
-from kernel.workloads import (
+from fleet.container.arguments import ContainerRun
+from fleet.workloads import (
     Empty,
     Ended,
     Event,
@@ -38,14 +38,14 @@ from kernel.workloads import (
     StopAsked,
 )
 
-from .. import descriptors
-from ..marks import DIRECTORY_VARIABLE, UNIT_VARIABLE
-from ..sessions import ProcessSession
+from ..machine import descriptors
 from ..shim.child import remove_tree
 from ..shim.facts import parent_of, start_time
-from . import places, unit_file
+from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
+from ..units.sessions import ProcessSession
+from . import paths, unit_file
 from .bus import Disconnected, SystemdError
-from .machine import Machine, Message
+from .machine import Message, SystemdMachine
 from .manual_jobs import ManualJobs
 from .record import NOT_STARTED, Part, Properties, read_kept, setup_problem
 
@@ -66,7 +66,7 @@ _KEPT_WORDS = ("READY", "STATUS", "WATCHDOG_USEC")
 class SystemdHandle(Handle):
     """See the module docstring.  Requests are carried out one after another."""
 
-    def __init__(self, machine: Machine, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
+    def __init__(self, machine: SystemdMachine, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
         self._machine = machine
         self._systemd = machine.systemd
         self._unit = unit
@@ -94,7 +94,7 @@ class SystemdHandle(Handle):
         assert isinstance(command, Process), "systemd runs no containers here"
         marks = {}
         if command.setup.access != "none":
-            marks["NOTIFY_SOCKET"] = str(places.RUN / "notify")
+            marks["NOTIFY_SOCKET"] = str(paths.RUN / "notify")
         marks |= {DIRECTORY_VARIABLE: str(self._machine.base), UNIT_VARIABLE: self._unit}
         command = replace(command, environment={**command.environment, **marks})
         words = (*command.argv, *command.environment, *command.environment.values())
@@ -185,7 +185,7 @@ class SystemdHandle(Handle):
     def _save(self) -> None:
         try:
             self._folder.mkdir(parents=True, exist_ok=True)
-            places.write(self._folder / "systemd.json", msgspec.json.encode(self._kept).decode(), 0o600)
+            paths.write(self._folder / "systemd.json", msgspec.json.encode(self._kept).decode(), 0o600)
         except OSError as error:
             logger.warning("%s: its state cannot be kept for the next host process: %s", self._unit, error)
 
@@ -285,7 +285,7 @@ class SystemdHandle(Handle):
     # -- starting ---------------------------------------------------------------------------------------
 
     async def _start(self, step: str, command: Process) -> None:
-        service = places.service_name(self._unit, step)
+        service = paths.service_name(self._unit, step)
         if self._kept.fenced:
             await self._machine.await_fence()
             if self._machine.is_lease_over():
@@ -296,14 +296,14 @@ class SystemdHandle(Handle):
             text = f"this machine has a unit of that name, {stranger}"
             self._failed(Part(step, command.main, 0), NOT_STARTED, text)
             return
-        is_known = service in self._kept.parts or (places.FILES / service).exists()
+        is_known = service in self._kept.parts or (paths.FILES / service).exists()
         if is_known:
             await self._stop(service)
         environment = self._write(service, step, command)
         if is_known:
             await self._systemd.load(service)
         now = time.monotonic_ns() // 1000
-        places.pid_file(service).unlink(missing_ok=True)
+        paths.pid_file(service).unlink(missing_ok=True)
         part = Part(step, command.main, now, forks=command.native.forks, access=command.setup.access)
         if command.main:
             self._kept.said = {}
@@ -323,7 +323,7 @@ class SystemdHandle(Handle):
         except SystemdError as error:
             self._failed(part, NOT_STARTED, str(error))
         finally:
-            places.environment_file(service).unlink(missing_ok=True)
+            paths.environment_file(service).unlink(missing_ok=True)
         self._save()
 
     async def _stop(self, service: str) -> None:
@@ -334,7 +334,7 @@ class SystemdHandle(Handle):
 
     async def _launch(self, service: str, environment: dict[str, str]) -> asyncio.Future[str]:
         """Allow the start of a service, and ask for it; a manual job that waits becomes the same job."""
-        places.write(places.environment_file(service), unit_file.environment_text(environment), 0o600)
+        paths.write(paths.environment_file(service), unit_file.environment_text(environment), 0o600)
         job = await self._systemd.start(service)
         if service == self._unit:
             await self._manual.open_gate()
@@ -354,19 +354,19 @@ class SystemdHandle(Handle):
         place = unit_file.Place(
             self._unit,
             str(self._kept.notes.get("invocation", "")),
-            places.FENCED_SLICE if self._kept.fenced else places.SLICE,
-            str(places.environment_file(service)),
-            str(places.pid_file(service)),
-            str(places.LEASE) if self._kept.fenced else "",
+            paths.FENCED_SLICE if self._kept.fenced else paths.SLICE,
+            str(paths.environment_file(service)),
+            str(paths.pid_file(service)),
+            str(paths.LEASE) if self._kept.fenced else "",
             tuple(others),
             tuple(name for name in self._machine.inherited if name not in environment),
             credentials,
-            places.gate_of(service) if service == self._unit else "",
+            paths.gate_of(service) if service == self._unit else "",
         )
         if place.gate:
             self._manual.write_gate()
         text = unit_file.text(replace(command, setup=setup), place)
-        places.write(places.FILES / service, text, 0o644)
+        paths.write(paths.FILES / service, text, 0o644)
         return environment
 
     async def _execute(self, service: str, part: Part, program: str, environment: dict[str, str]) -> None:
@@ -481,7 +481,7 @@ class SystemdHandle(Handle):
 
     async def _signal_step(self, step: str, number: int) -> None:
         """Send a signal to all processes of one command."""
-        service = places.service_name(self._unit, step)
+        service = paths.service_name(self._unit, step)
         part = self._kept.parts.get(service)
         if part is not None:
             _signal(self._machine.processes([service], self._kept.fenced), number)
@@ -507,7 +507,7 @@ class SystemdHandle(Handle):
         # it must be found twice: while a service becomes a daemon, it has short-lived processes
         candidate, self._candidate = self._candidate, orphans[0] if len(orphans) == 1 else 0
         if guess and candidate and candidate == self._candidate:
-            places.write(places.pid_file(self._unit), f"{candidate}\n", 0o644)
+            paths.write(paths.pid_file(self._unit), f"{candidate}\n", 0o644)
         self._report(MainFound(False, running=bool(left)))
 
     async def _tidy(self, directories: list[str], files: list[str]) -> None:
@@ -526,7 +526,7 @@ class SystemdHandle(Handle):
         self._kept.parts.pop(service, None)
         self._seen.pop(service, None)
         if service != self._unit:
-            (places.FILES / service).unlink(missing_ok=True)
+            (paths.FILES / service).unlink(missing_ok=True)
 
     async def _quit(self) -> None:
         while left := self._processes():
@@ -535,7 +535,7 @@ class SystemdHandle(Handle):
         for service in list(self._kept.parts):
             await self._forget(service)
         await self._manual.remove_gate()
-        (places.FILES / self._unit).unlink(missing_ok=True)
+        (paths.FILES / self._unit).unlink(missing_ok=True)
         (self._folder / "systemd.json").unlink(missing_ok=True)
         self._deliver(Lost("everything of it was ended"))  # closing drops the events that are held back
         self.close()

@@ -12,10 +12,10 @@ from itertools import chain, takewhile
 
 import msgspec
 
-from kernel.workloads import LogLine, LogPage
+from fleet.workloads import LogLine, LogPage
 
-from .. import logs
 from ..shim.losses import utc
+from ..units import logs
 
 PREFIX = "journal:"
 _COMMAND = (
@@ -70,7 +70,7 @@ def last(unit: str, lines: int, since: float, began: float = 0.0) -> LogPage:
 
 
 def following(unit: str, position: str, since: float = 0.0, began: float = 0.0) -> LogPage:
-    """A page of what follows a position, which may be :data:`~runners.logs.START`; see :func:`last`."""
+    """A page of what follows a position, which may be :data:`~runners.units.logs.START`; see :func:`last`."""
     cursor = position.removeprefix(PREFIX) if position.startswith(PREFIX) else ""
     # not --after-cursor, which does not tell whether the entry at the cursor is still there
     start = [f"--cursor={cursor}"] if cursor else [f"--since=@{since:.6f}"] if since > 0 else []

@@ -15,11 +15,12 @@ from typing import Any
 import msgspec
 
 from fleet.version import VERSION
-from kernel.workloads import Process
+from fleet.workloads import Process
+from kernel._aliases import keep_old_names
 
-from ..marks import folder_name, unit_name
 from ..shim.facts import LEASE, boottime
-from . import places
+from ..units.labels import folder_name, unit_name
+from . import paths
 from .bus import Systemd, SystemdError
 
 logger = logging.getLogger("argosy.units")
@@ -55,7 +56,7 @@ class Message(msgspec.Struct, frozen=True):
 Listener = Callable[[Message], None]
 
 
-class Machine:
+class SystemdMachine:
     """See the module docstring.  ``base`` is the machine's directory."""
 
     def __init__(self, systemd: Systemd, base: Path, boot_id: str) -> None:
@@ -64,12 +65,12 @@ class Machine:
         self.boot_id = boot_id
         self._unit_path: list[str] = []
         self.inherited: list[str] = []  # variables that systemd gives all services
-        for folder in (places.RUN, places.RUN / "environment", places.RUN / "daemons", places.FILES):
+        for folder in (paths.RUN, paths.RUN / "environment", paths.RUN / "daemons", paths.FILES):
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
         # a killed host leaves secrets, which also permit a start; a job that still needs them fails and is repeated
-        for file in (places.RUN / "environment").iterdir():
+        for file in (paths.RUN / "environment").iterdir():
             file.unlink()
-        self._alive = os.open(places.HOST_LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._alive = os.open(paths.HOST_LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         fcntl.flock(self._alive, fcntl.LOCK_SH)  # gates wait for it, and keep it only for a moment
         self._listeners: dict[str, Listener] = {}
         self._unheard: dict[str, list[Message]] = {}  # of services whose handle is not open yet
@@ -78,7 +79,7 @@ class Machine:
         self._is_fenced = asyncio.Event()  # the fence works
         self._is_fence_disturbed = False  # somebody has queued a job for it since its last start began
         self._tasks = [systemd.loop.create_task(work) for work in (self._keep_fence(), self._receive())]
-        systemd.watch_jobs(places.FENCE, self._restore_fence)
+        systemd.watch_jobs(paths.FENCE, self._restore_fence)
 
     def close(self) -> None:
         """Disconnect from systemd; the fence stays."""
@@ -116,7 +117,7 @@ class Machine:
             try:
                 self._is_fence_disturbed = False
                 if await self._start_fence() == "done":
-                    [state] = await self.systemd.states(places.FENCE)
+                    [state] = await self.systemd.states(paths.FENCE)
                     if self._is_fence_disturbed or state.job or state.active != "active":
                         await asyncio.sleep(_AGAIN_S)
                         continue
@@ -127,7 +128,7 @@ class Machine:
                 problem = "it did not start"
             except (OSError, SystemdError) as error:
                 problem = str(error)
-            logger.error("%s: %s; exclusive units wait for it", places.FENCE, problem)
+            logger.error("%s: %s; exclusive units wait for it", paths.FENCE, problem)
             await asyncio.sleep(_FENCE_AGAIN_S)
 
     async def _start_fence(self) -> str:
@@ -139,9 +140,9 @@ class Machine:
 Description=Argosy: ends units with the machine's lease
 StartLimitIntervalSec=0
 [Service]
-ExecStart={command} {places.slice_group(True)} {places.RUN}
-Slice={places.SLICE}
-Sockets={places.FENCE_SOCKET}
+ExecStart={command} {paths.slice_group(True)} {paths.RUN}
+Slice={paths.SLICE}
+Sockets={paths.FENCE_SOCKET}
 Restart=always
 RestartSec=0
 OOMScoreAdjust=-1000
@@ -150,22 +151,22 @@ OOMScoreAdjust=-1000
 [Unit]
 Description=Argosy: messages of units (sd_notify(3))
 [Socket]
-ListenDatagram={places.RUN}/notify
+ListenDatagram={paths.RUN}/notify
 PassCredentials=yes
 """
         changed = False
-        for name, text in ((places.FENCE_SOCKET, socket), (places.FENCE, service)):
-            file = places.FILES / name
+        for name, text in ((paths.FENCE_SOCKET, socket), (paths.FENCE, service)):
+            file = paths.FILES / name
             if not file.exists() or file.read_text() != text:  # an upgrade, or a host with another directory
-                places.write(file, text, 0o644)
+                paths.write(file, text, 0o644)
                 await self.systemd.load(name)
                 changed = True
-        return await (await self.systemd.start(places.FENCE, anew=changed))
+        return await (await self.systemd.start(paths.FENCE, anew=changed))
 
     def lease_renewed(self) -> None:
         """Let fenced units start; the fence forbids it again."""
-        if not places.LEASE.exists():
-            places.LEASE.touch()
+        if not paths.LEASE.exists():
+            paths.LEASE.touch()
 
     def is_lease_over(self) -> bool:
         """Whether fenced units may not start."""
@@ -177,7 +178,7 @@ PassCredentials=yes
     def was_fenced(self, found: dict[str, Any]) -> bool:
         """Whether the fence ended a service with these properties."""
         try:
-            first, last = map(int, (places.RUN / "fenced").read_text().split())
+            first, last = map(int, (paths.RUN / "fenced").read_text().split())
         except (OSError, ValueError):
             return False
         began, ended = found["ExecMainStartTimestampMonotonic"], found["ExecMainExitTimestampMonotonic"]
@@ -189,7 +190,7 @@ PassCredentials=yes
         """Hand out what the units say, as their one receiver passes it on."""
         while True:
             try:
-                reader, writer = await asyncio.open_unix_connection(str(places.RUN / "host"))
+                reader, writer = await asyncio.open_unix_connection(str(paths.RUN / "host"))
             except OSError:
                 await asyncio.sleep(_AGAIN_S)
                 continue
@@ -231,8 +232,8 @@ PassCredentials=yes
 
     def processes(self, services: Iterable[str], is_fenced: bool) -> list[int]:
         """The processes of some services."""
-        group = places.slice_group(is_fenced)
-        return [pid for service in services for pid in places.members(places.group_of(group, service))]
+        group = paths.slice_group(is_fenced)
+        return [pid for service in services for pid in paths.members(paths.group_of(group, service))]
 
     def hand_over(self, service: str, command: Process) -> tuple[dict[str, str], tuple[str, ...]]:
         """(variables, LoadCredential=) of a command: systemd hands over its secrets where only it can."""
@@ -250,7 +251,7 @@ PassCredentials=yes
 def _find_stranger(folders: list[str], service: str) -> str:
     for folder in folders:
         path = os.path.join(folder, service)
-        is_of_unit = folder == str(places.FILES) and service != places.FENCE and _is_ours(path)
+        is_of_unit = folder == str(paths.FILES) and service != paths.FENCE and _is_ours(path)
         if os.path.lexists(path) and not is_of_unit:
             return path
     return ""
@@ -262,3 +263,6 @@ def _is_ours(path: str) -> bool:
             return file.readline().startswith(_MARK)
     except OSError:
         return False
+
+
+keep_old_names(globals())

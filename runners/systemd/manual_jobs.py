@@ -13,9 +13,9 @@ import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from kernel.workloads import Event, StartAsked, StopAsked
+from fleet.workloads import Event, StartAsked, StopAsked
 
-from . import places, unit_file
+from . import paths, unit_file
 from .bus import Disconnected, Systemd, SystemdError
 
 logger = logging.getLogger("argosy.units")
@@ -34,7 +34,7 @@ class ManualJobs:
         self.is_stopping = False
         self._systemd = systemd
         self._unit = unit
-        self._gate = places.gate_of(unit)
+        self._gate = paths.gate_of(unit)
         self._on_event = on_event
         self._is_paused = True
         self._is_due = False
@@ -81,10 +81,10 @@ class ManualJobs:
 
     def write_gate(self) -> None:
         """Write the unit file of the gate."""
-        file = places.FILES / self._gate
+        file = paths.FILES / self._gate
         with suppress(OSError):  # its name may be too long; without a gate, a manual start fails at once
             if not file.exists():
-                places.write(file, unit_file.gate_text(self._unit), 0o644)
+                paths.write(file, unit_file.gate_text(self._unit), 0o644)
 
     async def open_gate(self) -> None:
         """Let a waiting job go on; it fails unless Argosy is starting the service."""
@@ -97,7 +97,7 @@ class ManualJobs:
         await self.settled()
         await self.open_gate()
         with suppress(OSError):
-            (places.FILES / self._gate).unlink()
+            (paths.FILES / self._gate).unlink()
 
     def _gate_changed(self, changed: Mapping[str, object] | None) -> None:
         """A start shows only at the gate if systemd merges it into an existing job, or if there was no connection."""
@@ -121,7 +121,7 @@ class ManualJobs:
 
     async def _request(self) -> Event | None:
         """What the states and jobs of the service and its gate ask for."""
-        if not (places.FILES / self._unit).exists():
+        if not (paths.FILES / self._unit).exists():
             return None  # it never ran here, or a service of the machine has its name
         try:
             service, gate = await self._systemd.states(self._unit, self._gate)
@@ -137,7 +137,7 @@ class ManualJobs:
             return StopAsked()
         if not is_restart and not is_waiting:
             return StopAsked() if service.active in _STOPPED and not service.job else None
-        is_running = service.active in ("active", "activating") or places.environment_file(self._unit).exists()
+        is_running = service.active in ("active", "activating") or paths.environment_file(self._unit).exists()
         if is_running and not is_restart:
             self.is_start_asked = False
             await self._systemd.stop(self._gate)

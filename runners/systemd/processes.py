@@ -11,17 +11,17 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
-from kernel.workloads import Event, Handle, Instance, LogPage, RunningProcess
+from fleet.workloads import Event, Handle, Instance, LogPage, RunningProcess
 
-from .. import proc, processes
+from ..processes import port, proc
 from .bus import Systemd
 from .handle import SystemdHandle
-from .machine import Machine
+from .machine import SystemdMachine
 from .record import Kept, read_kept
 from .unit_log import UnitLog
 
 #: Names of the supervisors, as in the setting ``supervisor``.
-SYSTEMD, BUILT_IN = "systemd", processes.Processes.supervisor
+SYSTEMD, BUILT_IN = "systemd", port.Processes.supervisor
 
 
 def supervisor_of(folder: Path, boot_id: str) -> str:
@@ -37,7 +37,7 @@ def supervisor_of(folder: Path, boot_id: str) -> str:
     return BUILT_IN if shim["boot_id"].replace("-", "") == boot_id else ""
 
 
-class SystemdProcesses(processes.Processes):
+class SystemdProcesses(port.Processes):
     """See the module docstring.  ``base`` is the machine's directory."""
 
     supervisor = SYSTEMD
@@ -49,7 +49,7 @@ class SystemdProcesses(processes.Processes):
         self._takes_new = takes_new
         if not takes_new:
             self.supervisor = BUILT_IN
-        self._machine = Machine(Systemd(loop), base, self.boot_id)
+        self._machine = SystemdMachine(Systemd(loop), base, self.boot_id)
 
     def close(self) -> None:
         """Disconnect from systemd; the units keep running."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from kernel.workloads import Ended
+from fleet.workloads import Ended
 
 #: Properties of a service, as systemd reports them.
 Properties = dict[str, Any]

@@ -6,10 +6,10 @@ import math
 import re
 from dataclasses import dataclass, field
 
-from fleet.execution import Setup
-from kernel.workloads import Process
+from fleet.unitfile.execution import Setup
+from fleet.workloads import Process
 
-from . import places
+from . import paths
 
 #: Keys for the directories of a service, by their parents.
 _DIRECTORIES = {
@@ -87,7 +87,7 @@ def text(command: Process, place: Place) -> str:
     if place.gate:
         unit += [("Wants", place.gate), ("After", place.gate)]
     if place.lease:
-        unit += [("AssertPathExists", place.lease), ("Wants", places.FENCE), ("After", places.FENCE)]
+        unit += [("AssertPathExists", place.lease), ("Wants", paths.FENCE), ("After", paths.FENCE)]
     if place.joins:
         unit.append(("JoinsNamespaceOf", " ".join(place.joins)))
     is_session = bool(setup.tty or setup.stdin)
@@ -121,15 +121,15 @@ def gate_text(unit: str) -> str:
     """The unit file of the service that holds back a manual start (:mod:`runners.systemd.manual_jobs`)."""
     head = [
         ("Description", _plain(f"Argosy: request to start {unit}")),
-        ("ConditionPathExists", _plain(f"!{places.environment_file(unit)}")),
+        ("ConditionPathExists", _plain(f"!{paths.environment_file(unit)}")),
         ("StartLimitIntervalSec", "0"),
     ]
     service = [
         ("Type", "oneshot"),
-        ("ExecStart", f"-flock --timeout {GATE_S_MAX} {places.HOST_LOCK} true"),
+        ("ExecStart", f"-flock --timeout {GATE_S_MAX} {paths.HOST_LOCK} true"),
         ("RemainAfterExit", "yes"),
         ("SuccessExitStatus", "SIGTERM"),
-        ("Slice", places.SLICE),
+        ("Slice", paths.SLICE),
     ]
     return _file("manual starts", head, service)
 

@@ -10,15 +10,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from kernel.workloads import LogPage
+from fleet.workloads import LogPage
 
-from .. import logs
+from ..units import logs
 from . import journal
 
 
 @dataclass(frozen=True, slots=True)
 class UnitLog:
-    """``folder`` and ``kept``: see :mod:`runners.logs`.  The methods block, and raise ``OSError``."""
+    """``folder`` and ``kept``: see :mod:`runners.units.logs`.  The methods block, and raise ``OSError``."""
 
     unit: str
     folder: Path

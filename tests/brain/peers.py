@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from actors.ports import Ports
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import ChangeConfig, Propose
 from actors.replica.state import PeerSettings
@@ -13,7 +14,7 @@ from brain.raft import Config
 from brain.snapshot import Meta
 from brain.store import Store
 from kernel.actor import Ref
-from kernel.ports import DiskError, Ports
+from kernel.ports import DiskError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from transport.router import Router

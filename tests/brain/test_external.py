@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import json
 
-from brain.external import HostLog, Record, grants, has_lost, is_ahead, merge
+from brain.external import HostLog, LogRecord, grants, has_lost, is_ahead, merge
 from brain.messages import Kind, Message
 from brain.protocol import EXTERNAL, Config
 from brain.raftlog import Entry, EntryKind
@@ -22,14 +22,14 @@ def request(kind: int, term: int, last: int, last_term: int, context: int = 0) -
     return Message(kind, "a", EXTERNAL, term, last, last_term, context=context)
 
 
-def log(*terms: int) -> Record:
+def log(*terms: int) -> LogRecord:
     """A record of a log with entries of these terms."""
-    merged = merge(Record(), append(0, 0, *terms))
+    merged = merge(LogRecord(), append(0, 0, *terms))
     assert merged is not None
     return merged.record
 
 
-def terms_of(record: Record) -> list[int]:
+def terms_of(record: LogRecord) -> list[int]:
     return [record.term_at(index) for index in range(record.snapshot + 1, record.last + 1)]
 
 
@@ -62,16 +62,16 @@ def test_a_snapshot_replaces_the_log_before_it() -> None:
     assert (record.snapshot, record.pieces, terms_of(record), record.term_at(2)) == (2, 5, [2, 2], 1)
     beyond = log(1, 1).with_snapshot(7, 3, 1)
     assert (beyond.last, beyond.last_term, terms_of(beyond)) == (7, 3, [])
-    assert json.decode(json.encode(record), type=Record) == record
+    assert json.decode(json.encode(record), type=LogRecord) == record
 
 
 def test_a_vote_is_given_once_in_a_term_and_only_to_a_complete_log() -> None:
     record = log(1, 2)
     assert grants(record, "", request(Kind.VOTE, 3, 2, 2))
     assert not grants(record, "", request(Kind.VOTE, 3, 1, 1)), "it lacks an entry"
-    voted = Record(term=3, vote="b", last=2, spans=record.spans)
+    voted = LogRecord(term=3, vote="b", last=2, spans=record.spans)
     assert not grants(voted, "", request(Kind.VOTE, 3, 2, 2))
-    assert grants(Record(term=3, vote="a", last=2, spans=record.spans), "", request(Kind.VOTE, 3, 2, 2))
+    assert grants(LogRecord(term=3, vote="a", last=2, spans=record.spans), "", request(Kind.VOTE, 3, 2, 2))
 
 
 def test_a_leader_that_is_alive_is_deposed_only_on_purpose() -> None:

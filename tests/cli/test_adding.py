@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cli.adding import Facts
+from cli.provision.ssh_install import Facts
 
 ALL = frozenset({"root", "apt", "systemd", "installed"})
 

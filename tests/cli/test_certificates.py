@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from cli.certificates import CertificateKeeper
-from cli.context import Context
-from cli.renewal import refresh
+from cli.context_renewal import refresh
+from host.certificates import CertificateKeeper
 from transport import ca, tls
+from transport.context import Context
 from transport.handshake import AGENT, MACHINE
 from transport.identity import IdentityFolder
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cli.config import KEYS, ConfigError, HostConfig, load, parse_metadata, split_address
+from host.config import KEYS, ConfigError, HostConfig, load, parse_metadata, split_address
 
 ENOUGH = {"name": "m1", "data-dir": "/data"}
 

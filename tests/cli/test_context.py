@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from cli.context import Context, ContextError
-from cli.renewal import refresh
+from cli.context_renewal import refresh
 from transport import ca, tls
+from transport.context import Context, ContextError
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from actors.replica.messages import ReplicaStatus, TransferLeadership
-from cli import shutdown
-from cli.shutdown import is_machine_stopping
+from host import shutdown
+from host.shutdown import is_machine_stopping
 
 
 @pytest.mark.parametrize(("state", "expected"), [("stopping", True), ("running", False), ("degraded", False)])

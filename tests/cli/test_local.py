@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from cli import local
-from cli.config import load
-from cli.membership import Membership
+from cli.provision import local_cluster
+from host.config import load
+from host.membership import Membership
 
 
 def test_layout(tmp_path: Path) -> None:
     """One directory, configuration and identity per machine; ports as the contract says; secrets
     are the owner's alone."""
-    local.create(tmp_path / "c", 3, 100)
-    homes = local.homes(tmp_path / "c")
+    local_cluster.create(tmp_path / "c", 3, 100)
+    homes = local_cluster.homes(tmp_path / "c")
     assert [home.name for home in homes] == ["m1", "m2", "m3"]
     machines = set()
     for number, home in enumerate(homes, 1):
@@ -35,83 +35,83 @@ def test_layout(tmp_path: Path) -> None:
 
 def test_made_once(tmp_path: Path) -> None:
     """The same numbers again change nothing; others are refused with those that are in force."""
-    local.create(tmp_path / "c", 3, 100)
+    local_cluster.create(tmp_path / "c", 3, 100)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
-    local.create(tmp_path / "c", 3, 100)
-    with pytest.raises(local.LocalError, match="3 machines at port offset 100"):
-        local.create(tmp_path / "c", 5, 100)
-    with pytest.raises(local.LocalError, match="3 machines at port offset 100"):
-        local.create(tmp_path / "c", 3, 200)
+    local_cluster.create(tmp_path / "c", 3, 100)
+    with pytest.raises(local_cluster.LocalError, match="3 machines at port offset 100"):
+        local_cluster.create(tmp_path / "c", 5, 100)
+    with pytest.raises(local_cluster.LocalError, match="3 machines at port offset 100"):
+        local_cluster.create(tmp_path / "c", 3, 200)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
 
 
 @pytest.mark.parametrize(("machines", "offset"), [(0, 0), (100, 0), (3, -1), (3, 50_001)])
 def test_numbers_out_of_range(tmp_path: Path, machines: int, offset: int) -> None:
     """Refused with what is accepted; nothing is made."""
-    with pytest.raises(local.LocalError, match="0 to 50000|1 to 99"):
-        local.create(tmp_path / "c", machines, offset)
+    with pytest.raises(local_cluster.LocalError, match="0 to 50000|1 to 99"):
+        local_cluster.create(tmp_path / "c", machines, offset)
     assert not (tmp_path / "c").exists()
 
 
 def test_no_cluster_and_no_machine(tmp_path: Path) -> None:
     """Each says what there is, and what to do."""
-    with pytest.raises(local.LocalError, match=r"'argosy up --dir .*' makes one"):
-        local.kill(tmp_path, "m1")
-    with pytest.raises(local.LocalError, match="holds no local cluster"):
-        local.down(tmp_path)
-    local.create(tmp_path, 2, 100)
+    with pytest.raises(local_cluster.LocalError, match=r"'argosy up --dir .*' makes one"):
+        local_cluster.kill(tmp_path, "m1")
+    with pytest.raises(local_cluster.LocalError, match="holds no local cluster"):
+        local_cluster.down(tmp_path)
+    local_cluster.create(tmp_path, 2, 100)
     for name in ("m3", "m0", "../m1", ""):
-        with pytest.raises(local.LocalError, match="m1, m2"):
-            local.boot(tmp_path, name)
-    with pytest.raises(local.LocalError, match="m1 is not running"):
-        local.pause(tmp_path, "m1", True)
+        with pytest.raises(local_cluster.LocalError, match="m1, m2"):
+            local_cluster.boot(tmp_path, name)
+    with pytest.raises(local_cluster.LocalError, match="m1 is not running"):
+        local_cluster.pause(tmp_path, "m1", True)
 
 
 def test_default_context_is_not_taken_from_another_cluster_that_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first cluster becomes the user's default; a second one leaves that alone."""
-    monkeypatch.setattr(local, "host_pid", lambda home: 1 if home.parent.name == "one" else 0)
-    local.create(tmp_path / "one", 1, 100)
-    local.create(tmp_path / "two", 1, 200)
-    assert local.make_default(tmp_path / "one")
-    assert local.default_context().resolve() == (tmp_path / "one" / "context.toml").resolve()
-    assert local.make_default(tmp_path / "one")
-    assert not local.make_default(tmp_path / "two")
-    assert local.default_context().resolve() == (tmp_path / "one" / "context.toml").resolve()
+    monkeypatch.setattr(local_cluster, "host_pid", lambda home: 1 if home.parent.name == "one" else 0)
+    local_cluster.create(tmp_path / "one", 1, 100)
+    local_cluster.create(tmp_path / "two", 1, 200)
+    assert local_cluster.make_default(tmp_path / "one")
+    assert local_cluster.default_context().resolve() == (tmp_path / "one" / "context.toml").resolve()
+    assert local_cluster.make_default(tmp_path / "one")
+    assert not local_cluster.make_default(tmp_path / "two")
+    assert local_cluster.default_context().resolve() == (tmp_path / "one" / "context.toml").resolve()
 
 
 def test_default_context_is_taken_over_from_a_local_cluster_that_is_stopped_or_gone(tmp_path: Path) -> None:
     """After ``make demo`` the next cluster is the one that commands reach."""
     for name in ("one", "two", "three"):
-        local.create(tmp_path / name, 1, 100)
-    assert local.make_default(tmp_path / "one")
-    assert local.make_default(tmp_path / "two")
+        local_cluster.create(tmp_path / name, 1, 100)
+    assert local_cluster.make_default(tmp_path / "one")
+    assert local_cluster.make_default(tmp_path / "two")
     shutil.rmtree(tmp_path / "two")
-    assert local.make_default(tmp_path / "three")
-    assert local.default_context().resolve() == (tmp_path / "three" / "context.toml").resolve()
+    assert local_cluster.make_default(tmp_path / "three")
+    assert local_cluster.default_context().resolve() == (tmp_path / "three" / "context.toml").resolve()
 
 
 def test_default_context_of_a_real_cluster_stays(tmp_path: Path) -> None:
     """A file, or a link to something else than a local cluster, is the user's own."""
-    local.create(tmp_path / "one", 1, 100)
-    default, own = local.default_context(), tmp_path / "own" / "context.toml"
+    local_cluster.create(tmp_path / "one", 1, 100)
+    default, own = local_cluster.default_context(), tmp_path / "own" / "context.toml"
     default.parent.mkdir(parents=True)
     own.parent.mkdir()
     own.write_text("")
     default.symlink_to(own)
-    assert not local.make_default(tmp_path / "one")
+    assert not local_cluster.make_default(tmp_path / "one")
     default.unlink()
     default.write_text("")
-    assert not local.make_default(tmp_path / "one")
+    assert not local_cluster.make_default(tmp_path / "one")
 
 
 def test_host_pid_is_not_fooled_by_a_reused_number(tmp_path: Path) -> None:
     """The number in the lock file counts only while that process is this host."""
-    local.create(tmp_path, 1, 100)
+    local_cluster.create(tmp_path, 1, 100)
     home = tmp_path / "m1"
-    assert local.host_pid(home) == 0
+    assert local_cluster.host_pid(home) == 0
     (home / "lock").write_text(f"{os.getpid()}\n")
-    assert local.host_pid(home) == 0
+    assert local_cluster.host_pid(home) == 0
     (home / "lock").write_text("nonsense\n")
-    assert local.host_pid(home) == 0
+    assert local_cluster.host_pid(home) == 0

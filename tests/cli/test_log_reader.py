@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from cli import log_reader
-from cli.log_reader import START, LogReader
 from cli.session import Session
+from cli.units import log_reader
+from cli.units.log_reader import START, LogReader
 
 
 def read_all(monkeypatch: pytest.MonkeyPatch, fails: Callable[[int], bool]) -> list[str]:

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cli.config import HostConfig
-from cli.joining import join_cluster
-from cli.listeners import listen_addresses
-from cli.membership import HostError
+from host.config import HostConfig
+from host.join import join_cluster
+from host.listeners import listen_addresses
+from host.membership import HostError
 
 
 def test_a_door_at_an_interface_that_is_not_there() -> None:

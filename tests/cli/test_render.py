@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from cli import render as module
-from cli.keys import Change, SourceError
-from cli.render import Renderer, RenderError, render
+from cli.kv import render as module
+from cli.kv.keys import Change, SourceError
+from cli.kv.render import Renderer, RenderError, render
 from cli.session import Session
 
 TEMPLATE = "{% for s in ls('/s') %}{{ s.name }}={{ s.value }}\n{% endfor %}db={{ get('/db', 'none') }}\n"

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cli import listeners, session
-from cli.config import HostConfig
+from cli import session
 from cli.session import Session
+from host import listeners
+from host.config import HostConfig
 from transport import local
 from transport.client import Client, UnreachableError
 from transport.local import LocalClient

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from click.testing import CliRunner
 
+from cli.commands.volume import volume
 from cli.session import Session
-from cli.volume_commands import volume
 from transport.client import UnreachableError
 
 from .test_terminal import run
@@ -27,7 +27,7 @@ def move(monkeypatch: pytest.MonkeyPatch, *answers: object, timeout: float = 600
         return answer
 
     monkeypatch.setattr(Session, "try_ask", ask)
-    monkeypatch.setattr("cli.volume_progress.POLL_S", 0.0)
+    monkeypatch.setattr("cli.output.volume_progress.POLL_S", 0.0)
     return CliRunner().invoke(volume, ["move", "pgdata", "m2"], obj=Session(timeout=timeout))
 
 

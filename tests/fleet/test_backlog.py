@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-from fleet.backlog import Backlog
+from fleet.scheduling.backlog import Backlog
 
 
 def test_important_units_come_first_and_each_is_ranked_once() -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import unitfile
-from fleet.backups import Backup
+from fleet.unitfile import parser
+from fleet.volumes.backups import Backup
 
 
 @pytest.mark.parametrize("repository", ["/srv/backups", "s3:https://s3.example.com/bucket"])
@@ -13,10 +13,10 @@ def test_the_units_are_accepted_and_run_with_the_volume(repository: str) -> None
     """S3 needs two more secrets."""
     backup = Backup("pgdata", "/var/lib/docker/volumes/pgdata/_data", repository)
     for text in (backup.unit(), backup.restoring("latest"), backup.restoring("424f8fea")):
-        spec, warnings = unitfile.load(f"{backup.name}.service", text)
+        spec, warnings = parser.load(f"{backup.name}.service", text)
         assert (spec.volumes, warnings) == (("pgdata",), [])
         assert len(spec.secrets) == (3 if repository.startswith("s3:") else 1)
-    assert unitfile.load_timer(f"{backup.name}.timer", backup.timer("Mon 03:00")).unit == f"{backup.name}.service"
+    assert parser.load_timer(f"{backup.name}.timer", backup.timer("Mon 03:00")).unit == f"{backup.name}.service"
 
 
 @pytest.mark.parametrize("repository", ["backups", "/a b", "/a%b", "/a\nExecStart=/bin/x", "/a'"])

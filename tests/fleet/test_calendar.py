@@ -17,8 +17,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fleet import calendar
-from fleet.calendar import Calendar, Span, parse
+from fleet.unitfile import calendar
+from fleet.unitfile.calendar import Calendar, Span, parse
 
 BERLIN = ZoneInfo("Europe/Berlin")
 LORD_HOWE = ZoneInfo("Australia/Lord_Howe")

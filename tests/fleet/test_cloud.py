@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleet.cloud import labels
+from fleet.cluster.cloud import labels
 
 
 def test_what_cloud_init_knows_becomes_labels() -> None:

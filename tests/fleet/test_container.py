@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from fleet import container, container_arguments, container_keys
-from fleet.container import ContainerSpec
+from fleet.container import arguments, keys, section
+from fleet.container.section import ContainerSpec
 
 QUADLET = set(
     """Image Rootfs Pull Retry RetryDelay AutoUpdate Exec Entrypoint WorkingDir RunInit ContainerName
@@ -28,14 +28,14 @@ def spec(*lines: str, image: str = "docker.io/library/nginx:1.27") -> ContainerS
     out = ContainerSpec()
     for line in (f"Image={image}", *lines):
         key, _, value = line.partition("=")
-        container_keys.KEYS[key](out, value)
+        keys.KEYS[key](out, value)
     return out
 
 
 def body(*lines: str, ports: dict[str, int] | None = None, **environment: str) -> dict[str, Any]:
     found = spec(*lines)
-    assert not container.finish(found)
-    return container_arguments.create_arguments(found, "web.service", environment, {}, ports or {})
+    assert not section.finish(found)
+    return arguments.create_arguments(found, "web.service", environment, {}, ports or {})
 
 
 def host(*lines: str, ports: dict[str, int] | None = None) -> dict[str, Any]:
@@ -50,14 +50,14 @@ def refusal(line: str) -> str:
 
 def test_every_key_of_quadlet_has_an_answer() -> None:
     """Honoured, refused with a reason, or ignored with a reason; no key is both."""
-    assert set(container_keys.KEYS) | set(container_keys.IGNORED) == QUADLET
-    assert not set(container_keys.KEYS) & set(container_keys.IGNORED)
+    assert set(keys.KEYS) | set(keys.IGNORED) == QUADLET
+    assert not set(keys.KEYS) & set(keys.IGNORED)
 
 
-@pytest.mark.parametrize("key", sorted(container_keys.REFUSED))
+@pytest.mark.parametrize("key", sorted(keys.REFUSED))
 def test_what_cannot_be_kept_is_refused_with_the_reason(key: str) -> None:
     """Never silently."""
-    assert refusal(f"{key}=x") == f"is not supported: {container_keys.REFUSED[key]}"
+    assert refusal(f"{key}=x") == f"is not supported: {keys.REFUSED[key]}"
 
 
 def test_the_least_container() -> None:
@@ -237,7 +237,7 @@ def test_a_published_port_that_is_nobodys() -> None:
     found = spec("PublishPort=htp:80")
     assert found.named_ports() == ["htp"]
     with pytest.raises(ValueError, match="no Port= of .X-Argosy. is called 'htp'; there are: http"):
-        container_arguments.create_arguments(found, "web.service", {}, {}, {"http": 1})
+        arguments.create_arguments(found, "web.service", {}, {}, {"http": 1})
 
 
 def test_network() -> None:
@@ -299,7 +299,7 @@ def test_what_service_says_reaches_the_container() -> None:
     """The loader hands over OOMScoreAdjust= and CPUQuota= of [Service]."""
     found = spec()
     found.oom_score_adjust, found.nano_cpus = -500, 200_000_000
-    made = container_arguments.create_arguments(found, "web.service", {}, {}, {})["HostConfig"]
+    made = arguments.create_arguments(found, "web.service", {}, {}, {})["HostConfig"]
     assert (made["OomScoreAdj"], made["NanoCpus"]) == (-500, 200_000_000)
 
 
@@ -337,8 +337,8 @@ def test_what_the_supervisor_is_told() -> None:
         "ReloadCmd=nginx -s reload",
         "EnvironmentFile=-/etc/web.env",
     )
-    asked = container_arguments.run_arguments(found, "web.service", {}, {"x": "y"}, {}, {})
-    source = container_arguments.ImageSource(found.image, "never", 1, 0.5, None)
+    asked = arguments.run_arguments(found, "web.service", {}, {"x": "y"}, {}, {})
+    source = arguments.ImageSource(found.image, "never", 1, 0.5, None)
     assert (asked.name, asked.source, asked.secrets) == ("front", source, ())
     assert asked.create["Labels"] == {"argosy.unit": "web.service", "x": "y"}
     assert found.reload_cmd == ["nginx", "-s", "reload"]
@@ -413,9 +413,9 @@ def test_bad_values_are_told_what_is_accepted(line: str, text: str) -> None:
 )
 def test_rules_between_keys(lines: list[str], problem: tuple[str, str]) -> None:
     """Found once the whole section is read."""
-    assert container.finish(spec(*lines)) == [problem]
+    assert section.finish(spec(*lines)) == [problem]
 
 
 def test_an_image_is_needed() -> None:
     """The only key that a container cannot do without."""
-    assert container.finish(ContainerSpec()) == [("Image", "a container needs one")]
+    assert section.finish(ContainerSpec()) == [("Image", "a container needs one")]

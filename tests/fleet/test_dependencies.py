@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from fleet import unitfile
-from fleet.dependencies import Graph, Hold, Phase, outcome, phase, plan
 from fleet.records import Desired, StateRecord, UnitRecord
-from fleet.spec import UnitSpec
+from fleet.scheduling.dependencies import Graph, Hold, Phase, outcome, phase, plan
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 
 WANTED = UnitRecord("", "h", Desired.LAUNCHED)
 
@@ -18,7 +18,7 @@ WANTED = UnitRecord("", "h", Desired.LAUNCHED)
 def specs(**units: str) -> dict[str, UnitSpec]:
     """Services by short name, with these lines in [Unit]."""
     return {
-        f"{name}.service": unitfile.load(f"{name}.service", f"[Unit]\n{text}\n[Service]\nExecStart=/bin/a\n")[0]
+        f"{name}.service": parser.load(f"{name}.service", f"[Unit]\n{text}\n[Service]\nExecStart=/bin/a\n")[0]
         for name, text in units.items()
     }
 

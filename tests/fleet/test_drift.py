@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleet.drift import Drift, find
 from fleet.records import MachineRecord
+from fleet.updates.drift import Drift, find
 
 
 def machine(name: str, version: str, system: str = "", damaged: bool = False) -> MachineRecord:

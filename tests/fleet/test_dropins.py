@@ -8,9 +8,9 @@ import pytest
 
 from actors.leader.stored_units import StoredUnits
 from brain.store import Item
-from fleet import dropins, unitfile
 from fleet.records import UNITS, key_of
-from fleet.syntax import UnitFileError
+from fleet.unitfile import dropins, parser
+from fleet.unitfile.syntax import UnitFileError
 
 MAIN = "[Service]\nExecStart=/bin/one\nEnvironment=A=1\nRestart=no \\"
 
@@ -22,7 +22,7 @@ def test_a_drop_in_adds_and_resets() -> None:
         ("y/u.service.d/10-a.conf", "# first\n\n[Service]\nEnvironment=A=2 B=3\nExecStart=/bin/none"),
     ]
     text, _ = dropins.merge("u.service", MAIN, parts)
-    spec, _ = unitfile.load("u.service", text)
+    spec, _ = parser.load("u.service", text)
     assert [command.words for command in spec.exec_start] == [("/bin/two",)]
     assert spec.environment == {"A": "2", "B": "3"}
     assert spec.restart == "no"
@@ -38,7 +38,7 @@ def test_a_problem_is_shown_where_it_is() -> None:
     """In the drop-in and its own line; in the file, too; and what is accepted and ignored."""
     parts = [("u.service.d/a.conf", "[Service]\nIOWeight=3\nRestrat=always\n")]
     text, origins = dropins.merge("u.service", "[Service]\nExecStart=/bin/one\nBad=1\n", parts)
-    problems, notes = unitfile.verify("u.service", text, "u.service", origins)
+    problems, notes = parser.verify("u.service", text, "u.service", origins)
     assert [(p.file, p.line) for p in problems] == [("u.service", 3), ("u.service.d/a.conf", 3)]
     assert any(note.startswith("u.service.d/a.conf:2: IOWeight") for note in notes), notes
 
@@ -89,4 +89,4 @@ def test_aliases() -> None:
 def test_an_alias_that_cannot_be(unit: str, alias: str, text: str) -> None:
     """Of another kind, or not of the shape of the unit's own."""
     with pytest.raises(UnitFileError, match=text):
-        unitfile.load(unit, f"[Service]\nExecStart=/bin/x\n[Install]\nAlias={alias}\n")
+        parser.load(unit, f"[Service]\nExecStart=/bin/x\n[Install]\nAlias={alias}\n")

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleet.electorate import REPLACE_S, VOTERS_ACCEPTED, Change, Member, next_change
+from fleet.cluster.voters import REPLACE_S, VOTERS_ACCEPTED, Change, Member, next_change
 
 
 def members(voters: int, ready: int, lost: int = 0, silent: float = REPLACE_S) -> list[Member]:

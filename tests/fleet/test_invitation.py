@@ -7,7 +7,7 @@ import tomllib
 import pytest
 import yaml
 
-from fleet.invitation import Invitation, installation, user_data
+from fleet.cluster.user_data import Invitation, installation, user_data
 
 DIGEST = "0123456789abcdef" * 4
 

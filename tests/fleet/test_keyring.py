@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import keyring
-from fleet.keyring import Keyring, SecretError
+from fleet.cluster import keyring
+from fleet.cluster.keyring import Keyring, SecretError
 
 FIRST, SECOND = "1" * 16, "2" * 16
 NONCE = bytes(12)

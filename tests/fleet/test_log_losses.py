@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kernel.workloads import LogPage
-from runners import logs
+from fleet.workloads import LogPage
 from runners.shim.log import Log, open_log
+from runners.units import logs
 
 
 @pytest.fixture

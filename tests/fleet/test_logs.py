@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from kernel.workloads import LogPage
-from runners import logs
+from fleet.workloads import LogPage
 from runners.shim.log import Log
 from runners.shim.shim import Shim
+from runners.units import logs
 
 
 @pytest.fixture

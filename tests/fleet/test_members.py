@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from actors.unit_keys import UnitKeys
-from fleet.members import Members, keep
+from fleet.scheduling.members import Members, keep
 
 
 def test_members_are_kept_like_in_plain_sets() -> None:

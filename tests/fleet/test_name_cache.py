@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from fleet import names
+from fleet.unitfile import names
 
 
 def test_the_directory_of_a_name_is_not_kept() -> None:

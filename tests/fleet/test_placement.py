@@ -11,15 +11,16 @@ from hypothesis import strategies as st
 
 from actors.leader import inventory
 from brain.store import Item
-from fleet import placement, unitfile
-from fleet.container import ContainerSpec
-from fleet.placement import Candidate, Placements, brake, choose, refusal
+from fleet.container.section import ContainerSpec
 from fleet.records import MOVES
-from fleet.spec import UnitSpec
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Candidate, Placements, brake, choose, refusal
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 
 
 def spec(name: str, rules: str = "") -> UnitSpec:
-    return unitfile.load(name, f"[Service]\nExecStart=/bin/a\n[X-Fleet]\n{rules}\n")[0]
+    return parser.load(name, f"[Service]\nExecStart=/bin/a\n[X-Fleet]\n{rules}\n")[0]
 
 
 def cluster(*specs: UnitSpec, machines: int = 3, **metadata: dict[str, str]) -> Placements:
@@ -112,7 +113,7 @@ def test_the_same_input_gives_the_same_placement(order: list[int], machines: int
 
 
 def wish(name: str, rules: str) -> UnitSpec:
-    return unitfile.load(name, f"[Service]\nExecStart=/bin/a\n[X-Argosy]\n{rules}\n")[0]
+    return parser.load(name, f"[Service]\nExecStart=/bin/a\n[X-Argosy]\n{rules}\n")[0]
 
 
 def test_wishes_choose_among_those_that_qualify() -> None:
@@ -154,7 +155,7 @@ def test_room_is_counted_with_what_is_leaving() -> None:
 
 def publishing(name: str, *ports: str) -> UnitSpec:
     lines = "\n".join(f"PublishPort={port}" for port in ports)
-    return unitfile.load(name, f"[Container]\nImage=a\n{lines}\n[X-Argosy]\nPort=http:8088\n")[0]
+    return parser.load(name, f"[Container]\nImage=a\n{lines}\n[X-Argosy]\nPort=http:8088\n")[0]
 
 
 def test_a_fixed_port_is_given_once_on_a_machine() -> None:
@@ -224,7 +225,7 @@ def test_a_container_needs_an_engine_that_answers() -> None:
 )
 def test_a_unit_that_needs_systemd_runs_only_where_it_runs_the_units(keys: str, key: str) -> None:
     """A host of an earlier version goes on with what it runs already."""
-    one = unitfile.load("a.service", f"[Service]\nExecStart=/bin/a\n{keys}\n")[0]
+    one = parser.load("a.service", f"[Service]\nExecStart=/bin/a\n{keys}\n")[0]
     state = cluster(one)
     state.machines = {name: Candidate(name, name, supervisor=name) for name in ("systemd", "built-in")}
     state.machines["old"] = Candidate("old", "old")

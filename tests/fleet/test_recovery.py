@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from fleet import unitfile
 from fleet.recovery import End, Found, Notes, recover
 from fleet.service import Service
 from fleet.service_types import Exit, Kill, Run, Sub
+from fleet.unitfile import parser
 
 #: As version 0.1.0 left it with a shim.
 FORMER: dict[str, Any] = {
@@ -29,7 +29,7 @@ FORMER: dict[str, Any] = {
 
 
 def service(keys: str = "") -> Service:
-    spec, _ = unitfile.load("u.service", f"[Service]\nExecStart=/bin/a\nExecStopPost=/bin/b\n{keys}")
+    spec, _ = parser.load("u.service", f"[Service]\nExecStart=/bin/a\nExecStopPost=/bin/b\n{keys}")
     return Service(spec)
 
 
@@ -118,7 +118,7 @@ def test_the_time_of_a_state_is_found_in_notes_of_an_earlier_version(
 
 
 def test_a_restart_on_request_is_continued_and_is_no_completion() -> None:
-    old = Service(unitfile.load("u.service", "[Service]\nExecStart=/bin/a")[0])
+    old = Service(parser.load("u.service", "[Service]\nExecStart=/bin/a")[0])
     old.start(0.0)
     old.restart()
     new = Service(old.spec)

@@ -10,11 +10,11 @@ from msgspec import to_builtins
 
 from actors.update.releases import Releases
 from brain.store import Item
-from fleet import release, waves
 from fleet.records import ROLLOUTS_OF_RELEASES, ReleaseRollout
-from fleet.release import Entry, Envelope, ReleaseError, Statement, Trust, unsigned
-from fleet.waves import Outcome, Plan, verdict
-from runners import artefact
+from fleet.updates import release, waves
+from fleet.updates.release import Entry, Envelope, ReleaseError, Statement, Trust, unsigned
+from fleet.updates.waves import Outcome, Plan, verdict
+from runners.slots import artefact
 
 NOW = 1_000_000.0
 KEYS = [artefact.make_key() for _ in range(3)]

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleet import rollout
+from fleet.deploy import rollout
+from fleet.deploy.rollout import Phase, Policy, Target, policy
 from fleet.records import RolloutRecord
-from fleet.rollout import Phase, Policy, Target, policy
 
 
 def test_a_policy_is_read() -> None:

@@ -13,7 +13,6 @@ from actors.leader.placing import place_missing
 from actors.leader.stored_units import new_record
 from actors.leader.view import View
 from brain.store import Item
-from fleet import unitfile
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -32,6 +31,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
+from fleet.unitfile import parser
 
 
 class Stored:
@@ -56,7 +56,7 @@ class Stored:
         return {key: item for key, item in self.items.items() if key.startswith(prefix)}
 
     def begin(self) -> Pass:
-        view = View(self.below, lambda unit, record: unitfile.load(unit, record.content)[0], 1000.0)
+        view = View(self.below, lambda unit, record: parser.load(unit, record.content)[0], 1000.0)
         losses = Losses()
         losses.note(view, 0.0)
         return Pass(view, sorted(view.units), losses)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import container, container_arguments, container_keys, secrets, unitfile
-from fleet.secrets import Secret
+from fleet.container import arguments, keys, section
+from fleet.unitfile import parser, secrets
+from fleet.unitfile.secrets import Secret
 
 
 @pytest.mark.parametrize(
@@ -63,11 +64,11 @@ def test_whose_image_it_is(image: str, registry: str) -> None:
 
 
 def _asked(*lines: str, kept: dict[str, bytes]) -> dict[str, object]:
-    spec = container.ContainerSpec()
+    spec = section.ContainerSpec()
     for line in ("Image=a.example/x", *lines):
         key, _, value = line.partition("=")
-        container_keys.KEYS[key](spec, value)
-    return container_arguments.run_arguments(spec, "u.service", {}, {}, {}, kept)
+        keys.KEYS[key](spec, value)
+    return arguments.run_arguments(spec, "u.service", {}, {}, {}, kept)
 
 
 def test_what_a_runner_is_handed() -> None:
@@ -85,10 +86,10 @@ def test_what_a_runner_is_handed() -> None:
 
 def test_what_must_be_read() -> None:
     """No login for an image that is never fetched."""
-    spec = container.ContainerSpec(image="x", pull="never", secrets=[Secret("a"), Secret("a", True, "A")])
-    assert container.secret_names(spec) == ["a"]
+    spec = section.ContainerSpec(image="x", pull="never", secrets=[Secret("a"), Secret("a", True, "A")])
+    assert section.secret_names(spec) == ["a"]
     spec.pull = "missing"
-    assert container.secret_names(spec) == ["a", "registry/docker.io"]
+    assert section.secret_names(spec) == ["a", "registry/docker.io"]
 
 
 @pytest.mark.parametrize(
@@ -101,8 +102,8 @@ def test_what_must_be_read() -> None:
 )
 def test_a_process_names_secrets_in_its_unit_file(text: str, wanted: Secret) -> None:
     """Files are the unit's user's alone, unless the unit says otherwise."""
-    spec, warnings = unitfile.load("u.service", f"[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret={text}\n")
-    assert (spec.secrets, warnings, unitfile.secret_names(spec)) == ([wanted], [], ["db"])
+    spec, warnings = parser.load("u.service", f"[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret={text}\n")
+    assert (spec.secrets, warnings, parser.secret_names(spec)) == ([wanted], [], ["db"])
 
 
 @pytest.mark.parametrize(
@@ -115,5 +116,5 @@ def test_a_process_names_secrets_in_its_unit_file(text: str, wanted: Secret) -> 
     ],
 )
 def test_a_secret_that_a_process_cannot_have_is_refused(lines: str, reason: str) -> None:
-    problems, _ = unitfile.verify("u.service", lines)
+    problems, _ = parser.verify("u.service", lines)
     assert [reason in problem.text for problem in problems] == [True], problems

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleet import keys, unitfile
 from fleet.service import Service
 from fleet.service_types import ACTIVE, Arm, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+from fleet.unitfile import keys, parser
 
 
 def make(text: str) -> Service:
-    return Service(unitfile.load("x.service", f"[Service]\n{text}")[0])
+    return Service(parser.load("x.service", f"[Service]\n{text}")[0])
 
 
 def runs(actions: list[Any]) -> list[str]:

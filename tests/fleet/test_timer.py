@@ -6,10 +6,10 @@ from functools import partial
 
 import pytest
 
-from fleet import unitfile
 from fleet.records import TimerRecord
-from fleet.syntax import UnitFileError
-from fleet.timer import Target, TimerSpec, next_elapse
+from fleet.unitfile import parser
+from fleet.unitfile.syntax import UnitFileError
+from fleet.unitfile.timer import Target, TimerSpec, next_elapse
 
 #: 2026-11-23 00:00:00 UTC, a Monday.
 MIDNIGHT = 1_795_392_000.0
@@ -18,7 +18,7 @@ Record = partial(TimerRecord, "")
 
 
 def spec(*lines: str) -> TimerSpec:
-    return unitfile.load_timer("backup.timer", "[Timer]\n" + "\n".join(lines) + "\n")
+    return parser.load_timer("backup.timer", "[Timer]\n" + "\n".join(lines) + "\n")
 
 
 def test_what_a_file_says() -> None:
@@ -43,7 +43,7 @@ def test_what_a_file_says() -> None:
 def test_refused(text: str, part: str) -> None:
     """With line and column, as services are."""
     with pytest.raises(UnitFileError, match=part.replace("[", r"\[").replace(".", r"\.").replace("?", r"\?")):
-        unitfile.check("a.timer", text)
+        parser.check("a.timer", text)
 
 
 def test_a_calendar_elapses_once_and_then_again_the_next_time() -> None:

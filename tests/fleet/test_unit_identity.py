@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import unit_identity, unitfile
-from fleet.syntax import UnitFileError
+from fleet import unit_identity
 from fleet.unit_identity import KeyRight
+from fleet.unitfile import parser
+from fleet.unitfile.syntax import UnitFileError
 
 FILE = "[Service]\nExecStart=/bin/true\n[X-Argosy]\n"
 
@@ -14,7 +15,7 @@ FILE = "[Service]\nExecStart=/bin/true\n[X-Argosy]\n"
 def keys(*lines: str) -> list[KeyRight]:
     """What a unit's file with these ``Keys=`` says."""
     text = FILE + "".join(f"Keys={line}\n" for line in lines)
-    return unitfile.load("api@7.service", text)[0].keys
+    return parser.load("api@7.service", text)[0].keys
 
 
 def test_keys_name_subtrees_for_reading_and_writing() -> None:
@@ -46,7 +47,7 @@ def test_keys_that_are_refused(value: str, reason: str) -> None:
 
 def test_no_secret_takes_the_place_of_the_token() -> None:
     with pytest.raises(UnitFileError, match="holds the unit's token"):
-        unitfile.load("a.service", f"{FILE}Secret=db,target=.argosy-token\n")
+        parser.load("a.service", f"{FILE}Secret=db,target=.argosy-token\n")
 
 
 def test_a_token_names_its_unit() -> None:

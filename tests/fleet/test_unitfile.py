@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import constraints, environment, execution, names, syntax, unitfile
-from fleet.spec import Output, UnitSpec
-from fleet.syntax import UnitFileError
+from fleet.scheduling import constraints
+from fleet.unitfile import environment, execution, names, parser, syntax
+from fleet.unitfile.spec import Output, UnitSpec
+from fleet.unitfile.syntax import UnitFileError
 
 MINIMAL = "[Service]\nExecStart=/bin/true\n"
 
 
 def spec(text: str, unit: str = "web@3.service") -> UnitSpec:
-    return unitfile.load(unit, text)[0]
+    return parser.load(unit, text)[0]
 
 
 def problems(text: str, unit: str = "web.service") -> list[str]:
     with pytest.raises(UnitFileError) as caught:
-        unitfile.load(unit, text)
+        parser.load(unit, text)
     return [str(problem) for problem in caught.value.problems]
 
 
@@ -53,9 +54,9 @@ def test_an_empty_assignment_resets_a_list() -> None:
 
 def test_specifiers() -> None:
     """The unit's own, and the machine's."""
-    machine = unitfile.Machine("f" * 32, "alpha.example", "b" * 32)
+    machine = parser.MachineSpecifiers("f" * 32, "alpha.example", "b" * 32)
     text = "[Service]\nExecStart=/bin/echo %n %N %p %i %H %l %m %b %t 100%%\n"
-    found = unitfile.load("web@3.service", text, machine)[0]
+    found = parser.load("web@3.service", text, machine)[0]
     assert found.exec_start[0].words[1:] == (
         "web@3.service",
         "web@3",
@@ -171,7 +172,7 @@ def test_refused(text: str, part: str) -> None:
 
 def test_known_keys_without_effect_are_said_and_kept() -> None:
     """A unit file that worked elsewhere is taken; nothing is ignored in silence."""
-    _, warnings = unitfile.load(
+    _, warnings = parser.load(
         "web.service",
         "[Unit]\nStopWhenUnneeded=yes\n[Service]\nPrivateTmp=yes\nExecStart=/bin/a\n[Install]\nWantedBy=x\n",
     )
@@ -270,6 +271,6 @@ def test_instances_share_what_their_file_says_but_are_read_alike(more: str) -> N
     """The spec of an instance is the same whether others were read before it or not."""
     text = f"[Service]\nExecStart=/bin/serve --port 80\nRestart=always\n{more}"
     for unit in ("web@1.service", "web@2.service", "web@.service", "web.service"):
-        assert unitfile.load_shared(unit, text) == unitfile.load(unit, text)[0]
-    with pytest.raises(unitfile.UnitFileError, match="web@2"):
-        unitfile.load_shared("web@2.service", "[Service]\nExecStart=\n")
+        assert parser.load_shared(unit, text) == parser.load(unit, text)[0]
+    with pytest.raises(parser.UnitFileError, match="web@2"):
+        parser.load_shared("web@2.service", "[Service]\nExecStart=\n")

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fleet import update_policy
-from fleet.update_policy import window
+from fleet.updates import policy
+from fleet.updates.policy import window
 
 
 def changes(text: str, day: str, hours: int = 16) -> list[str]:
@@ -57,7 +57,7 @@ def test_when_it_opens_is_when_it_is_open() -> None:
     noon = datetime(2026, 3, 28, 12, tzinfo=UTC).timestamp()
     assert datetime.fromtimestamp(made.opens(noon), UTC).strftime("%d %H:%M") == "29 01:30"
     assert made.opens(made.opens(noon)) - made.opens(noon) == 23 * 3600
-    assert "13.5 h" in update_policy.policy({"windows": ["02:30 Europe/Berlin for 1h"]}).closed(noon)
+    assert "13.5 h" in policy.policy({"windows": ["02:30 Europe/Berlin for 1h"]}).closed(noon)
 
 
 @pytest.mark.parametrize(
@@ -83,11 +83,11 @@ def test_when_it_opens_is_when_it_is_open() -> None:
 def test_a_policy_that_makes_no_sense_is_refused(wrong: dict[str, Any]) -> None:
     """With what is accepted."""
     with pytest.raises(ValueError, match=r"\w"):
-        update_policy.policy(wrong)
+        policy.policy(wrong)
 
 
 def test_a_password_in_a_url_is_not_said_again() -> None:
     """It would be in logs and listings."""
     with pytest.raises(ValueError, match="no password") as refused:
-        update_policy.policy({"block_queries": ["http://me:hunter2@p:9090 up"]})
+        policy.policy({"block_queries": ["http://me:hunter2@p:9090 up"]})
     assert "hunter2" not in str(refused.value)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from fleet import unitfile
-from fleet.placement import Candidate, Placements, choose, preempt, refusal
 from fleet.records import VOLUME_UNITS_MAX, VolumeCopy
-from fleet.spec import UnitSpec
+from fleet.scheduling.placement import Candidate, Placements, choose, preempt, refusal
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 
 SERVICE = "[Service]\nExecStart=/bin/db\nStateDirectory=shop\n"
 
 
 def load(name: str, text: str) -> UnitSpec:
-    return unitfile.load(name, text)[0]
+    return parser.load(name, text)[0]
 
 
 def cluster(*specs: UnitSpec, machines: int = 3) -> Placements:
@@ -38,7 +38,7 @@ def test_shared_volumes_follow_the_unit() -> None:
     """They are named as `volume list` shows them; the unit is exclusive all the same."""
     spec = load("db.service", SERVICE + "[X-Argosy]\nSharedVolumes=/var/lib/shop\n")
     assert spec.volumes == () and spec.on_partition == "stop"
-    with pytest.raises(unitfile.UnitFileError, match="'data' is no volume of this unit: one of /var/lib/shop"):
+    with pytest.raises(parser.UnitFileError, match="'data' is no volume of this unit: one of /var/lib/shop"):
         load("db.service", SERVICE + "[X-Argosy]\nSharedVolumes=data\n")
 
 

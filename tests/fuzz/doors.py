@@ -30,12 +30,12 @@ from actors.replica.messages import (
 from actors.replica.state import PeerSettings, Replica
 from brain.codec import decode, encode
 from brain.store import Store
-from gateway.door import FleetAccess, Gateway
-from gateway.grpc.door import _METHODS
+from gateway.grpc.server import _METHODS
 from gateway.http.caller import Caller
 from gateway.http.connection import Connection
 from gateway.http.frames import PREFACE
 from gateway.http.request import Request
+from gateway.server import FleetAccess, Gateway
 from gateway.v3.request import PATHS
 from kernel.actor import Actor
 from kernel.address import Address

@@ -14,7 +14,7 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(
-    include=["actors", "brain", "cli", "fleet", "gateway", "kernel", "transport"], enable_loader_override=False
+    include=["actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "transport"], enable_loader_override=False
 ):
     from .targets import REGRESSIONS, TARGETS, chosen
 

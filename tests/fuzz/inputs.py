@@ -8,8 +8,10 @@ from typing import Any
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from fleet import container_keys, release, timer
-from fleet.keys import KEYS
+from fleet.container import keys as container_keys
+from fleet.unitfile import timer
+from fleet.unitfile.keys import KEYS
+from fleet.updates import release
 from gateway.v3.messages import MESSAGES
 from transport.codec import decode, encode
 from transport.frames import frame

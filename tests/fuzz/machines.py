@@ -9,8 +9,8 @@ from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
-from actors.agent.desk import Desk
 from actors.agent.messages import AgentFollow, AgentPropose, AgentRange
+from actors.agent.server import AgentServer
 from actors.operator.command import Command
 from actors.operator.control import Control
 from actors.operator.table import COMMANDS
@@ -116,7 +116,7 @@ class _AtOnce:
         return Wait(lambda resume: ref.ask_back(message, resume))
 
 
-class _Desk(_AtOnce, Desk):
+class _Desk(_AtOnce, AgentServer):
     pass
 
 

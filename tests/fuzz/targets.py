@@ -22,12 +22,14 @@ from brain.codec import encode as encode_record
 from brain.raft import Config
 from brain.store import Store
 from brain.wal import DamagedLogError
-from cli import terminal
+from cli.output import terminal
 from cli.session import Session
-from fleet import calendar, release, timer, unitfile
 from fleet.records import TimerRecord
-from fleet.release import ReleaseError
-from fleet.syntax import UnitFileError
+from fleet.unitfile import calendar, timer
+from fleet.unitfile import parser as unitfile
+from fleet.unitfile.syntax import UnitFileError
+from fleet.updates import release
+from fleet.updates.release import ReleaseError
 from transport.codec import FrameError, decode, encode, unpack
 from transport.frames import FrameReader, frame
 from transport.handshake import Handshake, Hello

@@ -15,8 +15,8 @@ from actors.replica.messages import Query, Unwatch
 from actors.replica.state import PeerSettings, Replica
 from actors.replica.watches import Watches
 from brain.store import Store, StoreError
-from gateway import feed
-from gateway.feed import Batch, Feed, Feeds, Turns
+from gateway import subscriptions
+from gateway.subscriptions import Batch, Turns, WatchSubscription, WatchSubscriptions
 
 
 class Door:
@@ -30,7 +30,7 @@ class Door:
         self.brain = Watches(self.replica, 0)
         self.mailbox: deque[tuple[Any, Callable[[Any, BaseException | None], None]]] = deque()
         self.asked = 0
-        self.feeds = Feeds(self)
+        self.feeds = WatchSubscriptions(self)
         self.feeds.renew()
 
     def store(self) -> Store:
@@ -102,9 +102,9 @@ class Reader:
         self.error = error
 
 
-def opened(door: Door, key: bytes = b"a", end: bytes | None = None, start: int = 0) -> tuple[Feed, Reader]:
+def opened(door: Door, key: bytes = b"a", end: bytes | None = None, start: int = 0) -> tuple[WatchSubscription, Reader]:
     reader = Reader()
-    made = Feed(door, key, end, start, reader)
+    made = WatchSubscription(door, key, end, start, reader)
     made.open()
     return made, reader
 
@@ -112,7 +112,7 @@ def opened(door: Door, key: bytes = b"a", end: bytes | None = None, start: int =
 def test_a_write_does_not_wait_for_its_watchers() -> None:
     """Finding 9: the store tells the door once, which tells so many readers in a turn, the first one first."""
     door = Door()
-    readers = [opened(door)[1] for _ in range(3 * feed.STEPS_PER_TURN)]
+    readers = [opened(door)[1] for _ in range(3 * subscriptions.STEPS_PER_TURN)]
     door.settle()
     assert len(door.brain) == 1
     door.write(b"a")
@@ -122,7 +122,7 @@ def test_a_write_does_not_wait_for_its_watchers() -> None:
         door.turn()
         heard = [bool(reader.heard) for reader in readers]
         assert heard == sorted(heard, reverse=True)
-        assert sum(heard) - told <= feed.STEPS_PER_TURN
+        assert sum(heard) - told <= subscriptions.STEPS_PER_TURN
         told = sum(heard)
     assert told == len(readers)
 
@@ -149,7 +149,7 @@ def test_many_readers_of_one_range_do_not_delay_another() -> None:
     door.write(b"b")
     door.turn()
     assert reader.heard == [3]
-    assert sum(bool(one.heard) for one in crowd) < feed.STEPS_PER_TURN
+    assert sum(bool(one.heard) for one in crowd) < subscriptions.STEPS_PER_TURN
 
 
 def test_a_restart_of_the_replica_costs_one_watch() -> None:
@@ -187,7 +187,7 @@ def test_whoever_comes_too_late_for_history_is_told() -> None:
 
 def test_the_watches_of_a_door_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever opens them; one that ends makes room."""
-    monkeypatch.setattr(feed, "DOOR_WATCHES_MAX", 2)
+    monkeypatch.setattr(subscriptions, "DOOR_WATCHES_MAX", 2)
     door = Door()
     first, _ = opened(door)
     opened(door)
@@ -207,13 +207,13 @@ RANGES: list[tuple[bytes, bytes | None]] = [(b"a", None), (b"b", None), (b"a", b
 def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
     """In order, whatever happens in between: pauses, a full queue, restarts of the store."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(feed, "EVENTS_BYTES_MAX", data.draw(st.sampled_from([0, 500, 10**9])))
-        patch.setattr(feed, "PIECE_BYTES", data.draw(st.sampled_from([1, 500, 10**9])))
-        patch.setattr(feed, "EVENTS_WAITING_MAX", data.draw(st.sampled_from([1, 10**9])))
-        patch.setattr(feed, "STEPS_PER_TURN", data.draw(st.integers(1, 5)))
-        patch.setattr(feed, "LOOKED_THROUGH_MAX", data.draw(st.integers(1, 5)))
+        patch.setattr(subscriptions, "EVENTS_BYTES_MAX", data.draw(st.sampled_from([0, 500, 10**9])))
+        patch.setattr(subscriptions, "PIECE_BYTES", data.draw(st.sampled_from([1, 500, 10**9])))
+        patch.setattr(subscriptions, "EVENTS_WAITING_MAX", data.draw(st.sampled_from([1, 10**9])))
+        patch.setattr(subscriptions, "STEPS_PER_TURN", data.draw(st.integers(1, 5)))
+        patch.setattr(subscriptions, "LOOKED_THROUGH_MAX", data.draw(st.integers(1, 5)))
         door = Door()
-        readers: list[tuple[Feed, Reader, int, tuple[bytes, bytes | None]]] = []
+        readers: list[tuple[WatchSubscription, Reader, int, tuple[bytes, bytes | None]]] = []
         changed: dict[int, list[bytes]] = {}
         steps = st.sampled_from(["write", "write", "open", "pause", "resume", "close", "turn", "answer", "renew"])
         for step in data.draw(st.lists(steps, max_size=40)):

@@ -21,8 +21,8 @@ from hyperframe.frame import (
     WindowUpdateFrame,
 )
 
-from gateway.grpc.door import GrpcDoor
 from gateway.grpc.protobuf import CLASSES
+from gateway.grpc.server import GrpcServer
 from gateway.http import budget, http2
 from gateway.http.frames import PREFACE, Code, frame
 from gateway.http.headers import encode
@@ -233,7 +233,7 @@ async def test_headers_of_requests_that_wait_are_counted(door: Door) -> None:
 @with_door
 async def test_messages_that_nobody_takes_are_counted(door: Door) -> None:
     """Of a gRPC stream of the client: whole ones, and one that has begun."""
-    door.server.streams_of_http2 = GrpcDoor(door.server)
+    door.server.streams_of_http2 = GrpcServer(door.server)
     client = Client(door)
     await client.connect()
     number = client.h2.get_next_available_stream_id()

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 
 from brain import kv, tree
 from brain.kv import SORT_TARGETS, Options
-from gateway import large_range
-from gateway.large_range import LargeListing, LargeRange, LargeRanges
 from gateway.v2.convert import get_body
+from gateway.v3 import large_range
 from gateway.v3.convert import SENTENCES, range_answer
 from gateway.v3.encoding import body, lean
+from gateway.v3.large_range import LargeListing, LargeRange, LargeRanges
 
 from .test_feed import Door
 
@@ -66,7 +66,7 @@ def test_a_range_in_steps_has_the_same_answer(options: Options, keys_only: bool)
     """Byte for byte, though keys are written meanwhile."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(large_range, "KEYS_PER_STEP", 7)
-        patch.setattr("gateway.feed.STEPS_PER_TURN", 1)
+        patch.setattr("gateway.subscriptions.STEPS_PER_TURN", 1)
         door = filled(40)
         found = kv.find(door.store(), b"/", b"0", options)
         header = {"header": lean(revision=door.store().revision)}
@@ -138,7 +138,7 @@ def test_a_large_listing_has_the_same_answer(writes: list[tuple[str, list[str]]]
     door.large_ranges.add(LargeListing(SimpleNamespace(door=door, request=request), path))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(large_range, "KEYS_PER_STEP", 1)
-        patch.setattr("gateway.feed.STEPS_PER_TURN", 1)
+        patch.setattr("gateway.subscriptions.STEPS_PER_TURN", 1)
         while door.actions:
             door.turn()
             if not answers:

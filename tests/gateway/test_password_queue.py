@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from brain.store import Store
-from gateway import access
-from gateway.access import Access
+from gateway.auth import users
+from gateway.auth.password_queue import CHECKS_PER_CLIENT_MAX, CLIENTS_MAX, PasswordQueue
+from gateway.auth.users import Access
 from gateway.http.caller import Caller, client_of
 from gateway.http.request import Request
-from gateway.password_queue import CHECKS_PER_CLIENT_MAX, CLIENTS_MAX, PasswordQueue
 from gateway.v2.keys import identify
 from gateway.v3.convert import STATUS
 from gateway.v3.users import authenticate
@@ -120,7 +120,7 @@ def passwords(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
         hashed.append(password)
         return password
 
-    monkeypatch.setattr(access.hashlib, "scrypt", scrypt)
+    monkeypatch.setattr(users.hashlib, "scrypt", scrypt)
     return hashed
 
 
@@ -135,7 +135,7 @@ def store_with(**hashes: str) -> Store:
 def test_a_verified_password_is_answered_at_once(passwords: list[bytes]) -> None:
     """Also while others wait; requests with the same password share one check."""
     thread, answers = Thread(), list[bool | None]()
-    store = store_with(al=access.hash_password("right"))
+    store = store_with(al=users.hash_password("right"))
     door = Access(lambda: store, thread.run, lambda: 0.0)
     passwords.clear()
     for _ in range(100):
@@ -154,7 +154,7 @@ def test_a_verified_password_is_answered_at_once(passwords: list[bytes]) -> None
 def test_a_password_that_is_changed_while_it_waits_is_wrong(passwords: list[bytes], change: list[Any]) -> None:
     """Otherwise whoever knows the old one gets a token of the new one."""
     thread, answers = Thread(), list[bool | None]()
-    store = store_with(al=access.hash_password("right"))
+    store = store_with(al=users.hash_password("right"))
     door = Access(lambda: store, thread.run, lambda: 0.0)
     door.verify("a", "al", "right", answers.append)
     store.apply(0, ["auth", *change])
@@ -188,7 +188,7 @@ def test_one_password_too_many_is_refused_at_both_doors(passwords: list[bytes]) 
 def test_every_user_costs_the_same(passwords: list[bytes], user: str) -> None:
     """The time of an answer does not tell who exists."""
     thread, answers = Thread(), list[bool | None]()
-    store = store_with(al=access.hash_password("right"), without="none")
+    store = store_with(al=users.hash_password("right"), without="none")
     door = Access(lambda: store, thread.run, lambda: 0.0)
     passwords.clear()
     door.verify("a", user, "wrong", answers.append)
@@ -200,7 +200,7 @@ def test_every_user_costs_the_same(passwords: list[bytes], user: str) -> None:
 def test_names_that_nobody_has_push_no_user_out(passwords: list[bytes]) -> None:
     """They wait as one: there is no end of them."""
     thread, answers = Thread(), list[bool | None]()
-    store = store_with(al=access.hash_password("right"))
+    store = store_with(al=users.hash_password("right"))
     door = Access(lambda: store, thread.run, lambda: 0.0)
     for number in range(CHECKS_PER_CLIENT_MAX):
         door.verify("a", f"nobody-{number}", "wrong", lambda _: None)

@@ -10,7 +10,7 @@ from brain import auth
 from brain.store import Store, prefix_end
 from fleet import unit_identity
 from fleet.records import ALIVE, PLACES, STATES
-from gateway.unit_tokens import UnitTokens
+from gateway.auth.unit_tokens import UnitTokens
 
 CONTENT = "[Service]\nExecStart=/bin/true\n[X-Argosy]\nKeys=/config/ read, /services/%H/ write\n"
 TOKEN = unit_identity.make_token("m", "a.service", "5ec")

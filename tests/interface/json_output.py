@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest import mock
 
-from cli.log_reader import Line
+from cli.units.log_reader import Line
 from kernel.backups import Snapshot
 from transport import ca, tls
 from transport.identity import IdentityFolder

@@ -50,14 +50,16 @@ def collect(recorded: Iterable[str]) -> Iterator[str]:
         for name in (*_definitions_of(module), *getattr(sys.modules[module], "__all__", ())):
             if _is_public(name) and name != "logger":
                 members.setdefault(f"{module}:{name}", set())
+    public = {sys.modules[module].__name__ for module in filter(is_importable, modules)}  # also if they have moved
     for path, of_path in members.items():
-        yield from _describe(path, of_path, modules)
+        yield from _describe(path, of_path, public)
 
 
 def module_names(root: Path, package: str) -> list[str]:
     """The names of a package and of all modules in it."""
     files = (path.relative_to(root).with_suffix("") for path in (root / package).rglob("*.py"))
-    return sorted(".".join(path.parts).removesuffix(".__init__") for path in files)
+    public = (path for path in files if path.name == "__init__" or _is_public(path.name))
+    return sorted(".".join(path.parts).removesuffix(".__init__") for path in public)
 
 
 def is_importable(module: str) -> bool:

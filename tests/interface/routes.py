@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway import door, fleet_door, lock_door, page_door
-from gateway.grpc import door as grpc_door
+from gateway import fleet_api, fleetlock, server, web
+from gateway.grpc import server as grpc_door
 from gateway.v3 import request as v3
 from transport.local import COMMAND_PATH
 
@@ -35,9 +35,9 @@ LISTED = {
 
 def collect() -> Iterator[str]:
     yield from (f"route {path} {method}" for path, methods in LISTED.items() for method in methods.split())
-    yield from (f"route {path} GET" for path in (*door._PAGES, *page_door._ASSETS))
-    yield from (f"route {path} POST" for path in lock_door.PATHS)
+    yield from (f"route {path} GET" for path in (*server._PAGES, *web._ASSETS))
+    yield from (f"route {path} POST" for path in fleetlock.PATHS)
     yield from (f"route {version}{path} POST" for version in ("/v3", "/v3beta") for path in v3.PATHS)
-    for method, resource, segments in fleet_door._ROUTES:
-        yield from (f"route {prefix}{resource}{'/NAME' * (segments - 1)} {method}" for prefix in fleet_door.PREFIXES)
+    for method, resource, segments in fleet_api._ROUTES:
+        yield from (f"route {prefix}{resource}{'/NAME' * (segments - 1)} {method}" for prefix in fleet_api.PREFIXES)
     yield from (f"grpc {path.decode()}" for path in grpc_door._METHODS)

@@ -7,10 +7,12 @@ import tomllib
 from collections.abc import Iterator
 from pkgutil import resolve_name
 
-from cli import config, context
-from fleet import container_keys, keys, native, timer
+from fleet.container import keys as container_keys
+from fleet.unitfile import keys, native, timer
+from host import config
 from kernel.errors import OUTCOMES, Exit
 from metrics.catalogue import CATALOGUE
+from transport import context
 
 from ..test_tidy import ROOMS, ROOT
 

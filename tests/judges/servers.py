@@ -21,7 +21,7 @@ from urllib.parse import quote
 
 import pytest
 
-from cli import local
+from cli.provision import local_cluster
 
 from ..answers import Answer
 from ..real.cluster import port_offset
@@ -98,8 +98,8 @@ class Server:
 
     def __init__(self, program: Path, offset: int, members: int) -> None:
         self.program = program
-        self.client_ports = [local.HTTP + n + offset for n in range(1, members + 1)]
-        self.peer_ports = [local.TRANSPORT + n + offset for n in range(1, members + 1)]
+        self.client_ports = [local_cluster.HTTP + n + offset for n in range(1, members + 1)]
+        self.peer_ports = [local_cluster.TRANSPORT + n + offset for n in range(1, members + 1)]
         self._connections: dict[int, HTTPConnection] = {}
 
     def __repr__(self) -> str:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cli import local
+from cli.provision import local_cluster
 
 from ..real.cluster import port_offset, request
 from ..waiting import wait_until
@@ -61,7 +61,8 @@ def running(folder: Path, variables: dict[str, str], stem: str = "e", first: int
     data.mkdir()
     with port_offset(len(MEMBERS)) as offset, ExitStack() as stack:
         members = [
-            Member(f"{stem}{n - 1 + first}", local.HTTP + n + offset, local.TRANSPORT + n + offset) for n in MEMBERS
+            Member(f"{stem}{n - 1 + first}", local_cluster.HTTP + n + offset, local_cluster.TRANSPORT + n + offset)
+            for n in MEMBERS
         ]
         stack.callback(shutil.rmtree, data, ignore_errors=True)
         for member in members:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from cli import etcd
-from fleet import container, secrets, unitfile
+from fleet.container import section
+from fleet.unitfile import parser, secrets
 from gateway import members
 from kernel.host_port import host_of, is_loopback, join_host_port, split_host_port
 
@@ -47,6 +48,6 @@ def test_peer_urls_keep_their_brackets() -> None:
 
 @pytest.mark.parametrize("registry", ["[fd00::1]:5000", "[fd00::1]"])
 def test_an_image_may_come_from_a_registry_at_an_ipv6_address(registry: str) -> None:
-    spec = unitfile.load("app.container", f"[Container]\nImage={registry}/shop/app:1\n")[0].container
+    spec = parser.load("app.container", f"[Container]\nImage={registry}/shop/app:1\n")[0].container
     assert spec is not None
-    assert [secrets.registry_of_login(name) for name in container.secret_names(spec)] == [registry]
+    assert [secrets.registry_of_login(name) for name in section.secret_names(spec)] == [registry]

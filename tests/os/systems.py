@@ -9,9 +9,9 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from runners import verity
 from runners.os_image import debian
 from runners.os_image.tools import run
+from runners.slots import verity
 
 from ..real.cluster import argosy_command
 from ..test_tidy import ROOT

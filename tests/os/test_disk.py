@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet import release
-from runners import artefact, loader, slots, verity
+from fleet.updates import release
 from runners.os_image import build, debian, disk, installer
 from runners.os_image.tools import DISK_TOOLS, ImageError, require, run
+from runners.slots import artefact, loader, store, verity
 
 from . import systems
 
@@ -54,7 +54,7 @@ def test_the_hash_tree_is_read_as_veritysetup_wrote_it(small: Path, tmp_path: Pa
 
 def test_a_change_near_the_start_of_a_system_leaves_most_chunks_the_same(small: Path, tmp_path: Path) -> None:
     changed = systems.make(tmp_path / "changed.squashfs", {**FILES, "bin/new": b"shifts the rest" * 20_000})
-    old, new = (slots.scan(system)[0] for system in (small, changed))
+    old, new = (store.scan(system)[0] for system in (small, changed))
     fetched = sum(size for chunk, size in artefact.chunk_sizes(new).items() if chunk not in old[0].chunks)
     assert fetched < changed.stat().st_size / 10
     manifest = release.manifest_bytes(new)

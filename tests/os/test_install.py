@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from runners import verity
+from runners.slots import verity
 
 from ..waiting import wait_until
 from . import systems

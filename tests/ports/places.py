@@ -9,17 +9,17 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from fleet import container as section
-from fleet.container_arguments import ContainerRun, run_arguments
-from fleet.container_keys import KEYS
+from fleet.container import section
+from fleet.container.arguments import ContainerRun, run_arguments
+from fleet.container.keys import KEYS
+from fleet.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process, Session, Started
 from kernel.sim import SimMachine, World
-from kernel.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process, Session, Started
-from runners.containers import Containers
-from runners.marks import kill_marked
-from runners.processes import Processes
-from runners.simulated import Books, SimContainers, SimProcesses, Workloads
+from runners.containers.port import Containers
+from runners.processes.port import Processes
+from runners.sim.processes import Books, SimContainers, SimProcesses, Workloads
 from runners.systemd.claim import claim
 from runners.systemd.processes import SystemdProcesses
+from runners.units.labels import kill_marked
 
 from ..real.engine import IMAGE
 from ..waiting import wait_until

@@ -11,7 +11,7 @@ import pytest
 
 from kernel.ports import Disk, DiskError
 from kernel.sim import SimMachine, World
-from runners.disk import RealDisk
+from runners.storage.disk import RealDisk
 
 Run = Callable[..., list[Any]]
 

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from fleet import release
-from fleet.release import Statement
+from fleet.updates import release
+from fleet.updates.release import Statement
 from kernel.ports import Slots
 from kernel.sim import Faults, SimMachine, World
-from runners.slots_port import HostSlots
+from runners.slots.port import HostSlots
 
 from ..sim.slots import Publisher, SimSlots
 

@@ -1,4 +1,4 @@
-"""What every runner of units does, as ``kernel/workloads.py`` says: real shims, a real engine, and the simulator."""
+"""What every runner of units does, as ``fleet/workloads.py`` says: real shims, a real engine, and the simulator."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from fleet.container_arguments import ImageSource
-from fleet.secrets import Secret
-from kernel.workloads import Empty, Ended, Lost, Probe, Started
+from fleet.container.arguments import ImageSource
+from fleet.unitfile.secrets import Secret
+from fleet.workloads import Empty, Ended, Lost, Probe, Started
 
 from .places import Place
 

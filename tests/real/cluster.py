@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from cli import local
+from cli.provision import local_cluster
 from cli.session import Session
 from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
@@ -31,7 +31,7 @@ from ..answers import Answer
 from ..waiting import PATIENCE_S, wait_until
 from .booted import is_booted
 
-_LISTENED = (local.HTTP, local.GRPC, local.TRANSPORT)
+_LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT)
 #: Offsets keep every port below the range from which the system hands out free ones.
 _OFFSETS = [
     offset
@@ -227,7 +227,7 @@ class Cluster:
         **settings: object,
     ) -> None:
         """Lay the machines' directories out; their ``host.toml`` get ``metadata`` by machine, and all ``settings``."""
-        local.create(self.dir, self.machines, self.offset, slots=slots, store=store)
+        local_cluster.create(self.dir, self.machines, self.offset, slots=slots, store=store)
         for path in sorted(self.dir.glob("m*/host.toml")):  # the last one is the last
             if is_booted() and path.parent.name == f"m{self.machines}":  # it runs the units of one host
                 settings.setdefault("supervisor", "auto")
@@ -313,11 +313,11 @@ class Cluster:
 
     def client_port(self, number: int) -> int:
         """The HTTP door of machine ``number`` (from 1)."""
-        return local.HTTP + number + self.offset
+        return local_cluster.HTTP + number + self.offset
 
     def transport(self, number: int) -> str:
         """The transport address of machine ``number``."""
-        return f"127.0.0.1:{local.TRANSPORT + number + self.offset}"
+        return f"127.0.0.1:{local_cluster.TRANSPORT + number + self.offset}"
 
     def http(
         self, number: int, method: str, path: str, form: dict[str, str] | bytes | None = None, seconds: float = 10.0
@@ -352,7 +352,7 @@ class Cluster:
 
     def host_pid(self, machine: str) -> int:
         """The host process of a machine; 0 if there is none."""
-        return local.host_pid(self.dir / machine)
+        return local_cluster.host_pid(self.dir / machine)
 
     def units(self) -> list[dict[str, Any]]:
         """The rows of ``unit list``."""

@@ -8,9 +8,9 @@ from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 
-from cli import local
-from cli.context import Context
+from cli.provision import local_cluster
 from cli.session import Session
+from transport.context import Context
 from transport.errors import RemoteError
 
 from ..answers import Answer
@@ -39,7 +39,7 @@ def test_a_colleague_reads_and_changes_nothing(cluster: Cluster, tmp_path: Path)
     assert "Environment=A=1" in _as(cluster, context, "unit", "cat", "web").stdout
     refused = _as(cluster, context, "unit", "destroy", "web")
     assert refused.returncode == 1 and "your role is reader" in refused.stderr
-    link = Session(str(context), f"127.0.0.1:{local.TRANSPORT + 3 + cluster.offset}")
+    link = Session(str(context), f"127.0.0.1:{local_cluster.TRANSPORT + 3 + cluster.offset}")
     assert link.try_ask("unit.list")
     assert cluster.ask("access.revoke", name="bob")
     wait_until("the open link to be worth nothing at another host", lambda: _is_refused(link))

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kernel.workloads import Probe
-from runners import blockers
-from runners.probes import Prober
+from fleet.workloads import Probe
+from runners.slots import reboot_blockers
+from runners.units.probes import Prober
 
 from ..deploy.prometheus import free_port, running
 from ..waiting import wait_until
@@ -29,15 +29,15 @@ ROWS = [
 def test_who_is_logged_in_is_what_who_says(tmp_path: Path) -> None:
     """From utmp and from systemd-logind's sessions; one whose process is gone is not there."""
     utmp, sessions = tmp_path / "utmp", tmp_path / "sessions"
-    assert blockers.logged_in(utmp, sessions) == []
-    pack = blockers._RECORD.pack
+    assert reboot_blockers.logged_in(utmp, sessions) == []
+    pack = reboot_blockers._RECORD.pack
     utmp.write_bytes(
         b"".join(
             pack(kind, pid, line, b"1", user, b"", 0, 0, 0, 1_700_000_000, 0, 0, 0, 0, 0)
             for kind, pid, line, user in ROWS
         )
     )
-    assert blockers.logged_in(utmp, sessions) == ["alice on tty1"]
+    assert reboot_blockers.logged_in(utmp, sessions) == ["alice on tty1"]
     seen = subprocess.run(["who", str(utmp)], capture_output=True, text=True, check=True).stdout.split("\n")
     assert [line.split()[:2] for line in seen if line] == [["alice", "tty1"], ["gone", "pts/3"]], (
         "coreutils reads the same records"
@@ -46,11 +46,11 @@ def test_who_is_logged_in_is_what_who_says(tmp_path: Path) -> None:
     (sessions / "1").write_text("USER=bob\nCLASS=user\nSTATE=online\nTTY=pts/0\n")
     (sessions / "2").write_text("USER=carol\nCLASS=user\nSTATE=closing\n")
     (sessions / "c1").write_text("USER=gdm\nCLASS=greeter\nSTATE=active\n")
-    assert blockers.logged_in(utmp, sessions) == ["alice on tty1", "bob on pts/0"]
+    assert reboot_blockers.logged_in(utmp, sessions) == ["alice on tty1", "bob on pts/0"]
     utmp.unlink()
     utmp.mkdir()
     with pytest.raises(OSError, match="directory"):
-        blockers.logged_in(utmp, sessions)
+        reboot_blockers.logged_in(utmp, sessions)
 
 
 def test_what_prometheus_says_or_does_not(tmp_path: Path) -> None:

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from kernel.workloads import Instance, Probe
-from runners.probes import Prober
+from fleet.workloads import Instance, Probe
+from runners.units.probes import Prober
 
 from ..waiting import wait_until
 from .cluster import STAYS, Cluster, running

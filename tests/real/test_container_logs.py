@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kernel.workloads import Ended
+from fleet.workloads import Ended
 
 from ..waiting import wait_until
 from .engine import EngineHere

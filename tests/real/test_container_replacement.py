@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fleet.recovery import Notes
-from runners.container_record import Record
+from runners.containers.record import ContainerRecord
 
 from ..waiting import wait_until
 from .cluster import STAYS, running
@@ -26,7 +26,7 @@ def version(number: int) -> str:
 
 def notes(folder: Path) -> Notes:
     """What the supervisor keeps of the unit: it reports no state while the engine starts the container."""
-    return Notes.load(Record.read(next(folder.glob("**/units/web.service"))).notes)
+    return Notes.load(ContainerRecord.read(next(folder.glob("**/units/web.service"))).notes)
 
 
 def test_the_end_of_the_old_start_is_not_taken_for_the_end_of_the_new_one(tmp_path: Path) -> None:

@@ -17,10 +17,9 @@ from typing import Any, TypeVar
 
 import pytest
 
-from fleet import container as section
-from fleet import container_arguments
-from fleet.container_keys import KEYS
-from kernel.workloads import (
+from fleet.container import arguments, section
+from fleet.container.keys import KEYS
+from fleet.workloads import (
     Empty,
     Ended,
     EngineSilent,
@@ -34,11 +33,12 @@ from kernel.workloads import (
     Pulling,
     Started,
 )
-from runners import container_guard, containers
-from runners.containers import Containers
-from runners.engine_calls import EngineCalls
-from runners.marks import kill_marked
+from runners import container_guard
+from runners.containers import port as containers
+from runners.containers.engine_calls import EngineCalls
+from runners.containers.port import Containers
 from runners.shim.facts import LEASE, boottime
+from runners.units.labels import kill_marked
 
 from ..waiting import wait_until
 from .engine import IMAGE, EngineHere, missing
@@ -107,7 +107,7 @@ class Unit:
                 spec.networks.clear()
             KEYS[key](spec, value)
         assert not section.finish(spec)
-        asked = container_arguments.run_arguments(spec, self.name, {"ARGOSY_UNIT": self.name}, {}, ports or {}, {})
+        asked = arguments.run_arguments(spec, self.name, {"ARGOSY_UNIT": self.name}, {}, ports or {}, {})
 
         def go() -> None:
             self.handle.remember({"invocation": invocation, "fence": 7, "hash": "h"})
@@ -509,9 +509,9 @@ def test_quit_takes_a_running_container_along(host: Host, engine: EngineHere) ->
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Deadlines short enough to pass within a test."""
-    monkeypatch.setattr("runners.engine.QUESTION_S_MAX", 1.0)
-    monkeypatch.setattr("runners.engine.CHANGE_S_MAX", 1.0)
-    monkeypatch.setattr("runners.engine.SIGNAL_S_MAX", 1.0)
+    monkeypatch.setattr("runners.containers.engine.QUESTION_S_MAX", 1.0)
+    monkeypatch.setattr("runners.containers.engine.CHANGE_S_MAX", 1.0)
+    monkeypatch.setattr("runners.containers.engine.SIGNAL_S_MAX", 1.0)
 
 
 @pytest.mark.usefixtures("impatient")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from actors.machine import ENGINE_DOWN
-from fleet.placement import NO_ENGINE_ANYWHERE
+from fleet.scheduling.placement import NO_ENGINE_ANYWHERE
 
 from ..waiting import wait_until
 from .cluster import running

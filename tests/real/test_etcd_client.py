@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from cli import local
+from cli.provision import local_cluster
 from kernel.ports import EtcdChange, EtcdError, EtcdPair, EtcdRange
-from runners.etcd import EtcdAccess, EtcdClient
+from runners.storage.etcd import EtcdAccess, EtcdClient
 
 from ..judges import suite
 from ..judges.servers import debian_program, plain_variables
@@ -63,8 +63,8 @@ def access(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdAccess]:
     (folder / "trusted.crt").write_bytes(certificate.read_bytes() + named.read_bytes())
     (folder / "password").write_text(PASSWORD + "\n")
     with port_offset(1) as offset:
-        address = f"127.0.0.1:{local.HTTP + 1 + offset}"
-        peer = f"http://127.0.0.1:{local.TRANSPORT + 1 + offset}"
+        address = f"127.0.0.1:{local_cluster.HTTP + 1 + offset}"
+        peer = f"http://127.0.0.1:{local_cluster.TRANSPORT + 1 + offset}"
         command = [debian_program("etcd"), "--data-dir", folder / "data", "--cert-file", certificate, "--key-file", key]
         command += ["--listen-client-urls", f"https://{address}", "--advertise-client-urls", f"https://{address}"]
         command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]

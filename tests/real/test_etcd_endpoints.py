@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from kernel.ports import EtcdChange, EtcdError
-from runners.etcd import EtcdAccess, EtcdClient
+from runners.storage.etcd import EtcdAccess, EtcdClient
 
 from .test_etcd_client import answer
 

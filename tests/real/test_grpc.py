@@ -15,9 +15,9 @@ from typing import Any
 import grpc
 import pytest
 
-from cli import local
-from gateway.grpc.door import REQUEST_BYTES_MAX
+from cli.provision import local_cluster
 from gateway.grpc.protobuf import CLASSES, from_document, to_document
+from gateway.grpc.server import REQUEST_BYTES_MAX
 from gateway.v3.encoding import read
 from gateway.v3.messages import BY_PATH, MESSAGES, SERVICES, STREAMED, STREAMS, UNIONS
 
@@ -80,7 +80,7 @@ def client(address: str) -> Iterator[Client]:
 
 
 def grpc_port(cluster: Cluster, number: int) -> int:
-    return local.GRPC + cluster.offset + number
+    return local_cluster.GRPC + cluster.offset + number
 
 
 @contextmanager

@@ -7,13 +7,13 @@ import socket
 
 import pytest
 
-from fleet import unitfile
-from kernel.workloads import Probe
-from runners.probes import Prober
+from fleet.unitfile import parser
+from fleet.workloads import Probe
+from runners.units.probes import Prober
 
 
 def probe_of(check: str, port: int = 0) -> Probe:
-    spec, _ = unitfile.load("u.service", f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nPort=http\nHealthCheck={check}")
+    spec, _ = parser.load("u.service", f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nPort=http\nHealthCheck={check}")
     assert spec.health is not None
     return Probe(spec.health.kind, spec.health.target, {"PORT": str(port)}, 60.0)
 

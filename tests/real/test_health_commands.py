@@ -9,8 +9,8 @@ import os
 import pytest
 import uvloop
 
-from kernel.workloads import Probe
-from runners.probes import Prober
+from fleet.workloads import Probe
+from runners.units.probes import Prober
 
 
 def verdict(command: str, user: str, patience: float = 60.0) -> tuple[bool, str]:

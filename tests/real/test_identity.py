@@ -18,9 +18,9 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from actors.operator.command import Command
-from cli.context import Context
 from transport import ca
 from transport.client import Client, Credentials
+from transport.context import Context
 from transport.errors import RemoteError
 
 from ..waiting import wait_until

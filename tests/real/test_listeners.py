@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kernel.workloads import Instance, Probe
-from runners import listeners
-from runners.processes import Processes
+from fleet.workloads import Instance, Probe
+from runners.processes.port import Processes
+from runners.units import listeners
 
 #: Listens on a free port, which it prints, under the name of the engine's proxy.
 PROXY = """

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kernel.workloads import Ended
-from runners import logs
-from runners.marks import kill_marked
+from fleet.workloads import Ended
+from runners.units import logs
+from runners.units.labels import kill_marked
 
 from ..waiting import wait_until
 from .disks import filled, small_disk

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from gateway.page_door import LOOK_S, PARTS, ROWS_MAX, Look, picture
+from gateway.web import LOOK_S, PARTS, ROWS_MAX, Look, picture
 
 from ..answers import Answer
 from ..waiting import wait_until

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from runners.credentials import Credentials
-from runners.sealing import SealError, systemd_creds
+from runners.storage.sealing import SealError, systemd_creds
+from runners.units.credentials import Credentials
 
 from ..waiting import wait_until
 from .cluster import Cluster, port_offset, run_argosy, running

@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 import pytest
 
-from fleet.execution import Setup
-from kernel.workloads import (
+from fleet.unitfile.execution import Setup
+from fleet.workloads import (
     Empty,
     Ended,
     Event,
@@ -31,12 +31,12 @@ from kernel.workloads import (
     Process,
     Started,
 )
-from runners import shims
-from runners.marks import DIRECTORY_VARIABLE, kill_marked
-from runners.processes import Processes
+from runners.processes import shims
+from runners.processes.port import Processes
 from runners.shim import child, shim
 from runners.shim.facts import LEASE, boottime, parent_of, start_time
 from runners.shim.log import Log
+from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 
 from ..waiting import wait_until
 from .cluster import alive

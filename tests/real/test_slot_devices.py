@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.release import CHUNK_BYTES, ReleaseError
-from runners import boot, loader, loader_slots
-from runners.slots import Slots
+from fleet.updates.release import CHUNK_BYTES, ReleaseError
+from runners import boot
+from runners.slots import loader, loader_port
+from runners.slots.store import Slots
 
 from ..os import systems
 from .test_slots import check_every_cut, image, launched, offer, started, update
@@ -205,7 +206,7 @@ def test_a_new_system_is_written_with_its_kernel_and_tried_by_the_boot_loader(
     (efi / loader.ENTRIES / "argosy-A-1.conf").write_text("the first system")
     monkeypatch.setattr(loader, "LABELS", labels)
     loop = asyncio.new_event_loop()
-    slots = loader_slots.LoaderSlots(loop, tmp_path / "home", efi, "A", lambda: None)
+    slots = loader_port.LoaderSlots(loop, tmp_path / "home", efi, "A", lambda: None)
     try:
         with pytest.raises(OSError, match="not a system from"):
             slots.write(offer(slots, file_system(tmp_path, "1", {"version": "1"}), "1.0", 1))

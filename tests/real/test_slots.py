@@ -14,11 +14,12 @@ from typing import Any
 
 import pytest
 
-from fleet import release
-from fleet.release import ReleaseError, Statement
+from fleet.updates import release
+from fleet.updates.release import ReleaseError, Statement
 from kernel.boot_record import BadImage
-from runners import artefact, boot, chunking, slots
-from runners.slots import Slots
+from runners import boot
+from runners.slots import artefact, chunking, store
+from runners.slots.store import Slots
 
 
 class PowerCut(BaseException):
@@ -35,7 +36,7 @@ def image(folder: Path, version: str, big: bytes = b"x" * 200_000) -> Path:
 
 
 def offer(place: Slots, tree: Path, version: str, sequence: int) -> Statement:
-    entries, where = slots.scan(tree)
+    entries, where = store.scan(tree)
     data = release.manifest_bytes(entries)
     for name, (path, extent) in where.items():
         place.chunks.put(name, chunking.read(path, extent))
@@ -146,7 +147,7 @@ def test_u3_only_what_changed_is_fetched_and_a_damaged_piece_is_fetched_again(tm
     big = os.urandom(40 * release.CHUNK_BYTES)
     first = offer(place, image(tmp_path, "1", big), "1", 1)
     update(place, first, True)
-    long_ago = time.time() - slots.FRESH_S - 10
+    long_ago = time.time() - store.FRESH_S - 10
     for path in place.chunks.folder.glob("??/*"):
         os.utime(path, (long_ago, long_ago))
     place.chunks.put(release.digest(b"new"), b"new")

@@ -15,19 +15,19 @@ from typing import Any
 
 import pytest
 
+from actors.ports import Ports
 from actors.unit.messages import Assign, Gone, Here, LeaseState, MayStart, Placement, Report, Started
 from actors.unit_manager import UnitManager
 from fleet.records import StateRecord
 from kernel.actor import Actor, handles
 from kernel.dispatch import LoopDispatcher
 from kernel.mailbox import Promise
-from kernel.ports import Ports
 from kernel.system import System
-from runners.containers import Containers
-from runners.engine_calls import EngineCalls
-from runners.marks import kill_marked
-from runners.processes import Processes
-from runners.real import RealClock, RealRng
+from runners.containers.engine_calls import EngineCalls
+from runners.containers.port import Containers
+from runners.machine.clock import RealClock, RealRng
+from runners.processes.port import Processes
+from runners.units.labels import kill_marked
 
 from .cluster import alive
 

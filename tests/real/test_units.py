@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from fleet.keys import RESTART
+from fleet.unitfile.keys import RESTART
 
 from ..answers import Answer
 from ..deploy.prometheus import free_port

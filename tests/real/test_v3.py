@@ -27,7 +27,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brain import snapshot
-from cli import local
+from cli.provision import local_cluster
 from gateway.v3.encoding import documents
 from gateway.v3.messages import STREAMS
 from gateway.v3.request import PATHS
@@ -72,8 +72,8 @@ class Peers:
     def __init__(self, folder: Path, offset: int, founders: int, more: int = 0) -> None:
         self.folder = folder
         self.founders = founders
-        self.doors = [local.HTTP + n + offset for n in range(1, founders + more + 1)]
-        self.links = [local.TRANSPORT + n + offset for n in range(1, founders + more + 1)]
+        self.doors = [local_cluster.HTTP + n + offset for n in range(1, founders + more + 1)]
+        self.links = [local_cluster.TRANSPORT + n + offset for n in range(1, founders + more + 1)]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self._seen: dict[int, int] = {}
 

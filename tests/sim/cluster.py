@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
+from actors.ports import Ports
 from actors.raft_peer import RaftPeer
 from actors.replica.etcd_voter import EtcdVoter
 from actors.replica.membership import RemovedError
@@ -26,7 +27,7 @@ from brain.raft import Config, Message, Raft, Role
 from brain.snapshot import Meta
 from brain.store import Store
 from kernel.actor import Killed, Ref
-from kernel.ports import DiskError, Ports
+from kernel.ports import DiskError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from transport.router import Router

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from brain.external import Record
+from brain.external import LogRecord
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from kernel.sim import SimMachine, World
 
@@ -98,7 +98,7 @@ class EtcdCluster:
         puts = {key: value for key, value, _ in change.puts}
         for key, value in puts.items():
             if key.endswith(b"/voter"):
-                last = msgspec.json.decode(value, type=Record).last
+                last = msgspec.json.decode(value, type=LogRecord).last
                 start = key.removesuffix(b"voter") + b"log/"
                 left = [
                     name for name in (*self.pairs, *puts) if name.startswith(start) and int(name[len(start) :]) > last
@@ -107,7 +107,7 @@ class EtcdCluster:
 
     def holds(self, index: int, term: int, cluster: str = "sim") -> bool:
         """Whether the log that is kept here has an entry."""
-        record = msgspec.json.decode(self.pairs[f"/argosy/{cluster}/voter".encode()].value, type=Record)
+        record = msgspec.json.decode(self.pairs[f"/argosy/{cluster}/voter".encode()].value, type=LogRecord)
         return index <= record.snapshot or record.matches(index, term)
 
     def grant(self, seconds: int) -> int:

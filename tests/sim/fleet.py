@@ -11,21 +11,21 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from actors.company import Company, Environment, boot, boot_agent, founding_snapshot
+from actors.host_actors import Environment, HostActors, boot, boot_agent, founding_snapshot
 from actors.machine import LEASE_S, Identity, PrepareRestart
 from actors.operator.call import plain
 from actors.operator.command import Command
 from actors.operator.commands.listings import rows
+from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
 from fleet.records import AGENTS, STATES, StateRecord
-from kernel.ports import Ports
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
-from runners.simulated import Books, SimContainers, SimProcesses, Workloads
-from runners.simulated_volumes import SimVolumes
+from runners.sim.processes import Books, SimContainers, SimProcesses, Workloads
+from runners.sim.volumes import SimVolumes
 from transport.router import agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
@@ -178,7 +178,7 @@ class Fleet:
 
         return ports, identity, fatal
 
-    def _boot_agent(self, machine: SimMachine) -> Company:
+    def _boot_agent(self, machine: SimMachine) -> HostActors:
         ports, identity, fatal = self._ports(machine)
         dispatcher = SimDispatcher(machine)
         seeds = {member: address for member, (_, address, _) in self.members.items()}
@@ -186,7 +186,7 @@ class Fleet:
         machine.net.on_link(company.router.link_changed)  # type: ignore[union-attr]
         return company
 
-    def _boot(self, machine: SimMachine) -> Company:
+    def _boot(self, machine: SimMachine) -> HostActors:
         if not machine.disk.list():
             founding = {name: info for name, info in self.members.items() if name in self.founders}
             voters = self.founders if self.etcd is None else frozenset({EXTERNAL})

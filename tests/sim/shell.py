@@ -73,5 +73,5 @@ def open_shell(size: int = 1) -> Iterator[Shell]:
                 raise RemoteError(error.code, str(error)) from None
 
         patch.setattr(Session, "try_ask", try_ask)
-        patch.setattr("cli.deploy_commands.LOOK_S", 0)
+        patch.setattr("cli.commands.deploy.LOOK_S", 0)
         yield shell

@@ -8,10 +8,11 @@ from typing import Any, TypeVar
 
 from msgspec import to_builtins
 
-from fleet import release
+from fleet.updates import release
 from kernel.sim import SimMachine
-from runners import artefact, boot, chunking, slots
-from runners.slots import Slots
+from runners import boot
+from runners.slots import artefact, chunking, store
+from runners.slots.store import Slots
 
 T = TypeVar("T")
 
@@ -82,7 +83,7 @@ class Publisher:
         tree.mkdir()
         (tree / "version").write_text(version)
         (tree / "big").write_bytes(b"the same in all" * 20_000)
-        entries, where = slots.scan(tree)
+        entries, where = store.scan(tree)
         data = release.manifest_bytes(entries)
         now = int(self.fleet.machines[0].wall())
         made = release.Statement("argosy", version, sequence, floor, now, now + 86400 * 365, release.digest(data), 1)

@@ -18,9 +18,9 @@ from actors.replica.messages import Propose
 from actors.store_client import to_json
 from brain.store import Item
 from fleet.records import MACHINES, UNITS, Access, Role, StateRecord, key_of
+from fleet.workloads import LogPage
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
-from kernel.workloads import LogPage
 from transport.router import ClientIdentity, FromClient
 from transport.tls import IdentityError
 

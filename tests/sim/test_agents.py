@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, desk, follows
+from actors.agent import agent, follows, server
 from actors.agent import rights as agent_rights
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentFollow
@@ -17,9 +17,9 @@ from actors.operator.command import Command
 from actors.replica.messages import KeepAlive, Propose, Query, Range, TimeToLive
 from actors.store_client import to_json
 from brain.store import Store, prefix_end
-from fleet import unitfile
+from fleet.deploy.rollout import Phase
 from fleet.records import ALIVE, MACHINES, ORDERS, PLACES, ROLLOUTS, SECRETS, STATES, UNITS, VERSIONS, key_of
-from fleet.rollout import Phase
+from fleet.unitfile import parser
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World
 from transport.router import FromAgent
@@ -84,10 +84,10 @@ def test_a_write_that_was_left_behind_changes_nothing(what: str, monkeypatch: py
 
     Late, the claim would hide that the unit runs; the end would let another machine start it.
     """
-    from actors.agent import desk
+    from actors.agent import server
 
     held: list[Any] = []
-    serve = desk.Desk._propose
+    serve = server.AgentServer._propose
 
     def hold(self: Any, machine: str, message: Any) -> Any:
         first = message.command[2][0] if message.command[0] == "txn" and message.command[2] else []
@@ -97,7 +97,7 @@ def test_a_write_that_was_left_behind_changes_nothing(what: str, monkeypatch: py
             return Promise()  # which nobody answers
         return serve(self, machine, message)
 
-    monkeypatch.setitem(desk._SERVES, desk.AgentPropose, hold)
+    monkeypatch.setitem(server._SERVES, server.AgentPropose, hold)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -138,10 +138,10 @@ def test_an_agent_that_never_asks_another_voter_is_noticed(monkeypatch: pytest.M
 
 def test_an_agent_reads_more_than_one_answer_holds(monkeypatch: pytest.MonkeyPatch) -> None:
     """A range comes in pieces of one revision; a watch goes on over many answers."""
-    from actors.agent import desk
+    from actors.agent import server
 
-    monkeypatch.setattr(desk, "ANSWER_KEYS_MAX", 7)
-    monkeypatch.setattr(desk, "ANSWER_BYTES_MAX", 400)
+    monkeypatch.setattr(server, "ANSWER_KEYS_MAX", 7)
+    monkeypatch.setattr(server, "ANSWER_BYTES_MAX", 400)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -210,7 +210,7 @@ def test_an_agent_neither_sees_nor_ends_the_lease_of_another_machine() -> None:
 
 def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each agent costs the voters less, keeps its lease, and is still noticed when it fails."""
-    monkeypatch.setattr(desk, "LEASE_MS_PER_AGENT", 16_000)
+    monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", 16_000)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=2)
@@ -230,13 +230,13 @@ def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monk
 def test_voters_that_are_slow_get_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """An agent that always went to another voter after a second would never get an answer, and ask for ever."""
     took = 1.5
-    serves = dict(desk._SERVES)
+    serves = dict(server._SERVES)
 
-    async def late(actor: desk.Desk, who: str, message: Any) -> Any:
+    async def late(actor: server.AgentServer, who: str, message: Any) -> Any:
         await actor.sleep(took)
         return await serves[type(message)](actor, who, message)
 
-    monkeypatch.setattr(desk, "_SERVES", dict.fromkeys(serves, late) | {AgentFollow: serves[AgentFollow]})
+    monkeypatch.setattr(server, "_SERVES", dict.fromkeys(serves, late) | {AgentFollow: serves[AgentFollow]})
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=1)
@@ -367,8 +367,8 @@ def test_an_agent_announces_the_units_that_are_placed_on_it() -> None:
 def test_the_file_of_a_placed_unit_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """And again when it has changed."""
     read: list[str] = []
-    load = unitfile.load
-    monkeypatch.setattr(unitfile, "load", lambda unit, *rest: read.append(unit) or load(unit, *rest))
+    load = parser.load
+    monkeypatch.setattr(parser, "load", lambda unit, *rest: read.append(unit) or load(unit, *rest))
     agent_rights._claims.cache_clear()
     store = _store()
     for _ in range(3):
@@ -604,9 +604,9 @@ def test_a_watch_that_the_peer_dropped_begins_again() -> None:
 
 def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its replica lacks the placement that allows it; the agent would take it for written."""
-    real = desk.Desk.ask
+    real = server.AgentServer.ask
 
-    def lagging(self: desk.Desk, ref: Any, message: Any, timeout: float) -> Any:
+    def lagging(self: server.AgentServer, ref: Any, message: Any, timeout: float) -> Any:
         if not isinstance(message, Query) or message.linearizable:
             return real(self, ref, message, timeout)
 
@@ -617,7 +617,7 @@ def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.Mon
 
         return real(self, ref, Query(without_placements), timeout)
 
-    monkeypatch.setattr(desk.Desk, "ask", lagging)
+    monkeypatch.setattr(server.AgentServer, "ask", lagging)
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         _unit_on_agent(fleet)

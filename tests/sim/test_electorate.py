@@ -8,7 +8,7 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import ForwardedChange, Quarantine, ReadIndex, StateHash
-from fleet.electorate import REPLACE_S
+from fleet.cluster.voters import REPLACE_S
 from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet

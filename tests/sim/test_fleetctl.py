@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from fleet.records import UNITS, key_of
-from gateway.fleet_door import FleetRequest, Stops
+from gateway.fleet_api import FleetRequest, Stops
 from gateway.http.caller import Caller
 from kernel.sim import Faults, World
 

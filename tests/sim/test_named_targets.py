@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fleet import unitfile
+from fleet.unitfile import parser
 from kernel.errors import BadRequest
 
 from .shell import SERVICE, Shell, open_shell
@@ -132,8 +132,8 @@ def test_destroy_names_its_units_when_an_older_host_does_not(shell: Shell) -> No
 
 def test_a_relation_to_an_instance_with_a_slash_is_not_one_to_another_unit() -> None:
     unit, text = "mount@srv-web.service", "[Unit]\nConflicts=n@%f.service\n" + SERVICE
-    assert not unitfile.load(unit, text)[0].related.get("Conflicts")
-    assert any("n@/srv/web.service is ignored" in note for note in unitfile.verify(unit, text)[1])
+    assert not parser.load(unit, text)[0].related.get("Conflicts")
+    assert any("n@/srv/web.service is ignored" in note for note in parser.verify(unit, text)[1])
 
 
 def test_an_empty_name_is_not_a_prefix_of_the_only_machine(shell: Shell) -> None:

@@ -13,7 +13,7 @@ from actors.machine import ENGINE_DOWN
 from actors.operator.conditions import Condition, of_status
 from fleet.records import MACHINES, MachineRecord, key_of
 from fleet.severity import up_and_wanted
-from gateway.page_door import PARTS, picture
+from gateway.web import PARTS, picture
 from kernel.sim import Faults, World
 
 from .stage import Stage

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cli.origins import origin_of, repository_name
-from fleet.pruning import PLACE_CHARS_MAX
+from cli.units.origins import origin_of, repository_name
+from fleet.deploy.pruning import PLACE_CHARS_MAX
 from kernel.errors import BadRequest
 
 from .shell import SERVICE, Shell, open_shell

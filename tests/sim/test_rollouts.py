@@ -9,7 +9,7 @@ import pytest
 
 from actors.operator.table import COMMANDS
 from kernel.sim import Faults, World
-from runners.simulated import IMAGE_S
+from runners.sim.processes import IMAGE_S
 
 from .fleet import Fleet
 from .stage import Stage

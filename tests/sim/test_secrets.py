@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from actors.agent.desk import AgentFollow
+from actors.agent.server import AgentFollow
 from actors.operator.command import Command
 from actors.replica.messages import Propose, Query
 from actors.store_client import to_json

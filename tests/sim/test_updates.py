@@ -16,8 +16,8 @@ from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.store_client import to_json
 from actors.update import updater
-from fleet import release
 from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES
+from fleet.updates import release
 from kernel.sim import Faults, World
 from metrics.exporter import Exporter
 from runners import boot
@@ -305,7 +305,7 @@ def test_l16_a_drain_that_does_not_end_is_called_off(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The machine takes units again, then the lock is free; nothing is started anew, and the next attempt comes later."""
-    from runners.simulated import SimHandle
+    from runners.sim.processes import SimHandle
 
     stage, publisher = yard(world, tmp_path)
     original = SimHandle.kill
@@ -475,8 +475,8 @@ def test_a_failure_that_was_seen_or_forgotten_holds_up_nobody(world: World, tmp_
 
 
 def test_keys_that_changed_twice_while_a_machine_was_away_reach_it(world: World, tmp_path: Path) -> None:
-    from fleet import release
-    from runners import artefact
+    from fleet.updates import release
+    from runners.slots import artefact
 
     stage, publisher = yard(world, tmp_path)
     publisher.publish("1.0", 1)

@@ -12,7 +12,7 @@ from fleet.records import VOLUME_OPERATIONS, VolumeOperation
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
-from runners.simulated_volumes import SimVolumes
+from runners.sim.volumes import SimVolumes
 
 from .stage import Stage
 

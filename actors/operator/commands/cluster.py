@@ -10,13 +10,15 @@ from msgspec.structs import replace
 
 from brain.protocol import EXTERNAL
 from brain.store import Store
-from fleet import drift, electorate, placement
-from fleet.drift import Drift
+from fleet.cluster import voters as electorate
 from fleet.records import ELECTORATE, MACHINES, REBALANCE, RebalancePlan, VoterCount
+from fleet.scheduling import placement
+from fleet.updates import drift
+from fleet.updates.drift import Drift
 from fleet.version import KNOWS_EXTERNAL_STORE, older_voters
 from kernel.errors import ArgosyError, BadRequest, Failed
 
-from ...leader.electorate import size_of
+from ...leader.voter_manager import size_of
 from ...replica.messages import NO_LEADER, ChangeConfig, MemberInfo, ReplicaStatus, Save, TransferLeadership
 from ..arguments import Arguments, MachineArguments
 from ..call import Call

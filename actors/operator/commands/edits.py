@@ -6,9 +6,10 @@ from collections.abc import Callable
 from typing import Any
 
 from brain.store import prefix_end
-from fleet import dependencies, dropins, names, syntax, unitfile
-from fleet.dependencies import Graph
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
+from fleet.scheduling import dependencies
+from fleet.scheduling.dependencies import Graph
+from fleet.unitfile import dropins, names, parser, syntax
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
@@ -84,7 +85,7 @@ def check_files(given: list[UnitFile], has_systemd: bool) -> tuple[dict[str, str
         unit, content = names.parse(file.name).full, file.content
         try:
             content, origins = dropins.merge(file.path, content, file.parts)
-            warnings += unitfile.check(unit, content, file.path, origins, has_systemd)
+            warnings += parser.check(unit, content, file.path, origins, has_systemd)
         except syntax.UnitFileError as error:
             problems += error.problems
         if files.setdefault(unit, content) != content:
@@ -100,7 +101,7 @@ def refuse_other_names(known: StoredUnits, files: dict[str, str]) -> None:
     for unit, text in files.items():
         if unit in taken:
             raise BadRequest(f"{unit} is another name of {taken[unit]} (Alias=)")
-        for alias in unitfile.load(unit, text)[0].aliases if not is_timer(unit) else ():
+        for alias in parser.load(unit, text)[0].aliases if not is_timer(unit) else ():
             owner = taken.setdefault(alias, unit)
             if owner != unit:
                 raise BadRequest(f"{unit}: Alias={alias} is another name of {owner}")
@@ -110,7 +111,7 @@ def refuse_other_names(known: StoredUnits, files: dict[str, str]) -> None:
 
 def refuse_cycles(known: StoredUnits, files: dict[str, str]) -> list[str]:
     """Refuse units that would wait for each other; warn of names that no unit has yet."""
-    new = {unit: known.by_own_names(unitfile.load(unit, text)[0]) for unit, text in files.items() if not is_timer(unit)}
+    new = {unit: known.by_own_names(parser.load(unit, text)[0]) for unit, text in files.items() if not is_timer(unit)}
     specs = known.related() | {unit: spec for unit, spec in new.items() if not spec.name.is_template}
     orders = [spec.related.get(key, ()) for spec in specs.values() for key in ("After", "Before", "BindsTo")]
     ordered = {unit for others in orders for unit in others}

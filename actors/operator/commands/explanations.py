@@ -6,10 +6,12 @@ from datetime import UTC, datetime
 
 from msgspec import Struct
 
-from fleet import names, placement, timer, unitfile, volume_operations
-from fleet.placement import Placements
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
-from fleet.spec import UnitSpec
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Placements
+from fleet.unitfile import names, parser, timer
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import operations
 
 from ..arguments import UnitArguments
 from ..call import Call
@@ -90,7 +92,7 @@ def _why_not_wanted(fleet: FleetMirror, unit: str, record: UnitRecord) -> str:
 
 
 def _next_elapse(fleet: FleetMirror, unit: str, record: UnitRecord, known: TimerRecord) -> str:
-    spec = unitfile.load_timer(unit, record.content)
+    spec = parser.load_timer(unit, record.content)
     ended = [state.since for state in fleet.states_of(spec.unit).values() if _has_run(state.active, state.last_exit)]
     target = timer.Target(0.0, max(ended, default=0.0))
     at = timer.next_elapse(spec, known, target, fleet.wall())
@@ -132,7 +134,7 @@ def _volume_operation(spec: UnitSpec, picture: Placements) -> tuple[str, bool]:
         home = picture.volumes.home(volume, spec.name.full)
         for last in [one for one in picture.volumes.operations(volume) if home in ("", one.source, one.target)][-1:]:
             if last.phase is not VolumePhase.DONE:
-                return f"its volume {volume} ({volume_operations.summary(last)})", not last.phase.is_over
+                return f"its volume {volume} ({operations.summary(last)})", not last.phase.is_over
     return "", False
 
 

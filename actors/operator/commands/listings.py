@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from fleet import names
 from fleet.records import MOVES, TIMERS, Desired, Move, StateRecord, UnitRecord, key_of
+from fleet.unitfile import names
 from kernel.errors import Missing
 
 from ..arguments import Arguments, UnitArguments

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from fleet import names
 from fleet.records import MOVES, Move, key_of, load_moves
+from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 

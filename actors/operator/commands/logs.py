@@ -9,10 +9,11 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from fleet import names
 from fleet.records import MACHINES, MachineRecord
+from fleet.unitfile import names
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
-from runners.logs import only_the_last
+from runners.units.logs import only_the_last
 
 from ..arguments import Arguments, UnitArguments, UnitsArguments
 from ..call import Call
@@ -180,3 +181,6 @@ async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
     find = call.host.ports.processes.find_logs
     found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
     return found
+
+
+keep_old_names(globals())

@@ -10,8 +10,6 @@ from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import asdict, replace
 
 from brain.store import Item, prefix_end
-from fleet import placement
-from fleet.placement import Placements
 from fleet.records import (
     AGENTS,
     LOCKS,
@@ -25,7 +23,9 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.spec import UnitSpec
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Placements
+from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 

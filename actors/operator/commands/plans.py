@@ -14,9 +14,11 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import names, placement, pruning, unitfile
-from fleet.placement import Placements
+from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
+from fleet.scheduling import placement
+from fleet.scheduling.placement import Placements
+from fleet.unitfile import names, parser
 from kernel.errors import BadRequest, Failed
 
 from ...leader.stored_units import StoredUnits, new_record
@@ -112,8 +114,8 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
     units, group = stored.units, _group(args)
     refuse_other_names(units, files)
     refuse_cycles(units, files)
-    specs = {unit: unitfile.load(unit, text)[0] for unit, text in files.items() if not is_timer(unit)}
-    timed = {unitfile.load_timer(unit, text).unit for unit, text in files.items() if is_timer(unit)}
+    specs = {unit: parser.load(unit, text)[0] for unit, text in files.items() if not is_timer(unit)}
+    timed = {parser.load_timer(unit, text).unit for unit, text in files.items() if is_timer(unit)}
     counts = {u: spec.replicas for u, spec in specs.items() if spec.name.is_template and spec.replicas is not None}
     rows: list[Row] = []
     for unit in sorted(files):
@@ -135,7 +137,7 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
         rows += [Row(unit, "destroy", reason="its file is not there any more") for unit in gone]
     _predict(fleet, [row for row in rows if row.unit not in timed], files, fleet.placements())
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
-    hashes = [[unit, unitfile.content_hash(text)] for unit, text in sorted(files.items())]
+    hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
     if verdict.is_guess and not args.prune and not origin.listed:
@@ -158,7 +160,7 @@ def _file_row(stored: Stored, unit: str, content: str) -> Row:
     """What becomes of a unit whose file is given."""
     if unit not in stored.units:
         return Row(unit, "create")
-    old, active, digest = stored.units[unit].record, stored.active(unit), unitfile.content_hash(content)
+    old, active, digest = stored.units[unit].record, stored.active(unit), parser.content_hash(content)
     if active is not None and active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return Row(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
     kin = stored.units.instances(unit) if names.parse(unit).is_template else []
@@ -206,7 +208,7 @@ def _origin(args: PlanArguments) -> Origin:
 
 def _judge(units: StoredUnits, files: dict[str, str], group: str, origin: Origin) -> pruning.Verdict:
     stored = {unit: pruning.Stored(units[unit].record, units.created(unit)) for unit in units}
-    return pruning.judge(stored, {unit: unitfile.content_hash(text) for unit, text in files.items()}, group, origin)
+    return pruning.judge(stored, {unit: parser.content_hash(text) for unit, text in files.items()}, group, origin)
 
 
 def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_older_client: bool) -> list[str]:
@@ -245,7 +247,7 @@ def _predict(fleet: FleetMirror, rows: list[Row], files: dict[str, str], picture
         parsed = names.parse(row.unit)
         content = files.get(row.unit) or files.get(parsed.template)
         if content is not None and not parsed.is_template and not is_timer(row.unit) and row.change != "destroy":
-            specs[row.unit] = unitfile.load(row.unit, content)[0]
+            specs[row.unit] = parser.load(row.unit, content)[0]
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
         spec, row = specs[unit], by_unit[unit]

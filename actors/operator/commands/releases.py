@@ -12,7 +12,6 @@ from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import replace
 
 from brain.store import Item, Store, prefix_end
-from fleet import release, update_policy, waves
 from fleet.records import (
     ALIVE,
     RELEASES,
@@ -24,8 +23,10 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.release import Envelope, ReleaseError, Trust
-from fleet.update_policy import Policy
+from fleet.updates import policy as update_policy
+from fleet.updates import release, waves
+from fleet.updates.policy import Policy
+from fleet.updates.release import Envelope, ReleaseError, Trust
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Slots
 
@@ -264,7 +265,7 @@ async def list_releases(call: Call, args: ChannelArguments) -> list[ReleaseRow]:
 
 
 class RolloutArguments(ChannelArguments, frozen=True, kw_only=True):
-    """``plan``: see ``fleet/waves.py``; what is None or missing has its default."""
+    """``plan``: see ``fleet/updates/waves.py``; what is None or missing has its default."""
 
     version: str
     plan: dict[str, Any] = {}
@@ -391,7 +392,7 @@ async def status(call: Call, args: ChannelArguments) -> ChannelStatus:
 
 
 class PolicyArguments(Arguments, frozen=True):
-    """``policy``: what changes; see ``fleet/update_policy.py``."""
+    """``policy``: what changes; see ``fleet/updates/policy.py``."""
 
     policy: dict[str, Any] = {}
 

@@ -11,8 +11,9 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from brain.store import Item, Store, prefix_end
-from fleet import names, rollout, secrets, unitfile
-from fleet.container_arguments import image_source
+from fleet.container.arguments import image_source
+from fleet.deploy import rollout
+from fleet.deploy.rollout import surge_names
 from fleet.records import (
     ROLLOUTS,
     UNITS,
@@ -28,7 +29,7 @@ from fleet.records import (
     load_versions,
     name_in,
 )
-from fleet.rollout import surge_names
+from fleet.unitfile import names, parser, secrets
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
@@ -213,8 +214,8 @@ def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, no
     """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them shall run."""
     if unit not in stored.units:
         raise Missing(f"no unit is called {unit}; submit its file first")
-    digest = unitfile.content_hash(content)
-    spec = unitfile.load(unit, content)[0] if unit.endswith(".service") else None
+    digest = parser.content_hash(content)
+    spec = parser.load(unit, content)[0] if unit.endswith(".service") else None
     is_template = names.parse(unit).is_template
     targets = stored.units.instances(unit) if is_template else [unit]
     active = stored.active(unit)
@@ -245,7 +246,7 @@ def _replace_files(
 ) -> Change[Begun]:
     """Give units that do not run their new file at once; a rollout that is under way ends."""
     units = sorted({unit, *targets})
-    digest = unitfile.content_hash(content)
+    digest = parser.content_hash(content)
     steps = [
         ["put", key_of(UNITS, name), replace(stored.units[name].record, content=content, hash=digest).dump()]
         for name in units
@@ -298,8 +299,8 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
 async def fetch_image(call: Call, args: FetchArguments) -> str:
     """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
     ports, machine = call.host.ports, call.host.machine
-    here = unitfile.Machine(machine, call.fleet.machine_name(machine), ports.processes.boot_id)
-    container, engine = unitfile.load(args.unit, args.content, here)[0].container, ports.containers
+    here = parser.MachineSpecifiers(machine, call.fleet.machine_name(machine), ports.processes.boot_id)
+    container, engine = parser.load(args.unit, args.content, here)[0].container, ports.containers
     if container is None or engine is None:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))

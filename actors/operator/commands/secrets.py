@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from brain.store import Store, prefix_end
-from fleet import secrets
-from fleet.keyring import Keyring
+from fleet.cluster.keyring import Keyring
 from fleet.records import SECRETS, key_of, name_in
+from fleet.unitfile import secrets
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...secret_keys import Encrypt, Export, Import, Rotate

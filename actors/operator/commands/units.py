@@ -7,8 +7,9 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import dependencies, unitfile
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
+from fleet.scheduling import dependencies
+from fleet.unitfile import parser
 from kernel.errors import Failed, Missing
 
 from ...leader.stored_units import StoredUnits, new_record
@@ -81,7 +82,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
         refuse_other_names(known, files)
         notes[:] = refuse_cycles(known, files)
         for unit in left:
-            old, digest = known[unit].record if unit in known else None, unitfile.content_hash(files[unit])
+            old, digest = known[unit].record if unit in known else None, parser.content_hash(files[unit])
             if old is None:
                 changes[unit], record = "created", new_record(files[unit])
             elif old.hash == digest:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet import backups, volumes
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import OPERATES_VOLUMES, is_older
+from fleet.volumes import backups, usage
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing, code_of
 from kernel.ports import VolumeError
@@ -29,7 +29,7 @@ def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
     if not address:
         raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
     try:
-        volumes.check_name(volume)
+        usage.check_name(volume)
         backups.check_repository(address)
     except ValueError as error:
         raise BadRequest(backups.without_password(str(error))) from None

@@ -8,8 +8,6 @@ from typing import Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import backups, volume_operations, volume_plans
-from fleet.placement import Placements
 from fleet.records import (
     LAST_VOLUME_OPERATION,
     MACHINES,
@@ -20,8 +18,10 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
+from fleet.scheduling.placement import Placements
 from fleet.version import OPERATES_VOLUMES, older_voters
-from fleet.volume_operations import RUNNING_MAX, is_in_place, may_cancel
+from fleet.volumes import backups, operations, plans
+from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import inventory
@@ -38,9 +38,9 @@ ATTEMPTS_MAX = 5
 #: Units that are explained when they have not started.
 _EXPLAINED_MAX = 3
 
-_PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], volume_plans.Plan]] = {
-    "move": volume_plans.move,
-    "restore": volume_plans.restore,
+_PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], plans.Plan]] = {
+    "move": plans.move,
+    "restore": plans.restore,
 }
 
 
@@ -226,7 +226,7 @@ async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
         item = await call.read(lambda store: store.live[key])  # noqa: B023 - it is called before the loop goes on
         operation = VolumeOperation.load(item.value)
         if not may_cancel(operation):
-            raise Failed(f"it is too late to cancel: {volume_operations.summary(operation)}")
+            raise Failed(f"it is too late to cancel: {operations.summary(operation)}")
         changed = replace(operation, canceled=True)
         if await call.transaction([[key, "mod", "=", item.mod]], [["put", key, changed.dump()]]):
             return _row(fleet, changed)
@@ -271,8 +271,8 @@ def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
         volume=operation.volume,
         machine=fleet.machine_name(home) if operation.phase.is_over else operation.target_name,
         phase=operation.phase,
-        summary=volume_operations.summary(operation),
-        activity=volume_operations.activity(operation),
+        summary=operations.summary(operation),
+        activity=operations.activity(operation),
         volumes=operation.volumes,
         units=operation.units,
         snapshot=operation.snapshot_id,

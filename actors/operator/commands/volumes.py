@@ -13,9 +13,9 @@ from typing import Any, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet import volume_operations
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
-from fleet.volumes import is_awaited
+from fleet.volumes import operations as volume_operations
+from fleet.volumes.usage import is_awaited
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 

@@ -1,0 +1,196 @@
+"""The desk: serves the store to agents, which are machines without a vote.
+
+Every voter has one.  An agent may see and change only what is its own: see ``rights.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from functools import lru_cache, partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from brain.store import Store, StoreError
+from fleet.records import AGENTS, AgentRecord
+from kernel.actor import handles
+from kernel.mailbox import Promise
+from metrics.sample import Sample
+from transport.router import FromAgent
+
+from ..replica.messages import KeepAlive, Query, Range, ReplicaStatus, ReplicaUp, Status, TimeToLive
+from ..replica.state import Replica
+from ..secret_keys import Decrypt
+from ..store_client import StoreClient
+from . import rights
+from .errors import NotAllowed, UnknownAgent
+from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
+from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, packed, unpacked
+from .renewals import Renewals
+from .writes import SharedWrites, can_share
+
+#: Parts of a result that show keys as they were before, with the ids of their leases.
+_PREVIOUS = frozenset({"prev", "prevs", "responses"})
+#: Milliseconds that the leases of agents last at least for each agent of the cluster, and at most for this reason:
+#: so all of them together renew about 2,000 leases a second.
+LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
+#: Agents whose names are kept decoded.
+AGENTS_MAX = 16_384
+#: Keys in one answer.
+ANSWER_KEYS_MAX = 10_000
+
+
+def is_known(raft_ref: Any, agent: str) -> bool:
+    """Whether a machine is an agent of this cluster, as far as this host's replica shows."""
+    replica: Replica = raft_ref.view
+    return AGENTS + agent.encode() in replica.store.live
+
+
+@lru_cache(AGENTS_MAX)
+def _name_in(record: bytes) -> str:
+    return AgentRecord.load(record).name
+
+
+class AgentServer(StoreClient):
+    """See the module docstring."""
+
+    def __init__(self, raft_ref: Any, secret_keys: Any) -> None:
+        super().__init__(raft_ref)
+        self._secret_keys = secret_keys
+        self._known: Any = None
+        self._follows = Follows(self)
+        self._shared = SharedWrites(self)
+        self._renewals = Renewals(self)
+        self._granted: dict[str, int] = {}  # the last lease of each agent
+        self.asked: dict[str, int] = {}
+
+    def metrics(self) -> Iterator[Sample]:
+        """Requests of agents."""
+        for kind, count in self.asked.items():
+            yield Sample("argosy_desk_requests", count, (kind,))
+
+    def on_start(self) -> None:
+        """Know who the agents are."""
+        self._known = self.mirror(AGENTS)
+        self.every(UNUSED_S / 4, self._follows.end_unused)
+
+    @handles(ReplicaUp)
+    def _on_replica_up(self, message: ReplicaUp) -> None:
+        super()._on_replica_up(message)
+        self._follows.end_all()
+
+    @handles(FromAgent)
+    async def _from_agent(self, envelope: FromAgent) -> Any:
+        agent, message = envelope.agent, envelope.message
+        kind = type(message).__name__
+        serve = _SERVES.get(type(message))
+        if serve is None:
+            raise NotAllowed(f"agents may not ask for {kind}")
+        self.asked[kind] = self.asked.get(kind, 0) + 1
+        key = AGENTS + agent.encode()
+        if key not in self._known.items:  # it may have joined a moment ago
+            _, found = await self.ask(self.raft_ref, Range(key, linearizable=True), 6.0)
+            if not found:
+                raise UnknownAgent(f"machine {agent} is no agent of this cluster")
+        return await serve(self, agent, message)
+
+    async def _propose(self, agent: str, message: AgentPropose) -> dict[str, Any]:
+        rights.check_command(agent, self._name_of(agent), message.command)
+        if message.command[0] == "lease_grant":
+            message.command[2] = max(message.command[2], self._lease_ms())
+        timeout = min(max(message.timeout_ms, 100), 30_000) / 1000
+        granted = self._granted.get(agent, 0)
+        if can_share(agent, message.command):
+            shared = await self._shared.commit(agent, message.command, granted)
+            if shared is not None:
+                return shared
+        rule = partial(rights.permitted, agent=agent, command=message.command, granted=granted)
+        command = await self._judge(rule)
+        if command[0] == "txn" and sum(map(len, command[2:4])) < sum(map(len, message.command[2:4])):
+            # Steps were left out, which the agent is not told: this replica may lack the placement that allows them.
+            command = await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
+        result = await self.change(command, timeout)
+        if command[0] == "lease_grant":
+            self._granted[agent] = command[1]
+        return {key: value for key, value in result.items() if key not in _PREVIOUS}
+
+    def _lease_ms(self) -> int:
+        """How long a lease lasts at least: the more agents there are, the less often each renews its own."""
+        return min(len(self._known.items) * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST)
+
+    def _name_of(self, agent: str) -> str:
+        item = self._known.items.get(AGENTS + agent.encode())
+        return _name_in(item.value) if item is not None else ""
+
+    async def _judge(self, rule: Callable[[Store], Any]) -> Any:
+        """What a rule says of the store; an up-to-date store decides if this replica's leads to a refusal."""
+        try:
+            return await self.ask(self.raft_ref, Query(rule), 6.0)
+        except (NotAllowed, StoreError):
+            return await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
+
+    async def _range(self, agent: str, message: AgentRange) -> list[Any]:
+        rights.check_range(agent, message.key, message.end)
+        secret = rights.secret_named(message.key)
+
+        def read(store: Store) -> list[Any]:
+            if secret and not rights.uses_secret(store, agent, secret):
+                raise NotAllowed(f"no unit on machine {agent} uses the secret {secret}")
+            revision = message.revision or store.revision
+            items: list[Any] = []
+            size = 0
+            for key, item in store.range(message.key, message.end, message.revision, ANSWER_KEYS_MAX + 1):
+                size += len(key) + len(item.value)
+                if items and (size > ANSWER_BYTES_MAX or len(items) == ANSWER_KEYS_MAX):
+                    return [revision, items, True]
+                items.append(packed(agent, key, item))
+            return [revision, items, False]
+
+        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), 6.0)
+        if secret and items:  # an agent has no keys: it gets the value
+            key, item = unpacked(items[0])
+            assert item is not None
+            values = await self.ask(self._secret_keys, Decrypt({secret: item.value}), 8.0)
+            items = [packed(agent, key, replace(item, value=values[secret]))]
+        return [revision, items, more]
+
+    async def _keep_alive(self, agent: str, message: KeepAlive) -> Any:
+        if len(message.leases) == 1 and type(lease := message.leases[0]) is int:
+            milliseconds = await self._renewals.renew(agent, lease, self._granted.get(agent, 0))
+            if milliseconds is not None:
+                return {str(lease): milliseconds}
+        return await self._of_leases(agent, message.leases, message)
+
+    async def _time_to_live(self, agent: str, message: TimeToLive) -> Any:
+        return await self._of_leases(agent, [message.lease], message)
+
+    async def _of_leases(self, agent: str, leases: list[int], message: KeepAlive | TimeToLive) -> Any:
+        """Pass on a request about leases that are the agent's own, or have ended."""
+        granted = self._granted.get(agent, 0)
+
+        def check(store: Store) -> None:
+            if any(i in store.leases and not rights.has_lease(store, agent, i, granted) for i in leases):
+                raise NotAllowed(f"machine {agent} may ask about its own lease only")
+
+        await self._judge(check)
+        return await self.ask(self.raft_ref, message, 3.0)
+
+    async def _status(self, _: str, message: AgentStatus) -> ReplicaStatus:
+        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
+        return status
+
+    def _follow(self, agent: str, message: AgentFollow) -> Promise:
+        rights.check_range(agent, message.key, message.end)
+        if rights.secret_named(message.key):
+            raise NotAllowed("an agent may read secrets, but follows none")
+        return self._follows.ask(agent, message)
+
+
+_SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
+    AgentPropose: AgentServer._propose,
+    AgentRange: AgentServer._range,
+    AgentFollow: AgentServer._follow,
+    AgentStatus: AgentServer._status,
+    KeepAlive: AgentServer._keep_alive,
+    TimeToLive: AgentServer._time_to_live,
+}

@@ -1,0 +1,193 @@
+"""The company of actors that makes one host: the same function boots it everywhere.
+
+Production hands in the real ports, the simulator its own; nothing in here knows which.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from brain import snapshot
+from brain.raft import Config, Message
+from brain.store import Store
+from fleet.records import REMOVED
+from kernel.actor import Ref
+from kernel.dispatch import Dispatcher
+from kernel.supervision import RestartLimit
+from kernel.system import System
+from transport.router import Router
+
+from .agent.agent import Agent, Voters
+from .agent.control import AgentControl
+from .agent.server import AgentServer
+from .leader.etcd_keys import EtcdKeys
+from .leader.rollouts import Rollouts
+from .leader.scheduler import Scheduler
+from .leader.timers import Timers
+from .leader.volume_operations import VolumeOperations
+from .leader.voter_manager import VoterManager
+from .lock_manager import LockManager
+from .machine import Identity, Machine
+from .operator.call import Authority
+from .operator.control import Control
+from .operator.table import COMMANDS
+from .ports import Ports
+from .raft_peer import RaftPeer
+from .replica.etcd_voter import EtcdVoter
+from .replica.messages import SnapshotChunk, StillMember
+from .replica.state import PeerSettings, Replica
+from .secret_keys import SecretKeys
+from .update.updater import Updater
+from .volume_worker import WORKER, VolumeWorker
+
+#: Supervision of a host's own actors: a chaos test may kill one now and then, a bug loops.
+LIMIT = RestartLimit(restarts=10, within=10.0, backoff=0.05)
+
+
+@dataclass(frozen=True, slots=True)
+class Environment:
+    """What the actors of a host run on."""
+
+    cluster: str
+    ports: Ports
+    dispatcher: Dispatcher
+    pool: Dispatcher  # for actors that may block
+    authority: Authority | None  # None without TLS
+    on_fatal: Callable[[BaseException], None]
+    #: where the log is kept in an external store
+    store_prefix: str = "/argosy"
+
+
+@dataclass(slots=True)
+class HostActors:
+    """One host's actors; those of the fleet are missing where only the store runs."""
+
+    system: System
+    router: Router
+    raft: Ref
+    control: Ref
+    secret_keys: Ref | None = None
+    machine: Ref | None = None
+    scheduler: Ref | None = None
+    timers: Ref | None = None
+    rollouts: Ref | None = None
+    desk: Ref | None = None
+    electorate: Ref | None = None
+    lock_manager: Ref | None = None
+    updater: Ref | None = None
+
+
+def founding_snapshot(members: dict[str, tuple[str, str, str]], voters: frozenset[str]) -> tuple[str, bytes]:
+    """(file name, content) from which the first peers of a cluster start.
+
+    ``members``: (name, transport address, client URL) by id.
+    """
+    config = Config(voters, frozenset(members) - voters, info=tuple(sorted(members.items())))
+    return snapshot.file_name(0), snapshot.dump(snapshot.Meta(0, 0, config), Store())
+
+
+def boot_agent(environment: Environment, identity: Identity, seeds: dict[str, str]) -> HostActors:
+    """Start the actors of a machine without a vote; ``seeds``: transport addresses of voters, by id."""
+    company = _start(environment, identity.id, identity.name, identity.version, AgentControl, Agent, seeds)
+    company.router.may_say = partial(_may_speak_to_agent, company.raft)
+    _start_machine(company, environment.ports, identity)
+    return company
+
+
+def boot_replica(
+    environment: Environment, machine: str, name: str, version: str, settings: PeerSettings | None = None
+) -> HostActors:
+    """Start a voter's replica of the store alone, with the commands of operators."""
+    company = _start(environment, machine, name, version, Control, RaftPeer, settings)
+    company.router.may_say = partial(_may_speak, company.raft, machine)
+    if environment.ports.etcd is not None:
+        prefix = f"{environment.store_prefix}/{environment.cluster}"
+        ports, raft = environment.ports, company.raft
+        company.system.spawn(EtcdVoter, machine, prefix, ports.etcd, raft, company.router, name="etcd", limit=LIMIT)
+        company.system.spawn(EtcdKeys, prefix, ports.etcd, ports, raft, name="etcd-keys", limit=LIMIT)
+    return company
+
+
+def boot(environment: Environment, identity: Identity, settings: PeerSettings | None = None) -> HostActors:
+    """Start every actor of a voter."""
+    company = boot_replica(environment, identity.id, identity.name, identity.version, settings)
+    system, raft, router, ports = company.system, company.raft, company.router, environment.ports
+    assert ports.keyring is not None, "a voter keeps the keys of the secrets"
+    company.secret_keys = system.spawn(
+        SecretKeys, identity.id, ports.rng, ports.keyring, raft, router, name="secret-keys", limit=LIMIT
+    )
+    company.desk = system.spawn(AgentServer, raft, company.secret_keys, name="desk", limit=LIMIT)
+    _start_machine(company, ports, identity)
+    company.scheduler = system.spawn(Scheduler, ports, raft, name="scheduler", limit=LIMIT)
+    company.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
+    company.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
+    company.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
+    system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
+    return company
+
+
+def _start(
+    environment: Environment,
+    machine: str,
+    name: str,
+    version: str,
+    control_class: type[Control],
+    raft_class: type[Agent] | type[RaftPeer],
+    *raft_arguments: Any,
+) -> HostActors:
+    """Start what every host has: access to the store, and the commands of operators."""
+    ports, dispatchers = environment.ports, {"loop": environment.dispatcher, "pool": environment.pool}
+    system = System(name, dispatchers, environment.on_fatal)
+    router = Router(system, ports.net, environment.dispatcher, machine)
+    raft = system.spawn(raft_class, machine, ports, router, *raft_arguments, name="raft", limit=LIMIT)
+    control = system.spawn(
+        control_class,
+        machine,
+        environment.cluster,
+        ports,
+        raft,
+        router,
+        environment.authority,
+        version,
+        COMMANDS,
+        name="control",
+        limit=LIMIT,
+    )
+    return HostActors(system, router, raft, control)
+
+
+def _start_machine(company: HostActors, ports: Ports, identity: Identity) -> None:
+    """Start the actors that run units and install updates, on a machine with a vote or without."""
+    system, raft = company.system, company.raft
+    company.machine = system.spawn(Machine, identity, ports, raft, company.secret_keys, name="machine", limit=LIMIT)
+    company.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
+    company.updater = system.spawn(Updater, identity, ports, raft, company.router, name="updater", limit=LIMIT)
+    if ports.volumes is not None:
+        system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, company.router, name=WORKER, limit=LIMIT)
+
+
+#: Messages that are accepted from a machine which this one does not know as a member.
+_FROM_OUTSIDERS = (Message, SnapshotChunk, StillMember)
+
+
+def _may_speak_to_agent(raft: Any, machine: str, path: str, message: Any) -> bool:
+    """Whether a machine still is a member, as far as a voter has told this agent."""
+    known: Voters = raft.view
+    return known.status is None or machine in known.status.voters or machine in known.status.learners
+
+
+def _may_speak(raft: Any, here: str, machine: str, path: str, message: Any) -> bool:
+    """Whether a voter accepts a message: a machine that was removed still has its certificate.
+
+    Raft's own messages are accepted from anybody else: a peer that was away does not know its new members yet (4.2.3).
+    """
+    replica: Replica = raft.view
+    if REMOVED + machine.encode() in replica.store.live:
+        return path == "raft" and isinstance(message, StillMember)
+    if path == "raft" and isinstance(message, _FROM_OUTSIDERS):
+        return True
+    members = replica.raft.config.everyone
+    return machine in members or here not in members

@@ -1,0 +1,29 @@
+"""The ports that the actors of a host are given."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fleet.workloads import Containers, Processes
+from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
+
+
+@dataclass(frozen=True, slots=True)
+class Ports:
+    """All ports of one host."""
+
+    clock: Clock
+    rng: Rng
+    disk: Disk
+    net: Net
+    processes: Processes
+    #: None on a machine without an engine
+    containers: Containers | None = None
+    #: None on a machine that is updated by other means
+    slots: Slots | None = None
+    #: the keys of the cluster's secrets; None on a machine without a vote, and where only the store runs
+    keyring: PrivateFile | None = None
+    #: None where only the store runs
+    volumes: Volumes | None = None
+    #: where the cluster's log and vote are kept; None if the hosts keep and vote themselves
+    etcd: Etcd | None = None

@@ -1,0 +1,1 @@
+"""The command line of ``argosy``: one module for each group of commands."""

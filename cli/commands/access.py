@@ -1,0 +1,127 @@
+"""Commands about who may operate the fleet: roles of people and programs, and the log of what they did."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+import click
+
+from fleet.records import Role
+from fleet.unitfile import syntax
+from transport.context import Context
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..output.terminal import visible_line
+from ..session import FAILED, USAGE, Session, die, print_json
+from .options import answers, as_json_option, lists, pass_session
+
+#: Seconds between looks for new entries of the audit log.
+LOOK_S = 0.5
+_COLUMNS: show.Columns = [
+    ("NAME", "name"),
+    ("ROLE", "role"),
+    ("UNITS", "units"),
+    ("BY", lambda row: ", ".join(kind for kind in ("certificate", "token") if row[kind])),
+    ("UNTIL", lambda row: show.day(row["ends"])),
+    ("STATE", "state"),
+]
+
+
+@click.group()
+def access() -> None:
+    """Let others operate the fleet, and see what they did."""
+
+
+@access.command("grant")
+@click.argument("name")
+@click.option("--role", type=click.Choice([role.value for role in Role]), default="reader", show_default=True)
+@click.option("--units", multiple=True, help="An operator's units, as a pattern of names like 'api@*'; repeatable.")
+@click.option("--ttl", default="365d", show_default=True, help="How long the access lasts.")
+@click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="The context file; default: NAME.toml.")
+@click.option("--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead.")
+@answers
+@pass_session
+def access_grant(
+    session: Session, name: str, role: str, units: tuple[str, ...], ttl: str, out: Path | None, wants_token: bool
+) -> Answer:
+    """Let a person or program operate the fleet in a role.
+
+    Writes a context file to hand over.  A second grant changes the role, or extends the time.
+    """
+    try:
+        ttl_s = int(syntax.duration(ttl))
+    except (ValueError, OverflowError) as error:
+        die(f"--ttl {ttl}: {error}", USAGE)
+    asked: dict[str, Any] = {"name": name, "role": role, "units": list(units), "ttl_s": ttl_s}
+    if wants_token:
+        answer = session.ask("access.grant", **asked)
+        return Answer(answer, answer["token"])
+    from transport import ca, tls
+
+    file = out or Path(f"{name}.toml")
+    if file.exists():
+        die(f"--out {file}: exists already; remove it, or name another file", USAGE)
+    request, key = ca.make_request()
+    answer = session.ask("access.grant", request=request, **asked)
+    try:
+        identity = tls.Identity(answer["authorities"], answer["certificate"], key)
+        Context(file, tuple(answer["endpoints"]), identity).save()
+    except OSError as error:
+        die(f"--out {file}: {error.strerror}; 'argosy access revoke {name}' takes the access back", FAILED)
+    return Answer(
+        {"name": name, "role": role, "file": str(file), "ends": answer["ends"]},
+        f"{file}: give it to {name}, for 'argosy --context {file.name}'; it is as secret as a password",
+    )
+
+
+@access.command("revoke")
+@click.argument("name")
+@pass_session
+def access_revoke(session: Session, name: str) -> None:
+    """End somebody's access at once, on all hosts."""
+    session.ask("access.revoke", name=name)
+    click.echo(f"{name}: access revoked")
+
+
+@access.command("list")
+@lists
+@pass_session
+def access_list(session: Session) -> Answer:
+    """List who has access, in which role, and until when."""
+    rows = session.ask("access.list")
+    return Answer(rows, Table(rows, _COLUMNS))
+
+
+@access.command("log")
+@click.option("--follow", "-f", "--watch", "-w", "following", is_flag=True, help="Print new entries until Ctrl-C.")
+@click.option("--lines", "-n", default=50, show_default=True, help="How many of the last entries.")
+@click.option("--no-refused", is_flag=True, help="Leave out the commands that a role refused.")
+@as_json_option
+@pass_session
+def access_log(session: Session, following: bool, lines: int, as_json: bool, no_refused: bool = False) -> None:
+    """List the commands that changed something or were refused, oldest first.
+
+    Each line says when, who, from where, what, and the result.  With --follow and --json, one object a line.
+    """
+    answer = session.ask("access.log", lines=lines, refused=not no_refused)
+    if as_json and not following:
+        print_json(answer["rows"])
+        return
+    while True:
+        for row in answer["rows"]:
+            click.echo(json.dumps(row) if as_json else _line(row))
+        if not following:
+            return
+        sys.stdout.flush()
+        time.sleep(LOOK_S)
+        answer = session.ask("access.log", since=answer["revision"], refused=not no_refused)
+
+
+def _line(row: dict[str, Any]) -> str:
+    who = f"{row['who']} ({row['proof']}, {row['address']})"
+    return visible_line(f"{show.stamp(row['time'])} {who} {row['verb']} {row['about']}: {row['result']}")

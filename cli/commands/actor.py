@@ -1,0 +1,68 @@
+"""Commands about actors, for whoever works on Argosy itself."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import click
+
+from ..output.show import Answer, Table
+from ..session import USAGE, Session, die, print_json
+from .options import lists, pass_session
+
+_COLUMNS = [
+    ("PATH", "path"),
+    ("CLASS", "class"),
+    ("MAILBOX", "mailbox"),
+    ("HANDLED", "handled"),
+    ("RESTARTS", "restarts"),
+    ("STATE", "state"),
+]
+
+
+@click.group()
+def actor() -> None:
+    """Look inside hosts: list, ask and crash their actors."""
+
+
+@actor.command("list")
+@lists
+@pass_session
+def actor_list(session: Session) -> Answer:
+    """List the actors of all hosts, with their mailboxes and restarts."""
+    rows = session.ask("actor.list")
+    return Answer(rows, Table(rows, _COLUMNS))
+
+
+def _message(text: str) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        die(f"the message is not JSON: {error}", USAGE)
+
+
+@actor.command("tell")
+@click.argument("path")
+@click.argument("message")
+@pass_session
+def actor_tell(session: Session, path: str, message: str) -> None:
+    """Send {"type": NAME, ...} to an actor."""
+    session.ask("actor.tell", path=path, message=_message(message))
+
+
+@actor.command("ask")
+@click.argument("path")
+@click.argument("message")
+@pass_session
+def actor_ask(session: Session, path: str, message: str) -> None:
+    """Send {"type": NAME, ...} to an actor and print its answer."""
+    print_json(session.ask("actor.ask", path=path, message=_message(message)))
+
+
+@actor.command("kill")
+@click.argument("path")
+@pass_session
+def actor_kill(session: Session, path: str) -> None:
+    """Crash an actor; its supervisor restarts it."""
+    session.ask("actor.kill", path=path)

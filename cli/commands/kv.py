@@ -1,0 +1,156 @@
+"""Commands about keys of the store."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from pathlib import Path
+
+import click
+
+from ..output.show import Answer, Table
+from ..session import FAILED, UNREACHABLE, USAGE, Session, die
+from .options import answers, as_json_option, lists, pass_session
+
+prefix_option = click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
+revision_option = click.option("--revision", default=0, help="Start with the changes of this revision; default: now.")
+_COLUMNS = [("KEY", "key"), ("VALUE", "value"), ("REVISION", "mod_revision")]
+
+
+@click.group()
+def kv() -> None:
+    """Read, write and watch keys of the store."""
+
+
+@kv.command("get")
+@click.argument("key")
+@click.option("--local", "stale", is_flag=True, help="From this host's copy, which may be out of date.")
+@answers
+@pass_session
+def kv_get(session: Session, key: str, stale: bool) -> Answer:
+    """Print the value of a key; exit with 1 if there is none."""
+    if session.is_http:
+        value = _http_get(session, key)
+        return Answer({"key": key, "value": value}, value)
+    item = session.ask("kv.get", key=key, local=stale)
+    if item is None:
+        die(f"no key {key}", FAILED)
+    return Answer(item, item["value"])
+
+
+def _http_get(session: Session, key: str) -> str:
+    from ..kv.keys import HttpKeys, SourceError
+
+    try:
+        values = HttpKeys(session.endpoint).read(key)[1]
+    except SourceError as error:
+        die(f"{session.endpoint}: {error}", UNREACHABLE)
+    if key not in values:
+        die(f"no key {key}", FAILED)
+    return values[key]
+
+
+@kv.command("put")
+@click.argument("key")
+@click.argument("value")
+@click.option("--ttl", type=click.FloatRange(0.1, 1e9), help="Seconds after which the key is deleted.")
+@answers
+@pass_session
+def kv_put(session: Session, key: str, value: str, ttl: float | None) -> Answer:
+    """Write a key."""
+    return Answer(session.ask("kv.put", key=key, value=value, ttl=ttl))
+
+
+@kv.command("del")
+@click.argument("key")
+@prefix_option
+@answers
+@pass_session
+def kv_del(session: Session, key: str, prefix: bool) -> Answer:
+    """Delete keys, and print how many there were.
+
+    Exits with 1 if there was none.
+    """
+    answer = session.ask("kv.del", key=key, prefix=prefix)
+    return Answer(answer, str(answer["deleted"]), status=0 if answer["deleted"] else FAILED)
+
+
+@kv.command("ls")
+@click.argument("prefix", default="/")
+@lists
+@pass_session
+def kv_ls(session: Session, prefix: str) -> Answer:
+    """List keys that start with PREFIX, and their values."""
+    items = session.ask("kv.ls", key=prefix)["items"]
+    return Answer(items, Table(items, _COLUMNS))
+
+
+@kv.command("watch")
+@click.argument("key")
+@prefix_option
+@revision_option
+@click.option("--count", default=0, help="End after so many changes.")
+@as_json_option
+@pass_session
+def kv_watch(session: Session, key: str, prefix: bool, revision: int, count: int, as_json: bool) -> None:
+    """Print changes of keys as they happen."""
+    seen = 0
+    while True:
+        answer = session.ask("kv.watch", 30.0, key=key, prefix=prefix, revision=revision, wait=20.0)
+        revision = answer["revision"] + 1
+        for event in answer["events"]:
+            if as_json:
+                click.echo(json.dumps(event, default=str))
+            else:
+                click.echo(f"{event['type'].upper()} {event['key']} {event['value'] or ''}".rstrip())
+            seen += 1
+            if count and seen >= count:
+                return
+        sys.stdout.flush()
+
+
+@kv.command("watch-exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
+@prefix_option
+@revision_option
+@click.option("--count", default=0, help="End after so many changes.")
+@click.argument("key")
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+@pass_session
+def kv_watch_exec(
+    session: Session, prefix: bool, revision: int, count: int, key: str, command: tuple[str, ...]
+) -> None:
+    """Run a command for each change of a key: KEY -- COMMAND.
+
+    Changes come in their order, in the variables ETCD_WATCH_EVENT_TYPE (PUT, DELETE), ETCD_WATCH_KEY,
+    ETCD_WATCH_VALUE and ETCD_WATCH_REVISION.  It works inside units, too.
+    """
+    from ..kv import watch_exec
+
+    words = list(command[1:] if command[:1] == ("--",) else command)
+    if not words:
+        die("name a command after --", USAGE)
+    raise SystemExit(watch_exec.run(session, key, prefix, revision, count, words))
+
+
+@kv.command("render")
+@click.argument("template", type=click.Path(exists=True, dir_okay=False))
+@click.argument("out", type=click.Path(dir_okay=False))
+@click.option("--check", default="", help="A command that must accept the new file; {} stands for its name.")
+@click.option("--exec", "execute", default="", help="A command to run after the file has changed.")
+@click.option("--once", is_flag=True, help="Write the file and end.")
+@click.option("--splay", default=0.0, help="Seconds to wait for more changes before the file is written.")
+@pass_session
+def kv_render(session: Session, template: str, out: str, check: str, execute: str, once: bool, splay: float) -> None:
+    """Keep a file up to date with keys, from a Jinja2 template.
+
+    The template asks with ls(prefix), get(key) and names(prefix).
+    """
+    from ..kv.render import render
+
+    for text in (check, execute):
+        try:
+            shlex.split(text)
+        except ValueError as error:
+            die(f"{text!r} is not a command line: {error}", USAGE)
+    raise SystemExit(render(session, Path(template), Path(out), check, execute, once, splay))

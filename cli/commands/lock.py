@@ -1,0 +1,157 @@
+"""Commands about the reboot lock."""
+
+from __future__ import annotations
+
+import socket
+import time
+from typing import Any
+
+import click
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, TIMED_OUT, Session, die
+from .options import answers, group_option, lists, pass_session
+
+#: Seconds between two looks at a lock that is waited for.
+LOOK_S = 0.2
+machine_argument = click.argument("machine", default="")
+_QUEUE_COLUMNS: show.Columns = [
+    ("GROUP", "group"),
+    ("POSITION", "position"),
+    ("MACHINE", "machine"),
+    ("WAITS", lambda row: show.age(row.get("since_s"))),
+    ("REASON", "reason"),
+]
+_HISTORY_COLUMNS: show.Columns = [
+    ("TIME", lambda row: show.stamp(row["time"])),
+    ("GROUP", "group"),
+    ("EVENT", "event"),
+    ("MACHINE", "machine"),
+    ("DETAIL", "detail"),
+    ("BY", "by"),
+]
+
+
+@click.group()
+def lock() -> None:
+    """Let machines reboot one after another."""
+
+
+@lock.command("status")
+@group_option
+@lists
+@pass_session
+def lock_status(session: Session, group: str) -> Answer:
+    """Show which machines hold the lock, and which wait."""
+    rows = session.ask("lock.status", group=group)
+    warnings = ["no leader: this is what the host that was asked knew last"] if rows[0].get("stale") else []
+    return Answer(rows, *(line for row in rows for line in _group_lines(row)), warnings=warnings)
+
+
+def _group_lines(row: dict[str, Any]) -> list[str]:
+    lines = [f"{row['group']}: {row['available']} of {row['max']} available"]
+    for holder in row["holders"]:
+        late = "  OVERDUE" if holder["overdue"] else ""
+        lines.append(
+            f"  held by {holder['machine']} for {show.age(holder['since_s'])} "
+            f"(token {holder['token']}) {holder['reason']}{late}"
+        )
+    return lines + [f"  {position}. in the queue: {name}" for position, name in enumerate(row["queue"], 1)]
+
+
+@lock.command("acquire")
+@machine_argument
+@group_option
+@click.option("--reason", default="", help="Shown to others while the lock is held.")
+@click.option("--wait", default=0.0, help="Seconds to wait in the queue.")
+@answers
+@pass_session
+def lock_acquire(session: Session, machine: str, group: str, reason: str, wait: float) -> Answer:
+    """Take the lock for a machine, by default this one.
+
+    Exits with 1 if it is not free.
+    """
+    who = machine or socket.gethostname()
+    answer = session.ask("lock.acquire", wait + 10, group=group, machine=who, reason=reason, wait=wait)
+    if answer["granted"]:
+        return Answer(answer, f"granted, token {answer['token']}")
+    held = ", ".join(answer.get("holders", []))
+    why = answer.get("quorum") or (f"held by {held}" if held else "other machines wait for it")
+    refusal = f"{why}; --wait SECONDS waits for it, 'argosy lock status' shows who holds it"
+    return Answer(answer, status=FAILED, error=refusal)
+
+
+@lock.command("wait")
+@machine_argument
+@group_option
+@click.option("--wait", default=60.0, show_default=True, help="Seconds to wait at most.")
+@pass_session
+def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
+    """Wait until the lock is free, or MACHINE does not hold it.
+
+    Exits with 4 if the time is over before.
+    """
+    until = time.monotonic() + wait
+    while True:
+        (row,) = session.ask("lock.status", group=group or "default")
+        is_held = machine in {holder["machine"] for holder in row["holders"]} if machine else row["available"] <= 0
+        if not is_held and not row["stale"]:
+            return
+        if time.monotonic() >= until:
+            state = f"{machine} still holds the lock" if machine else "every slot is still held"
+            die(f"group {row['group']}: {state}", TIMED_OUT)
+        time.sleep(min(LOOK_S, max(0.0, until - time.monotonic())))
+
+
+@lock.command("release")
+@machine_argument
+@group_option
+@click.option("--token", default=0, help="The token that `lock acquire` printed.")
+@click.option("--force", is_flag=True, help="Without the token.")
+@answers
+@pass_session
+def lock_release(session: Session, machine: str, group: str, token: int, force: bool) -> Answer:
+    """Release the lock of a machine, by default this one."""
+    who = machine or socket.gethostname()
+    answer = session.ask("lock.release", group=group, machine=who, token=token, force=force)
+    return Answer(answer, "released" if answer["released"] else "was not held")
+
+
+@lock.command("set-max")
+@click.argument("count", type=int)
+@group_option
+@answers
+@pass_session
+def lock_set_max(session: Session, count: int, group: str) -> Answer:
+    """Set how many machines may hold the lock at once; 0 for none."""
+    answer = session.ask("lock.set-max", group=group, max=count)
+    return Answer(answer, f"Old-Max: {answer['old_max']}\nMax: {answer['max']}")
+
+
+@lock.command("queue")
+@group_option
+@lists
+@pass_session
+def lock_queue(session: Session, group: str) -> Answer:
+    """List the machines that wait, in their order."""
+    rows = [
+        {"group": row["group"], "position": position, **entry}
+        for row in session.ask("lock.status", group=group)
+        for position, entry in enumerate(row["waiting"], 1)
+    ]
+    return Answer(rows, Table(rows, _QUEUE_COLUMNS))
+
+
+@lock.command("history")
+@group_option
+@lists
+@pass_session
+def lock_history(session: Session, group: str) -> Answer:
+    """List the last fifty grants, releases and changes of a group."""
+    rows = [
+        {"group": row["group"], "time": entry["at_ms"] / 1000, **{k: v for k, v in entry.items() if k != "at_ms"}}
+        for row in session.ask("lock.status", group=group)
+        for entry in row["history"]
+    ]
+    return Answer(rows, Table(rows, _HISTORY_COLUMNS))

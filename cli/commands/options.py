@@ -1,0 +1,50 @@
+"""Options that many commands share, and what prints their answers."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from ..session import Session, default_dir, follow
+
+if TYPE_CHECKING:
+    from ..output.show import Answer
+
+as_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON for programs.")
+directory = click.option(
+    "--dir", "folder", default=default_dir, show_default=".argosy", help="Where the local cluster keeps its state."
+)
+group_option = click.option("--group", default="", help="A lock group; 'default' if not given.")
+no_block_option = click.option("--no-block", is_flag=True, help="Do not wait until it is done.")
+pass_session = click.make_pass_decorator(Session)
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def watched(listing: F) -> F:
+    """``--watch`` for a listing: it is shown again and again until Ctrl-C."""
+
+    @click.option("--watch", "-w", "again", is_flag=True, help="Show it again and again until Ctrl-C.")
+    @functools.wraps(listing)
+    def run(*args: Any, again: bool, **kwargs: Any) -> None:
+        follow(lambda: listing(*args, **kwargs), again)
+
+    return run  # type: ignore[return-value]
+
+
+def answers(command: Callable[..., Answer]) -> Callable[..., None]:
+    """``--json`` for a command that returns an :class:`~cli.output.show.Answer`, which is printed."""
+
+    @as_json_option
+    @functools.wraps(command)
+    def run(*args: Any, as_json: bool, **kwargs: Any) -> None:
+        command(*args, **kwargs).print(as_json)
+
+    return run
+
+
+def lists(command: Callable[..., Answer]) -> Callable[..., None]:
+    """The same for a listing, with ``--watch``."""
+    return watched(answers(command))

@@ -1,0 +1,358 @@
+"""Commands about releases: they are built and signed here, published to machines, and rolled out by those."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from fleet.unitfile import syntax
+from fleet.updates import release
+from fleet.updates.release import ReleaseError
+from runners.slots import artefact
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, Session, die
+from .options import answers, lists, pass_session
+
+#: Pieces that are sent with one message.
+PIECES = 16
+channel_option = click.option("--channel", default="stable", show_default=True)
+_RELEASE_COLUMNS: show.Columns = [
+    ("VERSION", "version"),
+    ("SEQUENCE", "sequence"),
+    ("FLOOR", "floor"),
+    ("SIZE", lambda row: show.size(row["bytes"])),
+    ("IMAGE", show.short("manifest")),
+    ("UNTIL", lambda row: show.day(row["expires"])),
+    ("ROLLOUT", "rollout"),
+]
+_MACHINE_COLUMNS: show.Columns = [
+    ("MACHINE", "machine"),
+    ("VERSION", "version"),
+    ("SLOT", "slot"),
+    ("STATE", "state"),
+    ("FAILED", "failed"),
+    ("WAITS FOR", "reason"),
+]
+
+
+@click.group("release")
+def release_group() -> None:
+    """Build, sign, publish and roll out system images."""
+
+
+@contextmanager
+def _file_checked(path: str) -> Iterator[None]:
+    """Exit if a file cannot be read or written, or is no release."""
+    try:
+        yield
+    except OSError as error:
+        die(f"{path}: {error.strerror}", USAGE)
+    except ReleaseError as error:
+        die(f"{error.code}: {error}", USAGE)
+
+
+def _private(path: str) -> bytes:
+    try:
+        key = bytes.fromhex(Path(path).read_text().strip())
+    except (OSError, ValueError) as error:
+        die(f"--key {path}: {getattr(error, 'strerror', '') or 'not a key of `release keygen`'}", USAGE)
+    if len(key) != 32:
+        die(f"--key {path}: not a key of `release keygen`", USAGE)
+    return key
+
+
+@release_group.command("keygen")
+@click.argument("file", type=click.Path(dir_okay=False))
+@answers
+def keygen(file: str) -> Answer:
+    """Make a key to sign releases.
+
+    FILE gets the private key: keep it off the machines.  The public one is printed.
+    """
+    private, public = artefact.make_key()
+    with _file_checked(file):
+        handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    with os.fdopen(handle, "w") as out:
+        out.write(private.hex() + "\n")
+    return Answer(
+        {"key": public, "id": release.key_id(public)},
+        public,
+        hint=f"Next: argosy release trust --public {public} --key {file}",
+    )
+
+
+@release_group.command("trust")
+@click.option("--public", "keys", multiple=True, help="A public key to trust from now on; repeatable.")
+@click.option(
+    "--threshold",
+    default=1,
+    show_default=True,
+    type=click.IntRange(1, release.SIGNATURES_MAX),
+    help="Signatures that a release needs.",
+)
+@click.option(
+    "--key",
+    "signers",
+    multiple=True,
+    type=click.Path(dir_okay=False),
+    help="A private key to sign the change with; repeatable.",
+)
+@answers
+@pass_session
+def trust(session: Session, keys: tuple[str, ...], threshold: int, signers: tuple[str, ...]) -> Answer:
+    """Show whose signatures machines accept, or change it.
+
+    The first keys sign themselves.  Later changes need the signatures of the old keys, too.
+    """
+    known = session.ask("release.trust")
+    if keys:
+        version = known["version"] + 1 if known else 1
+        envelope = release.unsigned(release.Trust(version, threshold, keys))
+        for signer in signers:
+            envelope = release.sign(envelope, _private(signer))
+        known = session.ask("release.trust", envelope=msgspec.to_builtins(envelope))
+    if known is None:
+        return Answer(None, error="no key is trusted yet: no machine accepts a release", status=FAILED)
+    return Answer(
+        known,
+        f"version {known['version']}: {known['threshold']} of these must sign",
+        *(f"  {key}  ({release.key_id(key)})" for key in known["keys"]),
+    )
+
+
+@release_group.command("build")
+@click.argument("tree", type=click.Path(exists=True))
+@click.argument("out", type=click.Path(dir_okay=False))
+@click.option("--version", required=True)
+@click.option("--sequence", required=True, type=click.IntRange(1), help="A number that grows with every release.")
+@click.option(
+    "--floor", default=0, show_default=True, help="The lowest sequence from which it can be installed in one step."
+)
+@click.option("--product", default="argosy", show_default=True)
+@click.option("--valid", default="90d", show_default=True, help="How long machines accept it.")
+@answers
+def build(tree: str, out: str, version: str, sequence: int, floor: int, product: str, valid: str) -> Answer:
+    """Make a release OUT of a directory TREE, or of a file that is a file system."""
+    now = int(time.time())
+    try:
+        expires = now + int(syntax.duration(valid))
+        made = artefact.build(Path(tree), Path(out), product, version, sequence, floor, now, expires)
+    except (OSError, ValueError, OverflowError) as error:
+        die(f"{tree}: {error}", USAGE)
+    return Answer(
+        {**msgspec.to_builtins(made), "file": out},
+        f"{out}: version {version}, sequence {sequence}, {show.size(made.size)}, image {made.manifest[:12]}",
+        hint=f"Next: argosy release sign {out} --key FILE",
+    )
+
+
+@release_group.command("sign")
+@click.argument("file", type=click.Path(exists=True, dir_okay=False))
+@click.option("--key", required=True, type=click.Path(dir_okay=False), help="A private key of `release keygen`.")
+@answers
+def sign(file: str, key: str) -> Answer:
+    """Add a signature to a release."""
+    with _file_checked(file):
+        signers = sorted(artefact.sign(Path(file), _private(key)).signatures)
+    return Answer({"file": file, "signatures": signers}, f"{file}: signed by {', '.join(signers)}")
+
+
+@release_group.command("publish")
+@click.argument("file", type=click.Path(exists=True, dir_okay=False))
+@channel_option
+@answers
+@pass_session
+def publish(session: Session, file: str, channel: str) -> Answer:
+    """Upload a release, and offer it in a channel.  Machines install it once it is rolled out."""
+    with _file_checked(file):
+        made = artefact.Artefact(Path(file))
+        sent = _send_missing(session, made)
+    row = session.ask("release.publish", channel=channel, envelope=msgspec.to_builtins(made.envelope))
+    return Answer(
+        {**row, "sent_bytes": sent},
+        f"version {row['version']} is offered in channel {row['channel']}; {show.size(sent)} were sent",
+        hint=f"Next: argosy release rollout {row['version']}",
+    )
+
+
+def _send_missing(session: Session, made: artefact.Artefact) -> int:
+    """Upload the pieces that a machine lacks; returns their bytes."""
+    image = made.statement.manifest
+    missing = set(session.ask("release.missing", manifest=image))
+    if missing == {image}:
+        session.ask("release.put", pieces={image: made.manifest})
+        missing = set(session.ask("release.missing", manifest=image))
+    sizes = artefact.chunk_sizes(made.entries)
+    total = sum(sizes[name] for name in missing)
+    with show.progress(f"version {made.statement.version}", total) as advance:
+        batch: dict[str, bytes] = {}
+        for name, data in made.chunks():
+            if name not in missing:
+                continue
+            batch[name] = data
+            missing.discard(name)
+            if len(batch) == PIECES or not missing:
+                session.ask("release.put", pieces=batch)
+                advance(sum(map(len, batch.values())))
+                batch = {}
+    return total
+
+
+@release_group.command("list")
+@channel_option
+@lists
+@pass_session
+def list_(session: Session, channel: str) -> Answer:
+    """List the releases of a channel, the newest first."""
+    rows = session.ask("release.list", channel=channel)
+    return Answer(rows, Table(rows, _RELEASE_COLUMNS))
+
+
+@release_group.command("rollout")
+@click.argument("version")
+@channel_option
+@click.option("--canaries", type=click.IntRange(0, 1000), help="Machines that go first (1).")
+@click.option("--waves", help="Shares of the machines in per cent, growing to 100 (10,50,100).")
+@click.option("--soak", help="How long a wave must have run before the next begins (60s).")
+@click.option("--failures", type=click.IntRange(1), help="Halt at so many failures (2).")
+@click.option(
+    "--failure-percent",
+    type=click.IntRange(1, 100),
+    help="Halt when a larger share fails, from the fifth machine on (10).",
+)
+@answers
+@pass_session
+def rollout(
+    session: Session,
+    version: str,
+    channel: str,
+    canaries: int | None,
+    waves: str | None,
+    soak: str | None,
+    failures: int | None,
+    failure_percent: int | None,
+) -> Answer:
+    """Install a published VERSION on the machines of a channel, wave after wave, one reboot at a time."""
+    try:
+        plan = {
+            "canaries": canaries,
+            "failures_max": failures,
+            "failure_percent": failure_percent,
+            "waves": [int(part.strip().rstrip("%")) for part in waves.split(",")] if waves else None,
+            "soak": syntax.duration(soak) if soak else None,
+        }
+    except ValueError as error:
+        die(f"--waves or --soak: {error}", USAGE)
+    answer = session.ask("release.rollout", channel=channel, version=version, plan=plan)
+    return Answer(
+        answer,
+        f"version {version} is being rolled out in channel {channel}",
+        hint="Next: argosy release status --watch",
+    )
+
+
+@release_group.command("status")
+@channel_option
+@lists
+@pass_session
+def status(session: Session, channel: str) -> Answer:
+    """Show the rollout of a channel, and for each machine its version and what it waits for."""
+    answer = session.ask("release.status", channel=channel)
+    rolled = answer["rollout"]
+    if rolled is None:
+        text = f"channel {channel}: nothing is being rolled out"
+    else:
+        state = "halted" if answer.get("halted") else rolled["state"]
+        text = f"channel {channel}: version {rolled['version']}, {state}: {answer.get('verdict') or rolled['reason']}"
+    return Answer(answer, text, Table(answer["machines"], _MACHINE_COLUMNS))
+
+
+def _state_command(name: str) -> Callable[..., None]:
+    @channel_option
+    @click.option("--reason", default="", help="Shown in the status of every machine.")
+    @answers
+    @pass_session
+    def command(session: Session, channel: str, reason: str) -> Answer:
+        answer = session.ask(f"release.{name}", channel=channel, reason=reason)
+        return Answer(answer, f"channel {channel}: version {answer['version']}: {answer['state']}")
+
+    return command
+
+
+for _name, _help in (
+    ("pause", "Let no other machine begin; those that have begun continue."),
+    ("resume", "Continue a rollout that was paused or halted."),
+    ("halt", "Stop a rollout: machines that have not rebooted yet release their lock."),
+):
+    release_group.command(_name, help=_help)(_state_command(_name))
+
+
+@release_group.command("policy")
+@click.option(
+    "--window",
+    "windows",
+    multiple=True,
+    help="'CALENDAR for TIME', like 'Mon..Fri 22:00 Europe/Berlin for 4h'; repeatable. '' for none.",
+)
+@click.option(
+    "--block-unit",
+    "block_units",
+    multiple=True,
+    help="No unit with such a name may run on the machine; repeatable. '' for none.",
+)
+@click.option(
+    "--block-command",
+    "block_commands",
+    multiple=True,
+    help="A command that must succeed on the machine; repeatable. '' for none.",
+)
+@click.option(
+    "--block-query",
+    "block_queries",
+    multiple=True,
+    help="'URL EXPRESSION': a Prometheus server must return nothing; repeatable. '' for none.",
+)
+@click.option("--block-users/--no-block-users", default=None, help="Whether nobody may be logged in on the machine.")
+@click.option("--drain-limit", help="How long units may take to leave.")
+@click.option("--trial-limit", help="How long a new version may take to become healthy.")
+@click.option("--commit-after", help="How long it must be healthy to be kept.")
+@click.option("--rate", help="Bytes a second that a machine downloads, like 10M; 0 is no limit.")
+@answers
+@pass_session
+def policy(session: Session, /, **given: Any) -> Answer:
+    """Show or change when machines may reboot, and how long the steps of an update may take.
+
+    Rules that are not given stay.
+    """
+    changes: dict[str, Any] = {"block_users": given["block_users"]}
+    try:
+        for name in ("windows", "block_units", "block_commands", "block_queries"):
+            if given[name]:
+                changes[name] = [text for text in given[name] if text]
+        for name in ("drain_limit", "trial_limit", "commit_after"):
+            if given[name]:
+                changes[name] = syntax.duration(given[name])
+        if given["rate"]:
+            changes["rate"] = syntax.size(given["rate"])
+    except ValueError as error:
+        die(str(error), USAGE)
+    known = session.ask("release.policy", policy={name: value for name, value in changes.items() if value is not None})
+    return Answer(known, *(f"{name.replace('_', '-')}: {show.cell(value)}" for name, value in known.items()))
+
+
+@release_group.command("forget")
+@click.argument("machine")
+@click.option("--image", default="", help="The image to try again; all that did not work if not given.")
+@pass_session
+def forget(session: Session, machine: str, image: str) -> None:
+    """Let a machine install again what did not work on it."""
+    session.ask("release.forget", machine=machine, manifest=image)

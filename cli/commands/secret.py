@@ -1,0 +1,178 @@
+"""Commands about secrets, and about the registries that images come from."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import click
+
+from fleet.unitfile import secrets
+from kernel.host_port import host_of, is_loopback
+
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, Session, die, warn
+from .options import answers, lists, pass_session
+
+#: Seconds that encrypting all secrets anew may take.
+ROTATION_S = 130.0
+
+
+@click.group()
+def secret() -> None:
+    """Give units passwords and keys.
+
+    A unit names them with Secret= in [X-Argosy] or [Container].  They are never shown again.
+    """
+
+
+@secret.command("set")
+@click.argument("name")
+@click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="Instead of standard input.")
+@pass_session
+def secret_set(session: Session, name: str, file: Path | None) -> None:
+    """Store a secret from standard input or a file.
+
+    It is stored byte for byte.  Units get it at their next start.
+    """
+    value = file.read_bytes() if file is not None else sys.stdin.buffer.read()
+    session.ask("secret.set", name=name, value=value)
+
+
+@secret.command("list")
+@lists
+@pass_session
+def secret_list(session: Session) -> Answer:
+    """List the names of secrets."""
+    return _names(session, "secret")
+
+
+def _names(session: Session, kind: str) -> Answer:
+    rows = [row for row in session.ask("secret.list") if row["kind"] == kind]
+    return Answer(rows, Table(rows, [(kind.upper(), "name")]))
+
+
+@secret.command("delete")
+@click.argument("name")
+@pass_session
+def secret_delete(session: Session, name: str) -> None:
+    """Delete a secret; units that run keep what they were given."""
+    session.ask("secret.delete", name=name)
+    click.echo(f"secret {name}: deleted")
+
+
+@secret.command("rotate")
+@answers
+@pass_session
+def secret_rotate(session: Session) -> Answer:
+    """Encrypt all secrets with a new key.
+
+    Save a new recovery key afterwards.
+    """
+    answer = session.ask("secret.rotate", max(session.timeout, ROTATION_S))
+    done = f"key {answer['key']}: {answer['secrets']} secrets encrypted; now save 'argosy secret recovery-key'"
+    if not answer["unreadable"]:
+        return Answer(answer, done)
+    lost = f"the keys of these secrets are lost; set them anew: {', '.join(answer['unreadable'])}"
+    return Answer(answer, done, error=lost, status=FAILED)
+
+
+@secret.command("recovery-key")
+@pass_session
+def secret_recovery_key(session: Session) -> None:
+    """Print the key that reads the secrets of a snapshot.
+
+    `cluster snapshot restore --recovery-key` takes it.  Keep it apart from snapshots.
+    """
+    click.echo(session.ask("secret.recovery-key"), nl=False)
+
+
+@secret.command("recover")
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@pass_session
+def secret_recover(session: Session, file: Path) -> None:
+    """Let a cluster read its secrets again with a recovery key."""
+    session.ask("secret.recover", keys=file.read_text(errors="replace"))
+
+
+@click.group()
+def registry() -> None:
+    """Log in to registries of container images."""
+
+
+@registry.command("login")
+@click.argument("host")
+@click.option("--username", "-u", required=True)
+@click.option(
+    "--password-stdin", is_flag=True, help="Read the password, or a key of several lines, from standard input."
+)
+@click.option("--no-check", is_flag=True, help="Store the login without asking the registry.")
+@pass_session
+def registry_login(session: Session, host: str, username: str, password_stdin: bool, no_check: bool = False) -> None:
+    """Check a login with the registry, and store it for all machines.
+
+    HOST is the registry; images without one come from docker.io.  A login that the registry rejects is not
+    stored; if the registry cannot be reached from here, the login is stored with a warning.
+    """
+    from ..units.registry_login import LoginRejected, LoginUnchecked, check_login
+
+    try:
+        secrets.login_of(host)
+    except ValueError as error:
+        die(str(error), USAGE)
+    password, outcome = _password(password_stdin), "stored"
+    try:
+        if not no_check:
+            if is_loopback(host_of(host)) and not _is_local(session):
+                raise LoginUnchecked("it is a loopback address of the cluster's machines, not of this one")
+            check_login(host, username, password)
+            outcome = "checked and stored"
+    except LoginRejected as error:
+        die(
+            f"{host} rejects the login of {username} ({error}); nothing was stored. --no-check stores it anyway", FAILED
+        )
+    except LoginUnchecked as error:
+        warn(f"warning: the login was not checked with {host}: {error}")
+    session.ask("secret.set", registry=host, username=username, password=password)
+    click.echo(f"{host}: login {outcome}")
+
+
+def _is_local(session: Session) -> bool:
+    """Whether all endpoints of the session are on this machine."""
+    session.client()  # finds the endpoints, and does not connect
+    return all(endpoint.startswith("unix://") or is_loopback(host_of(endpoint)) for endpoint in session.endpoints)
+
+
+def _password(from_stdin: bool) -> str:
+    """All of standard input without the line breaks at its end, or what is typed at a prompt."""
+    if not from_stdin:
+        if not sys.stdin.isatty():
+            die("give the password with --password-stdin", USAGE)
+        return str(click.prompt("Password", hide_input=True))
+    data = sys.stdin.buffer.read(secrets.SECRET_BYTES_MAX + 1)
+    if len(data) > secrets.SECRET_BYTES_MAX:
+        die(f"--password-stdin: secret_bytes_max: a password has at most {secrets.SECRET_BYTES_MAX} bytes", USAGE)
+    try:
+        password = data.decode().rstrip("\r\n")
+    except UnicodeDecodeError:
+        die("--password-stdin: the password is not text in UTF-8", USAGE)
+    if not password:
+        die("--password-stdin: standard input is empty", USAGE)
+    return password
+
+
+@registry.command("list")
+@lists
+@pass_session
+def registry_list(session: Session) -> Answer:
+    """List the registries with a login."""
+    return _names(session, "registry")
+
+
+@registry.command("logout")
+@click.argument("host")
+@pass_session
+def registry_logout(session: Session, host: str) -> None:
+    """Delete a login."""
+    session.ask("secret.delete", registry=host)
+    click.echo(f"{host}: login deleted")

@@ -1,0 +1,271 @@
+"""Commands about units."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import click
+
+from fleet.unitfile import names
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, Session, die, print_json
+from ..units.arguments import as_name, resolve
+from .logs import unit_logs
+from .options import answers, as_json_option, lists, no_block_option, pass_session
+
+_FILE_COLUMNS: show.Columns = [
+    ("UNIT", "unit"),
+    ("HASH", show.short("hash")),
+    ("DESIRED", "desired"),
+    ("MACHINES", "machines"),
+]
+_PROCESS_COLUMNS: show.Columns = [
+    ("MACHINE", "machine"),
+    ("PID", "pid"),
+    ("MEMORY", lambda row: show.size(row["memory_bytes"])),
+    ("CPU", lambda row: f"{row['cpu_s']:.1f}s"),
+    ("PROCESS", lambda row: ("  " * (row["depth"] - 1) + "└ " if row["depth"] else "") + row["command"]),
+]
+_HISTORY_COLUMNS: show.Columns = [
+    ("TIME", lambda row: show.stamp(row["time"])),
+    ("MACHINE", "machine"),
+    ("EVENT", "event"),
+    ("DETAIL", "detail"),
+]
+
+
+@click.group()
+def unit() -> None:
+    """Run services, containers, jobs and timers."""
+
+
+# -- files ------------------------------------------------------------------------------------------
+
+
+@unit.command("submit")
+@click.argument("files", nargs=-1, required=True, type=click.Path())
+@click.option("--replace", is_flag=True, help="Also replace the files of units that exist.")
+@answers
+@pass_session
+def unit_submit(session: Session, files: tuple[str, ...], replace: bool) -> Answer:
+    """Check unit files and store them, without starting them."""
+    answer = session.ask("unit.submit", files=[read_file(f) for f in files], replace=replace)
+    lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
+    return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
+
+
+@unit.command("verify")
+@click.argument("files", nargs=-1, required=True, type=click.Path())
+@as_json_option
+def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
+    """Check unit files without a cluster.
+
+    Lists every error, and every line that has no effect.  Exits with 2 when a file would be refused.
+    """
+    from rich.markup import escape
+
+    from fleet.unitfile import dropins, parser, syntax
+    from runners.processes.supervisor import missing
+
+    from ..output.screen import console
+
+    found = []
+    for path in files:
+        file = read_file(path)
+        parts = [(part["path"], part["content"]) for part in file["dropins"]]
+        try:
+            whole, origins = dropins.merge(path, file["content"], parts)
+            problems, notes = parser.verify(file["name"], whole, path, origins, has_systemd=not missing())
+        except syntax.UnitFileError as error:
+            problems, notes = error.problems, []
+        listed = [asdict(problem) for problem in problems]
+        found.append({"file": path, "accepted": not problems, "problems": listed, "notes": notes})
+        if not as_json:
+            lines = [f"[bold red]error[/] {escape(str(problem))}" for problem in problems]
+            lines += [f"[yellow]note[/]  {escape(note)}" for note in notes]
+            for line in lines if problems else [*lines, f"[green]ok[/]    {escape(path)}"]:
+                console.print(line, soft_wrap=True)
+    if as_json:
+        print_json(found)
+    if any(not row["accepted"] for row in found):
+        raise SystemExit(USAGE)
+
+
+def read_file(path: str) -> dict[str, Any]:
+    """A unit file, and its drop-ins in ``PATH.d``, as hosts take them."""
+    parts = sorted(Path(f"{path}.d").glob("*.conf"))
+    return {
+        "name": Path(path).name,
+        "content": _text(path),
+        "path": path,
+        "dropins": [{"path": str(part), "content": _text(str(part))} for part in parts],
+    }
+
+
+def _text(path: str) -> str:
+    try:
+        return Path(path).read_text()
+    except (OSError, UnicodeDecodeError) as error:
+        reason = getattr(error, "strerror", None) or "not text in UTF-8"
+        die(f"{path}: {reason}", USAGE)
+
+
+@unit.command("files")
+@lists
+@pass_session
+def unit_files(session: Session) -> Answer:
+    """List the unit files that are stored."""
+    rows = session.ask("unit.files")
+    return Answer(rows, Table(rows, _FILE_COLUMNS))
+
+
+@unit.command("cat")
+@click.argument("name", callback=as_name)
+@pass_session
+def unit_cat(session: Session, name: str) -> None:
+    """Print a unit's file, byte for byte."""
+    click.echo(session.ask("unit.cat", unit=name), nl=False)
+
+
+# -- starting and stopping ----------------------------------------------------------------------------
+
+
+def _unit_verb(name: str, help_: str) -> None:
+    @unit.command(name, help=help_)
+    @click.argument("units", nargs=-1, required=True)
+    @no_block_option
+    @answers
+    @pass_session
+    def verb(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+        named = resolve(units)
+        for file in (one.file for one in named if one.file):  # fleetctl starts files, too
+            session.ask("unit.submit", files=[read_file(file)], replace=False)
+        known = [one.name for one in named]
+        answer = session.ask(
+            f"unit.{name}", session.timeout + 5, units=known, no_block=no_block, within=session.timeout
+        )
+        return Answer(answer, Table(answer, show.UNIT_COLUMNS))
+
+
+for _name, _help in (
+    ("start", "Run units, and wait until they are healthy.\n\nUNITS are names, ranges like 'api@{1..6}', or files."),
+    ("stop", "Stop units.  They keep their machines."),
+    ("load", "Choose machines for units without starting them."),
+    ("unload", "Stop units and take them off their machines."),
+    ("restart", "Stop units and start them on the same machines."),
+):
+    _unit_verb(_name, _help)
+
+
+@unit.command("destroy")
+@click.argument("units", nargs=-1, required=True)
+@no_block_option
+@answers
+@pass_session
+def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+    """Stop units and delete their files from the cluster.
+
+    UNITS are names, ranges like 'api@{1..6}', or the paths of existing unit files.
+    """
+    known = [one.name for one in resolve(units)]
+    answer = session.ask(
+        "unit.destroy", session.timeout + 5, units=known, no_block=no_block, within=session.timeout, report=True
+    )
+    if answer is True:  # hosts before 0.3.0 do not report
+        answer = {"destroyed": [names.parse(name).full for text in known for name in names.expand(text)], "stopped": []}
+    return Answer(
+        True,
+        *(f"{name}: destroyed" for name in answer["destroyed"]),
+        *(f"{name}: stopped, because it depends on a destroyed unit" for name in answer["stopped"]),
+    )
+
+
+@unit.command("reload")
+@click.argument("units", nargs=-1, required=True)
+@answers
+@pass_session
+def unit_reload(session: Session, units: tuple[str, ...]) -> Answer:
+    """Let units read their configuration again (ExecReload=)."""
+    rows = session.ask("unit.reload", units=[one.name for one in resolve(units)])
+    return Answer(rows, *[f"{row['unit']} on {row['machine']}: reloading" for row in rows])
+
+
+@unit.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
+@click.option("--machine", default="", help="The machine, if the unit runs on several.")
+@click.option("--tty/--no-tty", "-t/-T", "with_terminal", default=None, help="With a terminal; default: as here.")
+@click.argument("name", callback=as_name)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+@pass_session
+def unit_exec(session: Session, machine: str, with_terminal: bool | None, name: str, command: tuple[str, ...]) -> None:
+    """Run a command inside a unit, or a shell.
+
+    It has the unit's user, directory, limits and environment.  Exits with the status of the command.
+    """
+    from ..units import exec as inside
+
+    if with_terminal is None:
+        with_terminal = sys.stdin.isatty() and sys.stdout.isatty()
+    words = list(command[1:] if command[:1] == ("--",) else command) or ["/bin/sh"]
+    raise SystemExit(inside.run(session, name, machine, words, with_terminal))
+
+
+# -- looking ------------------------------------------------------------------------------------------
+
+
+@unit.command("list")
+@lists
+@pass_session
+def unit_list(session: Session) -> Answer:
+    """List units, their states and their machines."""
+    rows = session.ask("unit.list")
+    hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
+    return Answer(rows, Table(rows, show.UNIT_COLUMNS), warnings=show.outdated(rows), hint=hint)
+
+
+@unit.command("status")
+@click.argument("name", callback=as_name)
+@answers
+@pass_session
+def unit_status(session: Session, name: str) -> Answer:
+    """Show a unit's state, processes, history and last log lines.
+
+    Exits with 1 if it does not run.
+    """
+    status = session.ask("unit.status", unit=name)
+    parts: list[str | Table] = [Table(status["rows"], show.UNIT_COLUMNS), f"why: {status['why']['reason']}"]
+    if status.get("processes"):  # hosts of version 0.1.0 do not list them
+        parts.append(Table(status["processes"], _PROCESS_COLUMNS))
+    if status.get("history"):
+        parts.append(Table(status["history"][-5:], _HISTORY_COLUMNS))
+    parts += [f"{show.stamp(moment)} {text}" for moment, text, _ in status["log"]]
+    is_active = any(row["active"] == "active" for row in status["rows"])
+    return Answer(status["rows"], *parts, status=0 if is_active else FAILED)
+
+
+@unit.command("why")
+@click.argument("name", callback=as_name)
+@answers
+@pass_session
+def unit_why(session: Session, name: str) -> Answer:
+    """Explain why a unit is on its machine, or on none."""
+    answer = session.ask("unit.why", unit=name)
+    machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
+    return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines)
+
+
+@unit.command("history")
+@click.argument("name", callback=as_name)
+@lists
+@pass_session
+def unit_history(session: Session, name: str) -> Answer:
+    """List a unit's last runs, how they ended, and its moves."""
+    rows = session.ask("unit.history", unit=name)
+    return Answer(rows, Table(rows, _HISTORY_COLUMNS))
+
+
+unit.add_command(unit_logs)

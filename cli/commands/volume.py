@@ -1,0 +1,238 @@
+"""Commands about volumes: the data of units, which belongs to a machine."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import click
+import msgspec
+
+from fleet.volumes import backups
+from kernel.errors import outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..output import volume_progress
+from ..output.show import Answer, Columns, Table
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, Session, die
+from .options import answers, lists, no_block_option, pass_session
+
+if TYPE_CHECKING:
+    from actors.operator.commands.volume_operations import OperationRow
+
+#: Seconds in which a machine opens a repository.
+REPOSITORY_S = 190.0
+_COLUMNS = [
+    ("VOLUME", "volume"),
+    ("MACHINE", "machine"),
+    ("STATE", "state"),
+    ("MOVING TO", "moving_to"),
+    ("UNITS", "units"),
+]
+_source_option = click.option(
+    "--from", "source", default="", help="The machine that has it, if several have a volume of that name."
+)
+
+
+@click.group()
+def volume() -> None:
+    """Find, move and back up the data of units."""
+
+
+@volume.command("list")
+@lists
+@pass_session
+def volume_list(session: Session) -> Answer:
+    """List volumes, their machines, and the units that use them."""
+    rows = session.ask("volume.list")
+    operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
+    return Answer(rows, Table(rows, _COLUMNS + operations))
+
+
+@volume.command("show")
+@click.argument("name")
+@answers
+@pass_session
+def volume_show(session: Session, name: str) -> Answer:
+    """Show where a volume is, and why its units are where they are."""
+    rows = [row for row in session.ask("volume.list") if row["volume"] == name]
+    if not rows:
+        die(f"no machine has a volume {name}; 'argosy volume list' shows them all", FAILED)
+    for row in rows:
+        row["why"] = {unit: session.ask("unit.why", unit=unit)["reason"] for unit in row["units"]}
+    reasons = [f"{unit}: {reason}" for row in rows for unit, reason in row["why"].items()]
+    operations = [row["operation"] for row in rows if row.get("operation")]
+    return Answer(rows, Table(rows, _COLUMNS[:-1]), *operations, *reasons)
+
+
+@volume.command("forget")
+@click.argument("name")
+@click.argument("machine", required=False)
+@answers
+@pass_session
+def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
+    """Give up the data of a volume on a machine.
+
+    Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
+    To start them with the data of a backup instead, use `argosy volume restore --machine`.
+    """
+    answer = session.ask("volume.forget", volume=name, machine=machine)
+    return Answer(answer, f"{name} on {answer['machine']} is forgotten")
+
+
+@volume.command("move")
+@click.argument("name")
+@click.argument("machine")
+@_source_option
+@no_block_option
+@answers
+@pass_session
+def volume_move(session: Session, name: str, machine: str, source: str, no_block: bool) -> Answer:
+    """Move a volume to MACHINE, with the units that use it and their other volumes.
+
+    The units are stopped while the data is copied.  The cluster completes the move without this command; if it
+    fails, the units start again where they were.
+    """
+    row = volume_progress.read(session.ask("volume.start-move", volume=name, machine=machine, source=source))
+    if no_block:
+        return _begun(row)
+    cancels = row.canceled  # it is a move to the machine that has the volume
+    row = volume_progress.follow(session, row)
+    moved = [f"{one} is on {row.machine}" for one in dict.fromkeys((name, *row.volumes))]
+    return _ended(row, moved, is_failure_wanted=cancels)
+
+
+@volume.command("cancel")
+@click.argument("name")
+@answers
+@pass_session
+def volume_cancel(session: Session, name: str) -> Answer:
+    """End a move or a restore; the units run on with the old data."""
+    row = volume_progress.follow(session, volume_progress.read(session.ask("volume.cancel", volume=name)))
+    return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
+
+
+@volume.command("backup")
+@click.argument("name")
+@click.argument("repository")
+@click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
+@click.option("--keep", type=click.IntRange(1, 10_000), default=backups.KEEP, show_default=True, help="Backups kept.")
+@pass_session
+def volume_backup(session: Session, name: str, repository: str, every: str, keep: int) -> None:
+    """Back a volume up with restic.
+
+    REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
+    encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
+    """
+    try:
+        backup = backups.Backup(name, session.ask("volume.path", volume=name), repository)
+    except ValueError as error:
+        die(backups.without_password(str(error)), USAGE)
+    _initialize(session, name, repository)
+    files = {f"{backup.name}.service": backup.unit(keep)}
+    if every:
+        files[f"{backup.name}.timer"] = backup.timer(every)
+    session.ask(
+        "unit.submit", files=[{"name": n, "content": text, "path": n} for n, text in files.items()], replace=True
+    )
+    if every:  # first, because the backup may outlast this command
+        session.ask("unit.start", units=[f"{backup.name}.timer"])
+    session.ask("unit.restart", units=[backup.name], within=session.timeout - 1)
+    click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
+
+
+@volume.command("backups")
+@click.argument("name")
+@click.argument("repository", required=False)
+@click.option("--machine", help="The machine that opens the repository; by default the one with the volume.")
+@lists
+@pass_session
+def volume_backups(session: Session, name: str, repository: str | None, machine: str | None) -> Answer:
+    """List the backups of a volume, the newest last.
+
+    REPOSITORY is by default the one of the last `argosy volume backup`.
+    """
+    rows = session.ask("volume.backups", REPOSITORY_S, volume=name, repository=repository, machine=machine)
+    rows = [
+        {
+            "snapshot": row["id"][:8],
+            "complete": row["is_complete"],
+            **{key: row[key] for key in ("id", "volume", "time")},
+        }
+        for row in rows
+    ]
+    columns: Columns = [
+        ("SNAPSHOT", "snapshot"),
+        ("VOLUME", "volume"),
+        ("TIME", lambda row: _utc(row["time"])),
+        ("COMPLETE", "complete"),
+    ]
+    return Answer(rows, Table(rows, columns))
+
+
+@volume.command("restore")
+@click.argument("name")
+@click.argument("repository", required=False)
+@click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows.")
+@click.option("--machine", help="Restore it there and move its units there, as when its own machine is lost.")
+@_source_option
+@click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
+@no_block_option
+@answers
+@pass_session
+def volume_restore(
+    session: Session,
+    name: str,
+    repository: str | None,
+    snapshot: str,
+    machine: str | None,
+    source: str,
+    overwrite: bool,
+    no_block: bool,
+) -> Answer:
+    """Replace the data of a volume with a backup.
+
+    The units that use it are stopped once the whole backup has arrived, and start with it.  The cluster completes the
+    restore without this command; if it fails, they run on with the old data.  REPOSITORY is by default the one of
+    the last `argosy volume backup`.
+    """
+    given = {"repository": repository, "snapshot": snapshot, "machine": machine, "source": source}
+    row = volume_progress.read(session.ask("volume.restore", None, volume=name, overwrite=overwrite, **given))
+    if no_block:
+        return _begun(row)
+    return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
+
+
+def _initialize(session: Session, name: str, repository: str) -> None:
+    """Check a repository, and create it; with a host of version 0.2.0, the first backup does both."""
+    try:
+        session.try_ask("volume.init-repository", REPOSITORY_S, volume=name, repository=repository)
+    except RemoteError as error:
+        if not str(error).startswith("no command is called"):
+            die(str(error), outcome_of(error).exit)
+    except (ClientTimeout, UnreachableError) as error:
+        die(f"the repository could not be checked: {error}", UNREACHABLE)
+
+
+def _begun(row: OperationRow) -> Answer:
+    said = f"{row.volume}: {row.summary}" if row.id else f"{row.volume} is on {row.machine}"
+    return Answer(msgspec.to_builtins(row), said, hint="'argosy volume list' shows how far it is")
+
+
+def _ended(row: OperationRow, lines: list[str], is_failure_wanted: bool = False) -> Answer:
+    """What became of an operation and of its units."""
+    data = msgspec.to_builtins(row)
+    down = "; ".join(row.failing or row.starting)
+    if row.phase == "failed" and not is_failure_wanted:
+        units = f"; not running: {down}" if down else ""
+        error = f"{row.volume}: {row.summary}; the data is unchanged{units}"
+        return Answer(data, warnings=row.notes, error=error, status=FAILED)
+    if down:
+        status = FAILED if row.failing else TIMED_OUT
+        return Answer(data, *lines, warnings=row.notes, error=f"not running: {down}", status=status)
+    return Answer(data, *lines, warnings=row.notes)
+
+
+def _utc(moment: float) -> str:
+    return datetime.fromtimestamp(moment, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

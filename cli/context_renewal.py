@@ -1,0 +1,78 @@
+"""Keeps a context file up to date after a command: renews its certificate, and lists the current voters."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from dataclasses import replace
+
+from actors.operator.command import Command
+from transport import tls
+from transport.client import Client, ClientTimeout, UnreachableError
+from transport.context import Context
+from transport.errors import RemoteError
+
+#: Seconds between two looks at a certificate; the time of the context file says when the last one was.
+LOOK_S = 86_400.0
+#: Seconds that a voter has to sign, and to say who votes.
+SIGN_S, VOTERS_S = 5.0, 1.0
+#: Days before the end from which on it is said that a certificate cannot be renewed.
+WARN_DAYS = 60
+
+
+def refresh(client: Client, context: Context) -> None:
+    """Update a context file from the cluster; a failure does not fail the command."""
+    context = _renew(client, context)
+    endpoints = _voters(client, context.endpoints)
+    if endpoints != context.endpoints:
+        try:
+            replace(context, endpoints=endpoints).save()
+        except OSError:
+            pass  # a copy that cannot be written works as long as one of its endpoints does
+
+
+def _voters(client: Client, known: tuple[str, ...]) -> tuple[str, ...]:
+    """The addresses of all voters, those that were known first.
+
+    If none of the known ones belongs to a voter, the cluster is reached through a proxy or another network, and
+    they stay.
+    """
+    try:
+        status = client.ask(Command("raft.status", {}), VOTERS_S)
+    except (RemoteError, ClientTimeout, UnreachableError):
+        return known
+    voters = [status["info"][voter][1] for voter in status["voters"] if voter in status["info"]]
+    if not status["leader"] or not set(known) & set(voters):
+        return known
+    return tuple(dict.fromkeys([*(address for address in known if address in voters), *sorted(voters)]))
+
+
+def _renew(client: Client, context: Context) -> Context:
+    """Renew the certificate after a third of its time."""
+    identity = context.identity
+    if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < LOOK_S:
+        return context
+    from transport import ca
+
+    now = ca.utc_now()
+    known = ca.validity(identity.certificate)
+    try:
+        if not known.is_due(now):
+            os.utime(context.path)
+            return context
+        request, _ = ca.make_request(identity.key)
+        question = Command("certificate.renew", {"certificate": identity.certificate, "request": request})
+        answer = client.ask(question, SIGN_S)
+        authorities = ca.merge(identity.authority, answer["authorities"], now)
+        renewed = replace(context, identity=tls.Identity(authorities, answer["certificate"], identity.key))
+        renewed.save()
+        return renewed
+    except (OSError, RemoteError, ClientTimeout, UnreachableError, tls.IdentityError) as error:
+        days = (known.end - now).days
+        if days < WARN_DAYS:
+            print(
+                f"argosy: the certificate in {context.path} ends in {days} days, and could not be renewed: {error}",
+                file=sys.stderr,
+            )
+        return context

@@ -1,0 +1,1 @@
+"""Clients that follow keys of the store: ``kv render`` and ``kv watch-exec``."""

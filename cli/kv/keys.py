@@ -1,0 +1,147 @@
+"""Keys of the store, for `kv render` and `kv watch-exec`: through a unit's HTTP API, or an administrator's link."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+from dataclasses import dataclass
+from typing import Any, Protocol
+from urllib.parse import quote, urlsplit
+
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..session import Session
+
+#: Seconds that one question for changes waits for some, and that any other answer may take.
+POLL_S, ANSWER_S = 20.0, 10.0
+#: Seconds until a question is repeated that failed.
+RETRY_S = 0.3
+#: etcd's error for a revision whose history is gone.
+_CLEARED = 401
+
+
+class SourceError(Exception):
+    """The store did not answer; it is asked again, unless that cannot help (``is_final``)."""
+
+    def __init__(self, text: str, is_final: bool = False) -> None:
+        super().__init__(text)
+        self.is_final = is_final
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A key was written, or deleted (``value`` is None)."""
+
+    key: str
+    value: str | None
+    revision: int
+
+
+class Keys(Protocol):
+    """The two questions; both raise :class:`SourceError`."""
+
+    def read(self, prefix: str) -> tuple[int, dict[str, str]]:
+        """(revision, values by key) below a prefix."""
+
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
+        """(last revision looked at, changes) from a revision on; waits :data:`POLL_S` for one."""
+
+
+def keys_of(session: Session) -> Keys:
+    """The keys of the cluster that a session is for."""
+    return HttpKeys(session.endpoint) if session.is_http else TransportKeys(session)
+
+
+class HttpKeys:
+    """Through etcd's v2 API, with the token of the unit that this runs in."""
+
+    def __init__(self, endpoint: str) -> None:
+        parts = urlsplit(endpoint)
+        self._address = (parts.hostname or "127.0.0.1", parts.port or 4001)
+        token = os.environ.get("ARGOSY_TOKEN")
+        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+
+    def _get(self, key: str, query: str, timeout: float) -> tuple[int, dict[str, Any], int]:
+        """(status, body, revision); raises ``TimeoutError``."""
+        connection = http.client.HTTPConnection(*self._address, timeout=timeout)
+        try:
+            connection.request("GET", f"/v2/keys{quote(key.rstrip('/'))}?{query}", headers=self._headers)
+            reply = connection.getresponse()
+            body = reply.read()
+            return reply.status, json.loads(body) if body else {}, int(reply.headers.get("X-Etcd-Index", 0))
+        except TimeoutError:
+            raise
+        except (OSError, http.client.HTTPException, ValueError) as error:
+            raise SourceError(str(error) or type(error).__name__) from None
+        finally:
+            connection.close()
+
+    def read(self, prefix: str) -> tuple[int, dict[str, str]]:
+        """See :class:`Keys`."""
+        try:
+            status, body, index = self._get(prefix, "recursive=true", ANSWER_S)
+        except TimeoutError:
+            raise SourceError(f"no answer within {ANSWER_S:g} s") from None
+        if status == 404:
+            return int(body.get("index", index)), {}
+        if status != 200:
+            raise _refusal(status, body)
+        out: dict[str, str] = {}
+        _flatten(body["node"], out)
+        return index, out
+
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
+        """See :class:`Keys`."""
+        query = f"wait=true&recursive={str(prefix).lower()}&waitIndex={revision}"
+        try:
+            status, body, index = self._get(key, query, POLL_S)
+        except TimeoutError:
+            return revision - 1, []
+        if status == 400 and body.get("errorCode") == _CLEARED:
+            raise SourceError(f"changes from {revision} on are kept no more; the store is at {index}", is_final=True)
+        if status != 200:
+            raise _refusal(status, body)
+        node = body["node"]
+        is_deleted = body["action"] in ("delete", "expire", "compareAndDelete")
+        change = Change(node["key"], None if is_deleted else node.get("value", ""), node["modifiedIndex"])
+        return change.revision, [change]
+
+
+def _refusal(status: int, body: dict[str, Any]) -> SourceError:
+    return SourceError(f"HTTP {status}: {body.get('cause') or body.get('message', '')}")
+
+
+def _flatten(node: dict[str, Any], out: dict[str, str]) -> None:
+    if not node.get("dir"):
+        out[node["key"]] = node["value"]
+    for child in node.get("nodes", ()):
+        _flatten(child, out)
+
+
+class TransportKeys:
+    """Through a host's transport, as an administrator."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    def _ask(self, verb: str, timeout: float, **args: Any) -> Any:
+        try:
+            return self._session.try_ask(verb, timeout, **args)
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            raise SourceError(str(error), getattr(error, "code", "") == "compacted") from None
+
+    def read(self, prefix: str) -> tuple[int, dict[str, str]]:
+        """See :class:`Keys`."""
+        answer = self._ask("kv.ls", ANSWER_S, key=prefix)
+        return answer["revision"], {item["key"]: item["value"] for item in answer["items"]}
+
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
+        """See :class:`Keys`."""
+        answer = self._ask("kv.watch", POLL_S + 5, key=key, prefix=prefix, revision=revision, wait=POLL_S)
+        changes = [
+            Change(event["key"], None if event["type"] == "delete" else event["value"] or "", event["mod_revision"])
+            for event in answer["events"]
+        ]
+        return max(answer["revision"], revision - 1), changes

@@ -1,0 +1,1 @@
+"""What commands print: tables, colours and progress in a terminal, plain text in a pipe."""

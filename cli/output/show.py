@@ -1,0 +1,211 @@
+"""How answers look: tables with colour in a terminal, plain columns when piped, JSON for programs."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+import click
+
+from ..session import print_json, warn
+from .terminal import visible_line
+
+#: Problems of machines that a command prints in full.
+PROBLEMS_SHOWN = 10
+#: Titles of a table, and for each the key of its value in a row, or a function of the row.
+Columns: TypeAlias = Sequence[tuple[str, str | Callable[[Any], Any]]]
+
+
+# -- answers ------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """Rows, and which of their values are shown."""
+
+    rows: Iterable[Mapping[str, Any]]
+    columns: Columns
+
+
+class Answer:
+    """What a command found out or did; :func:`cli.commands.options.answers` prints it."""
+
+    def __init__(
+        self,
+        data: Any,
+        *parts: str | Table,
+        warnings: Iterable[str] = (),
+        error: str = "",
+        hint: str = "",
+        status: int = 0,
+    ) -> None:
+        """``data``: for ``--json``; ``parts``, and an ``error``: the same for people.
+
+        ``warnings`` go to standard error; ``hint``: the next step, for somebody at a terminal;
+        ``status``: what the command exits with.
+        """
+        self.data = data
+        self.parts = parts
+        self.warnings = warnings
+        self.error = error
+        self.hint = hint
+        self.status = status
+
+    def print(self, as_json: bool) -> None:
+        """Print it, and exit if it has a status."""
+        for warning in self.warnings:
+            warn(warning)
+        if as_json:
+            print_json(self.data)
+        else:
+            for part in self.parts:
+                click.echo(part) if isinstance(part, str) else table(part.rows, part.columns)
+            if self.error:
+                warn(self.error)
+            if self.hint and sys.stdout.isatty():
+                from .screen import console
+
+                console.print(self.hint, style="dim", markup=False, soft_wrap=True)
+        if self.status:
+            raise SystemExit(self.status)
+
+
+def table(rows: Iterable[Mapping[str, Any]], columns: Columns) -> None:
+    """Print rows: a coloured table, or aligned plain columns when piped."""
+    if sys.stdout.isatty():
+        from . import screen
+
+        screen.console.print(screen.table(lines(rows, columns)))
+        return
+    printed = lines(rows, columns)
+    widths = [max(map(len, column)) for column in zip(*printed, strict=True)]
+    for line in printed:
+        print("  ".join(text.ljust(width) for text, width in zip(line, widths, strict=True)).rstrip())
+
+
+def lines(rows: Iterable[Mapping[str, Any]], columns: Columns) -> list[list[str]]:
+    """The titles of a table, and the texts of each row."""
+    texts = ([cell(row.get(of) if isinstance(of, str) else of(row)) for _, of in columns] for row in rows)
+    return [[title for title, _ in columns], *texts]
+
+
+@contextmanager
+def progress(what: str, total: int) -> Iterator[Callable[[int], None]]:
+    """A bar for bytes that arrive, in a terminal; nothing when piped."""
+    if not sys.stdout.isatty():
+        yield lambda size: None
+        return
+    from .screen import transfer
+
+    with transfer(what, total) as advance:
+        yield advance
+
+
+# -- values -------------------------------------------------------------------------------------
+
+
+def cell(value: Any) -> str:
+    """A value as text of one line."""
+    if isinstance(value, dict):
+        value = ",".join(f"{k}={v}" for k, v in sorted(value.items()))
+    elif isinstance(value, list):
+        value = ",".join(map(str, value))
+    elif isinstance(value, bool):
+        value = "yes" if value else "no"
+    return "-" if value is None or value == "" else visible_line(str(value))
+
+
+def age(seconds: float | None) -> str:
+    """12s, 3m, 5h, 2d."""
+    if seconds is None:
+        return "-"
+    for unit, length in (("d", 86400), ("h", 3600), ("m", 60)):
+        if seconds >= length:
+            return f"{seconds / length:.0f}{unit}"
+    return f"{seconds:.0f}s"
+
+
+def day(moment: float) -> str:
+    """The date of a moment in seconds since 1970; empty for 0."""
+    return time.strftime("%Y-%m-%d", time.gmtime(moment)) if moment else ""
+
+
+def stamp(moment: float) -> str:
+    """Date and time of a moment in seconds since 1970, in local time."""
+    return time.strftime("%b %d %H:%M:%S", time.localtime(moment))
+
+
+def size(count: int) -> str:
+    """512 B, 3.2 MiB."""
+    value = float(count)
+    for unit in ("B", "KiB", "MiB", "GiB"):
+        if value < 1024 or unit == "GiB":
+            break
+        value /= 1024
+    return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
+
+
+def short(key: str) -> Callable[[Mapping[str, Any]], str]:
+    """For a column: the first eight digits of an id or hash."""
+    return lambda row: str(row.get(key, ""))[:8]
+
+
+# -- tables that several commands show ------------------------------------------------------------
+
+UNIT_COLUMNS: Columns = [
+    ("UNIT", "unit"),
+    ("MACHINE", "machine"),
+    ("ACTIVE", lambda row: "waiting" if row.get("waits") else row.get("active")),  # it waits for a machine
+    ("SUB", "sub"),
+    ("HEALTH", "health"),
+    ("RESTARTS", "restarts"),
+    ("PID", lambda row: str(row.get("pid_or_container") or "")[:12]),  # of a container's id, as Docker shows it
+    ("SINCE", lambda row: age(row.get("since_s"))),
+]
+MACHINE_COLUMNS: Columns = [
+    ("MACHINE", "name"),
+    ("ID", short("id")),
+    ("ADDRESS", "address"),
+    ("STATE", "state"),
+    ("VOTER", "voter"),
+    ("UNITS", "units"),
+    ("VERSION", "version"),
+    ("SLOT", "slot"),
+    ("SYSTEM", short("system")),
+    ("METADATA", "metadata"),
+    ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ["unknown"])})),
+]
+ROLLOUT_COLUMNS: Columns = [
+    ("UNIT", "unit"),
+    ("PHASE", lambda row: row.get("phase", row.get("change"))),
+    ("CHANGED", lambda row: f"{row['changed']}/{row['targets']}" if "phase" in row else None),
+    ("DETAIL", "reason"),
+]
+
+
+def problems(found: Sequence[tuple[str, str]]) -> list[str]:
+    """A line for each (machine, problem), up to a limit."""
+    shown = [cell(f"machine {machine}: {text}") for machine, text in found[:PROBLEMS_SHOWN]]
+    if len(found) > PROBLEMS_SHOWN:
+        shown.append(f"{len(found) - PROBLEMS_SHOWN} more problems; `argosy machine list --json` has all")
+    return shown
+
+
+def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
+    """The same for the rows of ``machine list``; an older host leaves them out."""
+    return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
+
+
+def outdated(rows: Iterable[Mapping[str, Any]]) -> list[str]:
+    """A warning if a listing was made without a leader: how old it is."""
+    seconds = max((row.get("last_seen_s") or 0.0 for row in rows), default=0.0)
+    if seconds < 1:
+        return []
+    return [
+        f"the cluster has had no leader for {age(seconds)}, and this is what was known before; "
+        "`argosy cluster status` shows which members are missing"
+    ]

@@ -1,0 +1,102 @@
+"""Text from outside never controls the operator's terminal.
+
+Names, values, logs, reasons and errors may hold control characters.  When a command writes to a
+terminal they are shown (``\\x1b``) and not obeyed, whoever prints them.  When it writes elsewhere
+they stay as they are.  Programs that run in a unit with this terminal as their own
+(``unit exec``) write past this, and so does :data:`cli.output.screen.console`, which sees to it itself.
+"""
+
+from __future__ import annotations
+
+import io
+import logging
+import sys
+from typing import TYPE_CHECKING, TextIO
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
+
+#: Characters that change the direction of text or end a line unseen, besides those of ECMA-48.
+_INVISIBLE = [0x061C, 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A)]
+_SHOWN = {
+    **{code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)]},
+    **{code: f"\\u{code:04x}" for code in _INVISIBLE},
+}
+_SHOWN_IN_TEXT = {code: shown for code, shown in _SHOWN.items() if chr(code) not in "\n\t"}
+
+
+def visible(text: str) -> str:
+    """Text with its control characters shown; it keeps its lines and tabs."""
+    return text.translate(_SHOWN_IN_TEXT)
+
+
+def visible_line(text: str) -> str:
+    """The same of what is one line, and cannot begin another one."""
+    return text.translate(_SHOWN)
+
+
+class _Shown(io.BufferedIOBase):
+    """Takes bytes and writes to a terminal what they are, with their control characters shown."""
+
+    name = "<terminal>"
+
+    def __init__(self, terminal: TextIO) -> None:
+        self.terminal = terminal
+
+    def write(self, data: ReadableBuffer) -> int:
+        """All of it."""
+        self.terminal.write(visible(bytes(data).decode("utf-8", "backslashreplace")))
+        return memoryview(data).nbytes
+
+    def flush(self) -> None:
+        """Hand it to the terminal."""
+        self.terminal.flush()
+
+    def writable(self) -> bool:
+        """It is, and cannot be read."""
+        return True
+
+    def isatty(self) -> bool:
+        """It is one."""
+        return True
+
+    def fileno(self) -> int:
+        """The terminal's."""
+        return self.terminal.fileno()
+
+
+def _protected(stream: TextIO) -> TextIO:
+    if not stream.isatty():
+        return stream
+    return io.TextIOWrapper(_Shown(stream), "utf-8", "backslashreplace", line_buffering=True, write_through=True)
+
+
+def protect() -> None:
+    """From here on nothing that is printed controls the terminal."""
+    sys.stdout, sys.stderr = _protected(sys.stdout), _protected(sys.stderr)
+
+
+def terminal_of(stream: TextIO) -> TextIO | None:
+    """The terminal behind a protected stream, for whoever may control it."""
+    shown = getattr(stream, "buffer", None)
+    return shown.terminal if isinstance(shown, _Shown) else None
+
+
+class LogFormatter(logging.Formatter):
+    """Messages of one line each; only a traceback has more."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:
+        """The line of a record."""
+        return visible_line(super().formatMessage(record))
+
+    def format(self, record: logging.LogRecord) -> str:
+        """The line, and the traceback if there is one."""
+        return visible(super().format(record))
+
+
+def log_to_stderr(level: int = logging.INFO) -> None:
+    """Let a host log plain lines with time and level."""
+    handler = logging.StreamHandler(sys.stderr)
+    handler.setFormatter(LogFormatter("%(asctime)s %(levelname).1s %(name)s: %(message)s"))
+    logging.basicConfig(level=level, handlers=[handler])
+    logging.getLogger("pykka").setLevel(logging.WARNING)

@@ -1,0 +1,106 @@
+"""Follows a move or a restore that the cluster carries out."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, NoReturn
+
+import msgspec
+
+from kernel.errors import outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, Session, die
+
+if TYPE_CHECKING:
+    from actors.operator.commands.volume_operations import OperationRow
+
+#: Seconds between two questions, and to wait for one answer.
+POLL_S, ANSWER_S = 0.25, 8.0
+#: The exit status after Ctrl-C, as a shell gives it.
+INTERRUPTED = 130
+
+
+def read(answer: object) -> OperationRow:
+    """A host's answer about an operation."""
+    from actors.operator.commands.volume_operations import OperationRow
+
+    return msgspec.convert(answer, OperationRow)
+
+
+def follow(session: Session, row: OperationRow) -> OperationRow:
+    """Wait until an operation is over and its units run, or until nothing has changed for the session's timeout."""
+    try:
+        with _display(row.volume) as display:
+            deadline = time.monotonic() + session.timeout
+            while row.id and not _is_finished(row):
+                display(row)
+                time.sleep(POLL_S)
+                newer = _ask(session, row, deadline)
+                if (newer.phase, newer.done_bytes) != (row.phase, row.done_bytes):
+                    deadline = time.monotonic() + session.timeout
+                row = newer
+                if time.monotonic() >= deadline:
+                    break
+    except KeyboardInterrupt:
+        _leave(row, "interrupted", INTERRUPTED)
+    if not _is_over(row):
+        _leave(row, f"no progress for {session.timeout:g} s", TIMED_OUT)
+    return row
+
+
+def _is_over(row: OperationRow) -> bool:
+    return row.phase in ("done", "failed")
+
+
+def _is_finished(row: OperationRow) -> bool:
+    return _is_over(row) and not row.cleaning and (bool(row.failing) or not row.starting)
+
+
+def _ask(session: Session, row: OperationRow, deadline: float) -> OperationRow:
+    """The operation's state; the host that answers may fail meanwhile, or the leader."""
+    while True:
+        try:
+            return read(session.try_ask("volume.operation", min(ANSWER_S, session.timeout), id=row.id))
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            if isinstance(error, RemoteError) and outcome_of(error).http != 503:
+                _leave(row, str(error), FAILED)
+            if time.monotonic() >= deadline:
+                _leave(row, f"the cluster does not answer ({error})", UNREACHABLE)
+            time.sleep(POLL_S)
+
+
+def _leave(row: OperationRow, why: str, status: int) -> NoReturn:
+    goes_on = (
+        f"the cluster goes on: 'argosy volume list' shows how far it is, 'argosy volume cancel {row.volume}' ends it"
+    )
+    die(f"{why}; {row.volume}: {row.summary}" + ("" if _is_over(row) else f"; {goes_on}"), status)
+
+
+def _doing(row: OperationRow) -> str:
+    if not _is_over(row):
+        return row.activity
+    return "starting the units" if row.starting else "deleting old files"
+
+
+@contextmanager
+def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
+    """A bar in a terminal; otherwise a line for each phase.  Both go to standard error."""
+    if not sys.stderr.isatty():
+        said = [""]
+
+        def say(row: OperationRow) -> None:
+            if _doing(row) != said[0]:
+                said[0] = _doing(row)
+                print(f"{volume}: {said[0]}", file=sys.stderr, flush=True)
+
+        yield say
+        return
+    from .screen import phases
+
+    with phases() as draw:
+        yield lambda row: draw(f"{volume}: {_doing(row)}", row.done_bytes, row.total_bytes)

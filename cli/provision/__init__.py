@@ -1,0 +1,1 @@
+"""Creates hosts: a local cluster, or a machine that is installed over ssh or joins with a token."""

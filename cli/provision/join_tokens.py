@@ -1,0 +1,72 @@
+"""What `cluster add`, `cluster user-data` and `machine add` share: a token for one machine, and its options."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import click
+
+from fleet.cluster.user_data import Invitation
+from host.config import parse_metadata
+from kernel.host_port import host_of, is_loopback
+
+from ..session import FAILED, USAGE, Session, die
+
+role_option = click.option("--role", default="voter", type=click.Choice(["voter", "agent"]), show_default=True)
+ttl_option = click.option("--ttl", default=3600, show_default=True, help="Seconds during which the token is valid.")
+metadata_option = click.option(
+    "--metadata", multiple=True, help="KEY=VALUE, a label that units choose machines by; repeatable."
+)
+FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+wireguard_option = click.option(
+    "--wireguard",
+    type=FILE,
+    help="The machine's configuration for wg-quick: it reaches the cluster through this tunnel.",
+)
+
+
+def tunnel_of(path: Path | None) -> str:
+    """The configuration that ``--wireguard`` names; empty without that option."""
+    if path is None:
+        return ""
+    text = path.read_text(errors="replace")
+    if not re.search(r"(?im)^\s*Address\s*=[^#\n]*\d+\.\d+\.\d+\.\d+", text):
+        die(f"--wireguard {path}: not a configuration for wg-quick with an IPv4 Address in [Interface]", USAGE)
+    return text
+
+
+def public_keys_of(paths: tuple[Path, ...]) -> list[str]:
+    """The keys in the files that ``--ssh-key`` names."""
+    keys = []
+    for path in paths:
+        found = [line for line in path.read_text(errors="replace").splitlines() if line and not line.startswith("#")]
+        if not found or not all(line.startswith(("ssh-", "ecdsa-", "sk-")) for line in found):
+            die(f"--ssh-key {path}: not a file of public keys, such as ~/.ssh/id_ed25519.pub", USAGE)
+        keys += found
+    return keys
+
+
+def labels_of(words: tuple[str, ...]) -> dict[str, str]:
+    """The table that ``--metadata`` gives."""
+    problems: list[str] = []
+    labels = parse_metadata(words, problems)
+    if problems:
+        die("\n".join(problems), USAGE)
+    return labels
+
+
+def invite(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
+    """Ask the cluster for a token, and for the voters that can admit its bearer."""
+    token = session.ask("cluster.token", role=role, ttl_s=ttl)["token"]
+    members = session.ask("cluster.status")["members"]
+    voters = tuple(member["address"] for member in members if member["role"] != "learner")
+    return Invitation(voters, token, role, metadata)
+
+
+def invite_from_afar(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
+    """The same as :func:`invite` for another machine, which must be able to reach the voters."""
+    invitation = invite(session, role, ttl, metadata)
+    if all(is_loopback(host_of(address)) for address in invitation.members):
+        die(f"no other machine can reach the cluster at {', '.join(invitation.members)}: see --transport", FAILED)
+    return invitation

@@ -1,0 +1,181 @@
+"""``argosy machine add``: installs a host on a Debian or Ubuntu machine over ssh, and lets it join.
+
+Everything is done by the system's own ssh, so its configuration, keys and known hosts are in force.  What is secret
+goes through the connection, never into a command line.
+"""
+
+from __future__ import annotations
+
+import shlex
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Self
+
+from fleet.cluster.user_data import Command, Invitation, install_command, transport_address
+from kernel.host_port import split_host_port
+from transport import tls
+from transport.context import Context
+from transport.local import MACHINE_SOCKET
+
+#: Where the package lies on the machine while it is installed.
+_PACKAGE = "/run/argosy.deb"
+#: The context file that the first host writes.
+_CONTEXT = "/var/lib/argosy/context.toml"
+#: Seconds after which an address counts as unreachable.
+_CONNECT_S = 3.0
+#: Lines of the host's log that an error shows.
+_LOG_LINES = 5
+#: Fixed text for the machine's shell, which prints a line for its name, its address, and each thing that it has.
+_FACTS = """
+say() { echo "argosy: $1"; }
+say "$(uname -n)"
+say "$(echo "$SSH_CONNECTION" | cut -d" " -f3)"
+test "$(id -u)" = 0 && say root
+sudo -n true 2>/dev/null && say sudo
+command -v apt-get >/dev/null && say apt
+test -d /run/systemd/system && say systemd
+test -x /opt/argosy/bin/argosy && say installed
+{ test -e /var/lib/argosy/host.json || sudo -n test -e /var/lib/argosy/host.json; } 2>/dev/null && say joined
+exit 0
+"""
+
+
+class AddError(Exception):
+    """The machine could not be added; the text says what is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """About a machine."""
+
+    name: str  # as its host will have
+    found: frozenset[str]  # words of the script above
+    address: str = ""  # at which ssh has reached it
+
+    def missing(self, package: Path | None) -> list[str]:
+        """What the machine lacks, a phrase for each."""
+        is_installed = "installed" in self.found or package is not None
+        wanted = {
+            "the user must be root, or use sudo without a password": not self.found.isdisjoint({"root", "sudo"}),
+            "it is neither Debian nor Ubuntu: it has no apt-get": "apt" in self.found,
+            "systemd does not run there": "systemd" in self.found,
+            "Argosy is not installed there: name its Debian package with --package FILE": is_installed,
+        }
+        return [phrase for phrase, is_there in wanted.items() if not is_there]
+
+
+class Remote:
+    """A machine that ssh reaches; all commands share one connection, so that a password is asked for once."""
+
+    def __init__(self, destination: str) -> None:
+        self.destination = destination
+        self._sudo: Command = ()
+        self._folder = tempfile.TemporaryDirectory(prefix="argosy-ssh-")
+        control = f"{self._folder.name}/%C"
+        self._ssh = ("ssh", "-o", "ControlMaster=auto", "-o", f"ControlPath={control}", "-o", "ControlPersist=60")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        subprocess.run([*self._ssh, "-O", "exit", "--", self.destination], capture_output=True, check=False)
+        self._folder.cleanup()
+
+    def facts(self) -> Facts:
+        """What the machine is and has."""
+        done = self._run(_FACTS)
+        found = _marked(done.stdout)
+        if done.returncode or len(found) < 2:
+            raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
+        self._sudo = () if "root" in found[2:] else ("sudo", "-n")
+        return Facts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
+
+    def host_name(self) -> str:
+        """The name or address to which ssh connects, after its configuration is applied."""
+        settings = subprocess.check_output(["ssh", "-GT", "--", self.destination], text=True)
+        return next(line.split()[1] for line in settings.splitlines() if line.startswith("hostname "))
+
+    def call(self, command: Command, data: bytes = b"") -> str:
+        """Run a program as root, with its input; its output, or an :class:`AddError` with the end of it."""
+        done = self._run(shlex.join((*self._sudo, *command)) + " 2>&1", data)
+        if done.returncode:
+            raise AddError(f"{self.destination}: '{shlex.join(command)}' failed: {done.stdout.strip()[-1000:]}")
+        return done.stdout
+
+    def write(self, path: str, data: bytes) -> None:
+        """Write a file that only root can read."""
+        self.call(("sh", "-c", 'umask 077; mkdir -p "${1%/*}"; rm -f "$1"; cat > "$1"', "sh", path), data)
+
+    def _run(self, text: str, data: bytes = b"") -> subprocess.CompletedProcess[str]:
+        """Errors and questions of ssh itself go to the terminal."""
+        words = [*self._ssh, "--", self.destination, text]
+        done = subprocess.run(words, input=data, stdout=subprocess.PIPE, check=False)
+        return subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(errors="replace"))
+
+
+def install(remote: Remote, package: Path, tell: Callable[[str], None]) -> None:
+    """Copy the package to the machine, and install it with what it depends on."""
+    tell(f"copying {package.name}")
+    remote.write(_PACKAGE, package.read_bytes())
+    tell("installing it")
+    try:
+        remote.call(("env", "DEBIAN_FRONTEND=noninteractive", *install_command(_PACKAGE)))
+    except AddError:  # perhaps for a dependency that the machine's package lists do not have yet
+        remote.call(("apt-get", "update", "-q"))
+        remote.call(("env", "DEBIAN_FRONTEND=noninteractive", *install_command(_PACKAGE)))
+    remote.call(("rm", _PACKAGE))
+
+
+def start(remote: Remote, invitation: Invitation | None) -> None:
+    """Start its host, with settings by which it joins; None for one that belongs to the cluster."""
+    if invitation is None:
+        remote.call(("systemctl", "enable", "--now", "argosy"))
+        return
+    for command in invitation.prerequisites():
+        remote.call(command)
+    for path, text in invitation.files().items():
+        remote.write(path, text.encode())
+    for service in invitation.services():
+        remote.call(("systemctl", "enable", service))
+        remote.call(("systemctl", "restart", service))  # it may run with the settings of an earlier attempt
+
+
+def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
+    """Copy the administrator's context file from the machine that creates the cluster, once its host is up."""
+    probe = ("sh", "-c", 'test -S "$1" && echo "argosy: up"; exit 0', "sh", str(MACHINE_SOCKET))
+    await_ready(remote, lambda: "argosy: up" in remote.call(probe), seconds)
+    output = remote.call(("sed", "s/^/argosy: /", _CONTEXT))
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    tls.write_private(path, "".join(f"{line}\n" for line in _marked(output)).encode())
+    context, public = Context.load(path), transport_address(remote.host_name())
+    if not _is_reachable(context.endpoints[0]) and _is_reachable(public):  # the machine is behind NAT
+        replace(context, endpoints=(public,)).save()
+
+
+def _is_reachable(address: str) -> bool:
+    """Whether ``HOST:PORT`` accepts a connection from this machine."""
+    try:
+        socket.create_connection(split_host_port(address), _CONNECT_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def _marked(output: str) -> list[str]:
+    """Our own lines in the output of a command; sudo and the shell's startup files may print others."""
+    return [line.removeprefix("argosy: ") for line in output.splitlines() if line.startswith("argosy: ")]
+
+
+def await_ready(remote: Remote, is_ready: Callable[[], bool], seconds: float) -> None:
+    """Wait until the cluster has the machine; raises an :class:`AddError` with the end of its host's log."""
+    until = time.monotonic() + seconds
+    while not is_ready():
+        if time.monotonic() > until:
+            log = remote.call(("journalctl", "--unit=argosy", "--output=cat", "--no-pager", f"--lines={_LOG_LINES}"))
+            raise AddError(f"{remote.destination} has not joined within {seconds:.0f} s; its host says:\n{log.strip()}")
+        time.sleep(0.5)

@@ -1,0 +1,1 @@
+"""The client's side of commands about units: files, names, logs, terminals and registry logins."""

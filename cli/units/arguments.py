@@ -1,0 +1,67 @@
+"""Turns the arguments that name units into names: a name, a range, or the path of a unit file.
+
+Only the client can tell whether a file exists, so paths never reach a host.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+
+from fleet.unitfile import names, syntax
+
+from ..session import USAGE, die
+
+
+class NamedUnit(NamedTuple):
+    """``name``: of a unit, or a range of names; ``file``: the path that was given, if the unit's own file is there."""
+
+    name: str
+    file: str = ""
+
+
+def resolve(arguments: Iterable[str]) -> list[NamedUnit]:
+    """The units that the arguments name; exits if one has a slash and is not the path of a unit file."""
+    found: list[NamedUnit] = []
+    try:
+        for text in arguments:
+            if "/" not in text:
+                found.append(NamedUnit(text))
+            else:
+                found += map(_from_path, [text] if os.path.isfile(text) else names.expand(text))
+    except names.NameError_ as error:
+        die(str(error), USAGE)
+    return found
+
+
+def as_name(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
+    """Click's callback for an argument that names one unit."""
+    units = resolve([text])
+    if len(units) > 1:
+        die(f"{text!r} names {len(units)} units; this command takes one", USAGE)
+    return units[0].name
+
+
+def _from_path(path: str) -> NamedUnit:
+    folder, name = os.path.split(path)
+    if os.path.isfile(path):
+        if not name.endswith(names.FILE_SUFFIXES) and not _has_unit_syntax(path):
+            die(f"{path} is not a unit file; give the name of a unit, or the path of its file", USAGE)
+        return NamedUnit(names.parse_name(name).full, path)
+    template = os.path.join(folder, f"{name.partition('@')[0]}@{Path(name).suffix}")
+    is_instance = "@" in name and name.endswith(names.FILE_SUFFIXES) and os.path.isfile(template)  # as in fleetctl
+    if not is_instance:
+        die(f"no unit is called {path!r}: a name has no '/', and there is no such file; see 'argosy unit files'", USAGE)
+    return NamedUnit(names.parse_name(name).full)
+
+
+def _has_unit_syntax(path: str) -> bool:
+    try:
+        parsed = syntax.read(path, Path(path).read_text(encoding="utf-8"))
+    except (OSError, UnicodeDecodeError):
+        return False
+    return bool(parsed.settings) and not parsed.problems

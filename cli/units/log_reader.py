@@ -1,0 +1,197 @@
+"""Reads the logs of units from a cluster page by page, and merges them by time.
+
+Hosts of version 0.2.0 give no notices, do not search for earlier machines, and read the journal only from its end.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from time import sleep
+from typing import NamedTuple
+
+import msgspec
+
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..session import Session, warn
+
+#: The position before the first line of every log.
+START = "0:0"
+#: The position of a host of version 0.2.0 in a file without lines, from which it would start again.
+_EMPTY_FILE = ":0"
+#: How often a page is asked for before its machine is given up, and the seconds in between: a host may be restarting.
+TRIES, AGAIN_S = 15, 1.0
+#: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
+#: give, then fewer if they do not fit into one answer.
+LAST_LINES = (100_000, 20_000, 2000, 200)
+
+
+class Line(NamedTuple):
+    """A line of a log, with the keys of ``--json``."""
+
+    time: float
+    unit: str
+    machine: str
+    invocation: str
+    text: str
+
+
+class _Page(msgspec.Struct):
+    """A part of the log of a unit on a machine, as a host answers."""
+
+    unit: str
+    machine: str
+    rows: list[tuple[float, str, str]] = msgspec.field(name="lines")
+    source: str = ""
+    position: str = ""
+    error: str = ""
+    notices: list[str] = []
+
+    def lines(self, since: float = 0.0) -> list[Line]:
+        """Those since a Unix time."""
+        return [Line(time, self.unit, self.machine, run, text) for time, text, run in self.rows if time >= since]
+
+
+class _Answer(msgspec.Struct):
+    streams: list[_Page]
+    notices: list[str] = []
+    time: float | None = None  # None: the host has version 0.2.0
+
+
+class LogReader:
+    """The logs of ``units``, on one ``machine`` or on all; what is missing is named on standard error.
+
+    :meth:`last` or :meth:`everything` comes first; :meth:`news` continues where they ended.
+    """
+
+    def __init__(self, session: Session, units: list[str], machine: str) -> None:
+        self._session = session
+        self._named: dict[str, object] = {"units": units, "machine": machine}
+        self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
+        self._failing: set[str] = set()
+        self._given_up: set[str] = set()  # machines
+        self._said: dict[str, list[str]] = {}  # of the last page of each source
+        self._began = 0.0  # by the cluster's clock
+        self._since = 0.0
+        self._joined: set[str] = set()  # sources that were found while following
+        self.has_several = False  # logs
+
+    def last(self, count: int) -> Iterator[Line]:
+        """The last lines of each log."""
+        pages = self._begin(lines=count or 1).streams  # without a line, a journal of version 0.2.0 has no position
+        for page in pages:
+            self._report(page if count else msgspec.structs.replace(page, notices=[]))
+        return _merged(page.lines() for page in pages if count)
+
+    def everything(self, since: float) -> Iterator[Line]:
+        """All lines since a Unix time that are kept now, also on machines that the units have left."""
+        self._since = since
+        answer = self._begin(lines=1, earlier=True)
+        if answer.time is None and not self._named["machine"]:
+            warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
+        return _merged(self._whole(end) for end in answer.streams)
+
+    def news(self, retry: bool) -> Iterator[Line]:
+        """A page of what is new in each log; ``retry``: also in those that could not be read."""
+        asked = {source: at for source, at in self._positions.items() if retry or source not in self._failing}
+        pages = [self._last_of(source) for source, at in asked.items() if not at]
+        for sources, since in ((asked.keys() - self._joined, self._since), (self._joined, self._began)):
+            if after := {source: asked[source] for source in sources if asked.get(source)}:
+                pages += self._ask(after=after, since=since).streams
+        found = []
+        for page in pages:
+            self._report(page)
+            found.append(page.lines(self._began if page.source in self._joined else self._since))
+            self._positions[page.source] = page.position
+        return _merged(found)
+
+    def look_for_moves(self) -> None:
+        """Let :meth:`news` include machines and instances that have come since the beginning."""
+        answer = self._try(**self._named, lines=0)
+        for page in answer.streams if answer is not None else ():  # also a unit that was destroyed is followed
+            if page.source not in self._positions and not page.error:
+                self._positions[page.source] = START if page.position else ""
+                self._joined.add(page.source)
+                self.has_several |= len({source.rpartition("@")[0] for source in self._positions}) > 1
+
+    def _ask(self, **arguments: object) -> _Answer:
+        return msgspec.convert(self._session.ask("unit.logs", None, **arguments, notices=True), _Answer)
+
+    def _try(self, **arguments: object) -> _Answer | None:
+        try:
+            return msgspec.convert(self._session.try_ask("unit.logs", None, **arguments, notices=True), _Answer)
+        except (RemoteError, ClientTimeout, UnreachableError):
+            return None
+
+    def _begin(self, **arguments: object) -> _Answer:
+        answer = self._ask(**self._named, **arguments)
+        for notice in answer.notices:
+            warn(notice)
+        self._began = answer.time or 0.0
+        self._positions = {page.source: page.position for page in answer.streams}
+        self.has_several = len(answer.streams) > 1
+        return answer
+
+    def _report(self, page: _Page) -> None:
+        """Say what a page lacks; what lasts is said once."""
+        (self._failing.add if page.error else self._failing.discard)(page.source)
+        sentences = [page.error] if page.error else page.notices
+        if page.rows or sentences != self._said.get(page.source):
+            for sentence in sentences:
+                warn(f"{page.unit} on {page.machine}: {sentence}")
+        self._said[page.source] = sentences
+
+    def _whole(self, end: _Page) -> Iterator[Line]:
+        """A log from its start to its last line, which is in ``end``, however fast it grows meanwhile."""
+        if end.error:
+            self._report(end)
+            return
+        position, may_end = START, False
+        while True:
+            page = self._page_after(end.source, position)
+            self._report(page)
+            if page.position == START and end.position.startswith("journal:") and not (page.error or page.notices):
+                page = self._last_of(end.source)
+                self._report(page)
+                position = page.position
+            self._positions[end.source] = page.position if page.position != START else end.position
+            yield from page.lines(self._since)
+            if page.error or page.position in (position, _EMPTY_FILE):
+                return
+            # a notice after the first page may mean that the last line was rotated away
+            may_end = may_end or any(row in page.rows for row in end.rows) or (bool(page.notices) and position != START)
+            if may_end and page.rows and end.rows and page.rows[-1][0] > end.rows[-1][0]:
+                return
+            position = page.position
+
+    def _page_after(self, source: str, position: str) -> _Page:
+        machine = source.rpartition("@")[2]
+        for attempt in range(1 if machine in self._given_up else TRIES):
+            sleep(AGAIN_S if attempt else 0)
+            (page,) = self._ask(after={source: position}, since=self._since).streams
+            if not page.error:
+                return page
+        self._given_up.add(machine)
+        page.error = f"the rest of the log is missing: {page.error}"
+        return page
+
+    def _last_of(self, source: str) -> _Page:
+        """As many of the last lines as a host gives in one answer."""
+        asked = {"after": {source: ""}, "since": self._since}
+        for count in LAST_LINES[:-1] if source not in self._failing else ():
+            answer = self._try(**asked, lines=count)
+            if answer is not None and not (page := answer.streams[0]).error:
+                break
+        else:
+            count = LAST_LINES[-1]
+            (page,) = self._ask(**asked, lines=count).streams
+        if len(page.rows) == count:
+            page.notices = [f"the machine has version 0.2.0, and gives only the last {count} lines"]
+        return page
+
+
+def _merged(logs: Iterable[Iterable[Line]]) -> Iterator[Line]:
+    return heapq.merge(*logs, key=attrgetter("time"))

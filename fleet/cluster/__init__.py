@@ -1,0 +1,1 @@
+"""Rules about the cluster's machines: who votes, how one joins, and the keys of secrets."""

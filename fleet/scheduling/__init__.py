@@ -1,0 +1,1 @@
+"""Decides which machine runs a unit, and when its dependencies let it start."""

@@ -1,0 +1,216 @@
+"""Dependencies between units, wherever in the cluster they run (systemd.unit(5)).
+
+:func:`plan` says which other units an operator's command affects: a start includes what the unit
+requires, a stop and a restart include the units that require it.  :class:`Graph` decides whether a
+unit may start, stay up or stop, from the present phases of the others, so that no lost event matters.
+Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from graphlib import CycleError, TopologicalSorter
+
+from ..records import Desired, StateRecord, UnitRecord
+from ..unitfile.spec import UnitSpec
+
+#: Keys of [Unit] that name other units.
+RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
+#: Keys whose units are started with the unit.
+_PULLS = ("Wants", "Requires", "BindsTo", "Upholds")
+#: Keys whose units take the unit with them when they are stopped or restarted.
+_FOLLOWS = ("Requires", "Requisite", "BindsTo", "PartOf")
+
+
+class Phase(Enum):
+    """What a unit does, for the units that wait for it."""
+
+    OFF = "not started"
+    WAITING = "about to start"
+    STARTING = "starting"
+    UNWELL = "not healthy"
+    UP = "up"
+    DONE = "done"
+    FAILED = "failed"
+    STOPPING = "stopping"
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """Why a unit may not run now; ``blocked``: waiting does not help."""
+
+    reason: str
+    blocked: bool = False
+
+
+def phase(wanted: UnitRecord, is_released: bool, states: Iterable[StateRecord]) -> Phase:
+    """The phase of a unit; ``is_released``: its machine may start it."""
+    found = {_phase_of(state, state.run_id == wanted.run_id) for state in states}
+    if Phase.STOPPING in found:
+        return Phase.STOPPING
+    if wanted.desired is not Desired.LAUNCHED:
+        return Phase.STOPPING if found & {Phase.STARTING, Phase.UNWELL, Phase.UP} else Phase.OFF
+    if not is_released:
+        return Phase.WAITING
+    order = (Phase.FAILED, Phase.WAITING, Phase.STARTING, Phase.UNWELL, Phase.UP, Phase.DONE)
+    return next((first for first in order if first in found), Phase.WAITING)
+
+
+def outcome(wanted: UnitRecord, state: StateRecord) -> str:
+    """``OnFailure`` or ``OnSuccess`` for a unit that has ended by itself; else empty."""
+    if wanted.desired is not Desired.LAUNCHED and state.active != "failed":
+        return ""
+    ended = _phase_of(state, state.run_id == wanted.run_id)
+    is_success = ended is Phase.DONE and state.result == "success" and bool(state.last_exit)
+    return "OnFailure" if ended is Phase.FAILED else "OnSuccess" if is_success else ""
+
+
+def _phase_of(state: StateRecord, is_current: bool) -> Phase:
+    """The phase of a unit on one machine; ``is_current``: the state is of the run that is wanted."""
+    if state.active == "deactivating":
+        return Phase.STOPPING
+    if not is_current:
+        return Phase.STOPPING if state.is_busy else Phase.WAITING
+    if state.active in ("active", "reloading"):
+        return Phase.UNWELL if state.health == "failing" else Phase.UP
+    if state.active == "activating":
+        return Phase.STARTING
+    if state.active == "failed":
+        return Phase.FAILED
+    if not state.last_exit and not state.problem:
+        return Phase.WAITING  # it has not begun
+    return Phase.DONE if state.result in ("success", "exec-condition") else Phase.FAILED
+
+
+@dataclass(slots=True)
+class Graph:
+    """The dependencies of units; those on units that do not exist are ignored."""
+
+    specs: Mapping[str, UnitSpec]
+    after: dict[str, set[str]] = field(default_factory=dict)
+    #: the units that come after each
+    followers: dict[str, set[str]] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        for unit, spec in self.specs.items():
+            if not spec.related or spec.name.is_template:
+                continue
+            for other in spec.related.get("Before", ()):
+                self._order(unit, other)
+            for key in ("After", "BindsTo"):  # what is bound to a unit cannot be up before it
+                for other in spec.related.get(key, ()):
+                    self._order(other, unit)
+
+    def _order(self, first: str, then: str) -> None:
+        if first != then and first in self.specs and then in self.specs:
+            self.after.setdefault(then, set()).add(first)
+            self.followers.setdefault(first, set()).add(then)
+
+    @property
+    def involved(self) -> set[str]:
+        """Units that depend on others, or that others depend on."""
+        found = {unit for unit, spec in self.specs.items() if spec.related}
+        for unit in list(found):
+            for others in self.specs[unit].related.values():
+                found.update(other for other in others if other in self.specs)
+        return found
+
+    def cycle(self, among: Iterable[str]) -> list[str]:
+        """Units that would wait for each other, each for the next one in the list; empty if there are none."""
+        waiting: set[str] = set()
+        queue = list(among)
+        while queue:
+            unit = queue.pop()
+            if unit not in waiting:
+                waiting.add(unit)
+                queue += self.after.get(unit, ())
+        try:
+            TopologicalSorter({unit: self.after.get(unit, ()) for unit in waiting}).prepare()
+        except CycleError as error:
+            units: list[str] = error.args[1][:0:-1]  # each came after the one before it
+            first = units.index(min(units))
+            return [*units[first:], *units[: first + 1]]
+        return []
+
+    def may_start(self, unit: str, phase_of: Callable[[str], Phase]) -> Hold | None:
+        """Why a unit may not start yet."""
+        waits: Hold | None = None
+        related = self.specs[unit].related
+        for other in sorted(self.after.get(unit, ())):
+            now = phase_of(other)
+            if now in (Phase.WAITING, Phase.STARTING, Phase.UNWELL, Phase.STOPPING):
+                waits = waits or Hold(f"it comes after {other}, which is {now.value}")
+        for key in ("Requires", "Requisite", "BindsTo"):
+            for other in related.get(key, ()):
+                if other not in self.specs:
+                    continue
+                now = phase_of(other)
+                ordered = other in self.after.get(unit, ())
+                missing = now in (Phase.OFF, Phase.FAILED) or (now is Phase.DONE and key != "Requires")
+                if missing and (ordered or now is Phase.OFF):
+                    return Hold(f"{key}={other}, which is {now.value}", blocked=now is not Phase.OFF)
+        return waits
+
+    def may_stay(self, unit: str, phase_of: Callable[[str], Phase]) -> Hold | None:
+        """Why a unit that is up must stop: a unit that it is bound to is not up."""
+        for other in self.specs[unit].related.get("BindsTo", ()):
+            if other in self.specs and (now := phase_of(other)) not in (Phase.UP, Phase.UNWELL):
+                return Hold(f"BindsTo={other}, which is {now.value}", blocked=now in (Phase.FAILED, Phase.DONE))
+        return None
+
+    def must_linger(self, unit: str, stops: Callable[[str], bool]) -> str:
+        """The unit that has to stop before this one does, because it comes after it; empty for none."""
+        return next((other for other in sorted(self.followers.get(unit, ())) if stops(other)), "")
+
+
+@dataclass(slots=True)
+class Plan:
+    """What a command does to units beside those that it names, in order."""
+
+    launch: list[str] = field(default_factory=list)
+    stop: list[str] = field(default_factory=list)
+    restart: list[str] = field(default_factory=list)
+    #: (unit, other): the unit may be started only if the other is up
+    requisites: list[tuple[str, str]] = field(default_factory=list)
+
+
+def plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec], find: Callable[[str], UnitSpec | None]) -> Plan:
+    """What ``start``, ``stop`` or ``restart`` of units does to others.
+
+    ``specs`` has the units that exist; ``find`` also those that a template could make.
+    """
+    return _start_plan(units, specs, find) if verb == "start" else _stop_plan(verb, units, specs)
+
+
+def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[[str], UnitSpec | None]) -> Plan:
+    out = Plan()
+    seen, queue = set(units), list(units)
+    for unit in queue:  # which grows meanwhile
+        spec = find(unit)
+        if spec is None:
+            continue
+        for other in (other for key in _PULLS for other in spec.related.get(key, ())):
+            if other not in seen and find(other) is not None:
+                seen.add(other)
+                queue.append(other)
+                out.launch.append(other)
+        out.requisites += [(unit, other) for other in spec.related.get("Requisite", ()) if other in specs]
+    for unit in sorted(seen):
+        spec = find(unit)
+        against = list(spec.related.get("Conflicts", ())) if spec is not None else []
+        against += [other for other, one in specs.items() if unit in one.related.get("Conflicts", ())]
+        out.stop += [other for other in dict.fromkeys(against) if other in specs and other not in seen]
+    return out
+
+
+def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:
+    seen, queue = set(units), list(units)
+    for unit in queue:  # which grows meanwhile
+        for other, spec in sorted(specs.items()):
+            if other not in seen and any(unit in spec.related.get(key, ()) for key in _FOLLOWS):
+                seen.add(other)
+                queue.append(other)
+    found = queue[len(units) :]
+    return Plan(stop=found) if verb == "stop" else Plan(restart=found)

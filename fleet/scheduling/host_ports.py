@@ -1,0 +1,59 @@
+"""The ports of a machine that a unit uses; no two units on one machine may use the same.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from ..container.arguments import port_number
+from ..container.section import ContainerSpec
+from ..unitfile.spec import UnitSpec
+
+#: Wildcard addresses; empty is the engine's default for a published port.
+_ALL = ("", "0.0.0.0", "::")  # noqa: S104
+
+
+@dataclass(frozen=True, slots=True)
+class HostPort:
+    """A port of a machine, at one address, or at all if that is empty."""
+
+    number: int
+    protocol: str = "tcp"
+    address: str = ""
+
+    def excludes(self, other: HostPort) -> bool:
+        """Whether the two conflict."""
+        if (self.number, self.protocol) != (other.number, other.protocol):
+            return False
+        return self.address == other.address or self.address in _ALL or other.address in _ALL
+
+    def __str__(self) -> str:
+        return str(self.number) if self.protocol == "tcp" else f"{self.number}/{self.protocol}"
+
+
+def host_ports(spec: UnitSpec, ports: Mapping[str, int]) -> list[HostPort]:
+    """The ports of a unit whose Port= have these numbers; 0 is not chosen yet.
+
+    A container in a network of its own uses the ports it publishes, any other unit its Port=.
+    """
+    if spec.container is None or not spec.container.publish:
+        return [HostPort(number) for number in ports.values() if number]
+    return [outer for outer, _ in _published(spec.container, ports)]
+
+
+def tcp_targets(container: ContainerSpec, ports: Mapping[str, int]) -> dict[int, int]:
+    """The TCP ports of the machine that a container publishes, each with the container's own port."""
+    return {outer.number: inner for outer, inner in _published(container, ports) if outer.protocol == "tcp"}
+
+
+def _published(container: ContainerSpec, ports: Mapping[str, int]) -> Iterator[tuple[HostPort, int]]:
+    for port in container.publish:
+        is_named = port.host and not port.host.isdigit()
+        number = port_number(port.host, dict(ports)) if is_named else int(port.host or 0)
+        if number:
+            yield HostPort(number, port.protocol, port.address), port.port
+
+
+def fixed_ports(spec: UnitSpec) -> list[HostPort]:
+    """The ports that a unit uses on every machine."""
+    return host_ports(spec, dict(spec.ports)) if spec.ports or spec.container is not None else []

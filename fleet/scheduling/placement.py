@@ -1,0 +1,531 @@
+"""Placement: which machine a unit runs on.
+
+A machine that breaks a hard rule is refused, with a reason.  Of the others, the one with the fewest units is
+chosen, then the lowest id, as in CoreOS's fleet, unless the unit has preferences (Affinity=, Spread=,
+Placement=pack) or reserves resources (Cpu=, Memory=).  Pure: the same answer for the same input.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from sortedcontainers import SortedList
+
+from ..records import PlannedMove
+from ..unitfile.native import needs_systemd
+from ..unitfile.spec import UnitSpec
+from ..volumes.usage import Links, Volumes
+from .host_ports import fixed_ports
+from .members import Members, keep
+
+#: If more than this share of the machines is lost at once, the network is probably at fault: no unit moves.
+BRAKE_SHARE = 0.5
+#: A unit may displace others whose Priority= is lower by at least this much.
+PREEMPT_BY = 10
+#: Waiting instances of a template from which on a machine gets several in a row, and how many at most.
+SERIES_FROM, SERIES_MAX = 1_000, 20
+#: The key that stands for a machine's name in Spread= and Affinity=.
+MACHINE_KEY = "machine"
+#: Why a machine takes no units except those whose data it has.
+CANNOT_WRITE = "it cannot write to its disk"
+#: Why a machine is refused for a container, and the advice when all are.
+NO_ENGINE = "it has no engine for containers"
+NO_ENGINE_ANYWHERE = (
+    "no machine has an engine for containers: install Docker on one (Debian: apt-get install docker.io), "
+    "or name its engine with the key engine of its configuration"
+)
+
+
+class Choice(NamedTuple):
+    """The machine that was chosen for a unit, empty if there is none, and why others were refused."""
+
+    machine: str
+    refusals: dict[str, str]
+
+
+class Eviction(NamedTuple):
+    """A machine where room can be made (empty: none), and the units that must leave it, unless enough are leaving."""
+
+    machine: str
+    victims: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A machine that may take units."""
+
+    id: str
+    name: str
+    metadata: tuple[tuple[str, str], ...] = ()
+    #: whether it has a container engine, or containers; and the engine's version (None: unknown, empty: no answer)
+    has_engine: bool = True
+    engine_version: str | None = None
+    architecture: str = ""
+    systemd: str = ""
+    #: what runs its units, ``systemd`` or ``built-in``; empty: its Argosy does not say
+    supervisor: str = ""
+    #: processors and bytes that units may reserve; 0: unknown, so there is no limit
+    cpus: float = 0.0
+    memory: int = 0
+    #: whether it is drained and takes no units
+    draining: bool = False
+    #: whether it was lost repeatedly, so that others are preferred
+    flapping: bool = False
+    #: whether its disk is full or fails
+    cannot_write: bool = False
+    #: when its drain began, and when that stops the units that are left, in seconds since 1970
+    drain_since: float = 0.0
+    drain_deadline: float = 0.0
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """Its metadata, which overrides its name and what it has detected."""
+        found = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
+        return {MACHINE_KEY: self.name, **{key: value for key, value in found.items() if value}, **dict(self.metadata)}
+
+
+@dataclass(slots=True)
+class Placements:
+    """The machines, the units with their rules, and which unit is where."""
+
+    machines: dict[str, Candidate] = field(default_factory=dict)
+    units: dict[str, UnitSpec] = field(default_factory=dict)
+    #: the machines of each unit; several only for global units
+    where: Members = field(default_factory=dict)
+    on: dict[str, set[str]] = field(default_factory=dict)
+    #: by machine, units that are stopping there and still use their reservations
+    leaving: Members = field(default_factory=dict)
+    #: by unit, machines on which it failed lately: others are preferred
+    failed_on: dict[str, set[str]] = field(default_factory=dict)
+    volumes: Volumes = field(default_factory=Volumes)
+    #: seconds since 1970
+    now: float = 0.0
+    #: made on first use
+    _links: Links | None = None
+    #: (number of units, id) of each machine; made on first use
+    _by_load: SortedList[tuple[int, str]] | None = None
+    #: by machine, units whose rules affect others there (Conflicts=, Replaces=); made on first use
+    _binding: dict[str, set[str]] = field(default_factory=dict)
+
+    def place(self, unit: str, machine: str) -> None:
+        """Count a unit as placed on a machine."""
+        here = self.on.setdefault(machine, set())
+        if unit in here:
+            return
+        keep(self.where, unit, machine, True)
+        if self._by_load is not None and machine in self.machines:
+            self._by_load.discard((len(here), machine))
+            self._by_load.add((len(here) + 1, machine))
+        here.add(unit)
+        if machine in self._binding and self._binds(unit):
+            self._binding[machine].add(unit)
+
+    def remove(self, unit: str, machine: str) -> None:
+        """Count a unit as gone from a machine."""
+        here = self.on.get(machine, set())
+        if unit not in here:
+            return
+        keep(self.where, unit, machine, False)
+        if self._by_load is not None and machine in self.machines:
+            self._by_load.discard((len(here), machine))
+            self._by_load.add((len(here) - 1, machine))
+        here.discard(unit)
+        if machine in self._binding:
+            self._binding[machine].discard(unit)
+
+    def set_machine(self, candidate: Candidate) -> None:
+        """Add or update a machine."""
+        if candidate.id not in self.machines and self._by_load is not None:
+            self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
+        self.machines[candidate.id] = candidate
+
+    def drop_machine(self, machine: str) -> None:
+        """Remove a machine; its units are removed one by one."""
+        if self.machines.pop(machine, None) is not None and self._by_load is not None:
+            self._by_load.discard((len(self.on.get(machine, ())), machine))
+
+    def set_spec(self, unit: str, spec: UnitSpec | None) -> None:
+        """Set a unit's rules; None: there is no such unit, or its file cannot be read."""
+        before = self.units.get(unit)
+        if spec is None:
+            self.units.pop(unit, None)
+        else:
+            self.units[unit] = spec
+        if self._links is not None and before is not None:
+            self._links.remove(before)
+        if self._links is not None and spec is not None:
+            self._links.add(spec)
+        for machine in self.where.get(unit, ()):
+            self._binding.pop(machine, None)
+
+    def by_load(self) -> Iterable[str]:
+        """Machines, those with the fewest units first, then by id."""
+        if self._by_load is None or len(self._by_load) != len(self.machines):
+            self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
+        for _, machine in self._by_load:  # compiled, a generator expression would list all machines
+            yield machine
+
+    def linked(self, spec: UnitSpec) -> set[str]:
+        """Live machines on which a unit should create its volumes, so that other units find all of theirs together."""
+        if not spec.volumes:
+            return set()
+        if self._links is None:
+            self._links = Links(self.units.values())
+        return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
+
+    def binding(self, machine: str) -> set[str]:
+        """Units on a machine whose rules affect which others may run there."""
+        if machine not in self._binding:
+            self._binding[machine] = {unit for unit in self.on.get(machine, ()) if self._binds(unit)}
+        return self._binding[machine]
+
+    def _binds(self, unit: str) -> bool:
+        spec = self.units.get(unit)
+        return spec is not None and bool(spec.conflicts or spec.replaces)
+
+    def reserved(self, machine: str, without: Iterable[str] = ()) -> tuple[float, int]:
+        """Processors and bytes that units on a machine reserve, including those that are leaving."""
+        cpus, memory = 0.0, 0
+        for unit in (self.on.get(machine, set()) | self.leaving.get(machine, set())).difference(without):
+            spec = self.units.get(unit)
+            if spec is not None:
+                cpus += spec.cpu
+                memory += spec.memory
+        return cpus, memory
+
+
+def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Why a unit may not run on a machine; empty if it may.
+
+    A unit that is there already may stay, even if the machine is being drained or has less room than before.
+    """
+    is_here = spec.name.full in state.on.get(machine.id, ())
+    if machine.draining and not is_here:
+        if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):
+            return "it is being drained"
+    if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
+        return CANNOT_WRITE
+    if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
+        return "its engine for containers does not answer"
+    why = _rules_refusal(spec, machine, state)
+    return why if why or is_here else room_refusal(spec, machine, state) or _expected_refusal(spec, machine, state)
+
+
+def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """A unit must not take the place of one that is stopped while its volume is moved or restored."""
+    expected = state.volumes.expected(machine.id, state.now)
+    if not expected or spec.name.full in expected:
+        return ""
+    here = state.on.get(machine.id, set()).union(expected)
+    later = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
+    why = _neighbours_refusal(spec, machine, later) or room_refusal(spec, machine, later)
+    return why and f"{why} (with the units whose volumes are being moved or restored)"
+
+
+def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """The same, for rules that do not depend on free room."""
+    if spec.container is not None and not machine.has_engine:
+        return NO_ENGINE
+    if why := _supervisor_refusal(spec, machine, state):
+        return why
+    if spec.machine_id and machine.name != spec.machine_id:
+        if len(spec.machine_id) < 8 or not machine.id.startswith(spec.machine_id):
+            return f"MachineID={spec.machine_id} names another machine"
+    return (
+        state.volumes.refusal(spec, machine.id)
+        or _metadata_refusal(spec, machine)
+        or _neighbours_refusal(spec, machine, state)
+    )
+
+
+def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Keys that only systemd carries out.  A host of an earlier version goes on with what it runs."""
+    is_kept = not machine.supervisor and spec.name.full in state.on.get(machine.id, ())
+    if spec.container is not None or machine.supervisor == "systemd" or is_kept:
+        return ""
+    key = needs_systemd(spec.native)
+    return f"{key}= needs systemd, which does not run the units there" if key else ""
+
+
+def _metadata_refusal(spec: UnitSpec, machine: Candidate) -> str:
+    """MachineMetadata=: one of the values of each key must match, and every other rule."""
+    if not spec.machine_metadata and not spec.machine_rules:
+        return ""
+    have = machine.facts
+    wanted: dict[str, list[str]] = {}
+    for key, value in spec.machine_metadata:
+        wanted.setdefault(key, []).append(value)
+    for key, values in sorted(wanted.items()):
+        if have.get(key) not in values:
+            return f"MachineMetadata={key}={'|'.join(values)}: {_is_now(have, key)}"
+    for rule in spec.machine_rules:
+        if not rule.holds(have):
+            return f"MachineMetadata={rule}: {_is_now(have, rule.key)}"
+    return ""
+
+
+def _is_now(have: dict[str, str], key: str) -> str:
+    return f"it is {have[key]}" if key in have else "it has none"
+
+
+def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """MachineOf=, Conflicts= and Replaces=; the last two bind both sides."""
+    name = spec.name.full
+    here = state.on.get(machine.id, set())
+    for peer in spec.machine_of:
+        if peer not in here:
+            return f"MachineOf={peer}: that unit is not on this machine"
+    for other in sorted(here) if spec.conflicts else sorted(state.binding(machine.id)):
+        if other == name:
+            continue
+        pattern = matching(spec.conflicts, other)
+        if pattern:
+            return f"Conflicts={pattern} matches {other}, which is here"
+        other_spec = state.units.get(other)
+        if other_spec is None:
+            continue
+        pattern = matching(other_spec.conflicts, name)
+        if pattern:
+            return f"{other}, which is here, has Conflicts={pattern}"
+        pattern = matching(other_spec.replaces, name)
+        if pattern:
+            return f"{other}, which is here, has Replaces={pattern}"
+    return ""
+
+
+def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without: Iterable[str] = ()) -> str:
+    """Why there is no room for a unit: MaxPerMachine=, ports, Cpu=, Memory=; ``without``: units to ignore."""
+    if spec.max_per_machine:
+        kin = [u for u in siblings(spec, state, machine.id) if u not in set(without)]
+        if len(kin) >= spec.max_per_machine:
+            return f"MaxPerMachine={spec.max_per_machine}: {', '.join(kin)} {'is' if len(kin) == 1 else 'are'} here"
+    if fixed_ports(spec):
+        here = state.on.get(machine.id, set()) | state.leaving.get(machine.id, set())
+        if taken := port_refusal(spec, here.difference(without), state):
+            return taken
+    if not spec.cpu and not spec.memory:
+        return ""
+    cpus, memory = state.reserved(machine.id, without)
+    if machine.cpus and cpus + spec.cpu > machine.cpus + 1e-9:
+        return f"Cpu={spec.cpu:g}: {max(0.0, machine.cpus - cpus):g} of {machine.cpus:g} are free"
+    if machine.memory and memory + spec.memory > machine.memory:
+        return f"Memory={size(spec.memory)}: {size(max(0, machine.memory - memory))} of {size(machine.memory)} are free"
+    return ""
+
+
+def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> str:
+    """Which fixed port of a unit another one uses; empty if none."""
+    mine = fixed_ports(spec)
+    for other in sorted(others) if mine else ():
+        other_spec = state.units.get(other)
+        if other_spec is None or other == spec.name.full:
+            continue
+        theirs = fixed_ports(other_spec)
+        taken = next((port for port in mine if any(port.excludes(known) for known in theirs)), None)
+        if taken is not None:
+            return f"port {taken} is used by {other}"
+    return ""
+
+
+def size(count: int) -> str:
+    """Bytes for people: 512B, 1.5G."""
+    value, units = float(count), "BKMGT"
+    while value >= 1024 and len(units) > 1:
+        value, units = value / 1024, units[1:]
+    return f"{value:.4g}{units[0]}"
+
+
+def siblings(spec: UnitSpec, state: Placements, machine: str) -> list[str]:
+    """Instances of the same template on a machine, without the unit itself."""
+    name, template = spec.name.full, spec.name.template
+    if not template:
+        return []
+    here = state.on.get(machine, ())
+    return sorted(
+        u for u in here if u != name and (s := state.units.get(u)) is not None and s.name.template == template
+    )
+
+
+def matching(patterns: Iterable[str], name: str) -> str:
+    """The first pattern that matches a unit's name, with or without its suffix; empty if none does."""
+    stem = name[: -len(".service")] if name.endswith(".service") else name
+    for pattern in patterns:
+        if fnmatch.fnmatchcase(name, pattern) or fnmatch.fnmatchcase(stem, pattern):
+            return pattern
+    return ""
+
+
+def choose(spec: UnitSpec, state: Placements) -> Choice:
+    """Choose the machine for a unit."""
+    refusals: dict[str, str] = {}
+    for machine in _best_first(spec, state):
+        why = refusal(spec, state.machines[machine], state)
+        if not why:
+            return Choice(machine, refusals)
+        refusals[machine] = why
+    return Choice("", refusals)
+
+
+class Series:
+    """Chooses one machine for several instances of a template in a row, so that it can start them together.
+
+    If n instances wait for m machines, the one with the fewest units gets at least n // m of them anyway.
+    """
+
+    def __init__(self, state: Placements) -> None:
+        self._state = state
+        self._template = self._machine = ""
+        self._left = 0
+
+    def choose(self, spec: UnitSpec, waiting: int) -> Choice:
+        """Choose the machine for one of ``waiting`` instances."""
+        state, template = self._state, spec.name.template
+        if waiting < SERIES_FROM or not template or _has_preferences(spec) or spec.name.full in state.failed_on:
+            return choose(spec, state)
+        if state.linked(spec):
+            return choose(spec, state)
+        if self._left > 0 and template == self._template and not refusal(spec, state.machines[self._machine], state):
+            self._left -= 1
+            return Choice(self._machine, {})
+        choice = choose(spec, state)
+        if choice.machine:
+            self._template, self._machine = template, choice.machine
+            self._left = min(waiting // len(state.machines), SERIES_MAX) - 1
+        return choice
+
+
+def _has_preferences(spec: UnitSpec) -> bool:
+    return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
+
+
+def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
+    """Machines from the best to the worst for a unit; without preferences, the order is kept up to date."""
+    linked = state.linked(spec)
+    if linked:
+        yield from sorted(linked, key=_ranking(spec, state))
+    if _has_preferences(spec):
+        yield from sorted(state.machines, key=_ranking(spec, state))
+        return
+    failed = state.failed_on.get(spec.name.full, ())
+    worse = []
+    for machine in state.by_load():
+        if machine in failed or state.machines[machine].flapping:
+            worse.append(machine)
+        else:
+            yield machine
+    yield from sorted(worse, key=_ranking(spec, state))
+
+
+def _ranking(spec: UnitSpec, state: Placements) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
+    """The sort key of machines for a unit: the best one is the smallest."""
+    failed = state.failed_on.get(spec.name.full, set())
+    together = Counter[str]()  # instances of the template by the value that Spread= names
+    for machine, candidate in state.machines.items() if spec.spread else ():
+        together[candidate.facts.get(spec.spread, "")] += len(siblings(spec, state, machine))
+
+    def rank(machine: str) -> tuple[bool, bool, int, int, float, int, str]:
+        candidate, units = state.machines[machine], state.on.get(machine, set())
+        facts = candidate.facts if spec.affinity or spec.spread else {}
+        wishes = sum(wish.weight for wish in spec.affinity if wish.holds(facts, units))
+        count, used = len(units), _share(candidate, state) if spec.cpu or spec.memory else 0.0
+        if spec.placement == "pack":
+            count, used = -count, -used
+        near = together[facts.get(spec.spread, "")]
+        return machine in failed, candidate.flapping, -wishes, near, used, count, machine
+
+    return rank
+
+
+def _share(candidate: Candidate, state: Placements) -> float:
+    """The reserved share of a machine's scarcer resource; 0 if its size is unknown."""
+    cpus, memory = state.reserved(candidate.id)
+    shares = [cpus / candidate.cpus if candidate.cpus else 0.0, memory / candidate.memory if candidate.memory else 0.0]
+    return round(max(shares), 3)
+
+
+def preempt(spec: UnitSpec, state: Placements) -> Eviction:
+    """Find a machine that has room for a unit once others of lower priority have left it.
+
+    Considers only machines where nothing but room is missing.  The victims with the lowest priorities are
+    preferred, then the fewest.
+    """
+    found: list[tuple[int, int, Eviction]] = []
+    for machine, candidate in state.machines.items():
+        if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
+            continue
+        if candidate.cannot_write and not state.volumes.is_home(spec, machine):
+            continue
+        if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
+            return Eviction(machine, [])  # room is being made
+        victims = _victims(spec, candidate, state)
+        if victims:
+            highest = max(state.units[unit].priority for unit in victims)
+            found.append((highest, len(victims), Eviction(machine, victims)))
+    return min(found)[2] if found else Eviction("", [])
+
+
+def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]:
+    """The least important units that have to leave a machine to make room; empty if that is not enough."""
+    lower = [
+        unit
+        for unit in state.on.get(machine.id, ())
+        if (s := state.units.get(unit)) is not None and not s.is_global and s.priority + PREEMPT_BY <= spec.priority
+    ]
+    lower.sort(key=lambda unit: (state.units[unit].priority, unit))
+    chosen: list[str] = []
+    for unit in lower:
+        chosen.append(unit)
+        if not room_refusal(spec, machine, state, chosen):
+            break
+    else:
+        return []
+    for unit in list(chosen):  # the last ones may make enough room alone
+        rest = [u for u in chosen if u != unit]
+        if not room_refusal(spec, machine, state, rest):
+            chosen = rest
+    return chosen
+
+
+def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
+    """The moves that even out the number of units per machine, until no single move improves it.
+
+    ``state`` is changed as if they had been made.  Units that cannot run elsewhere stay.
+    """
+    moves: list[PlannedMove] = []
+    stuck: set[tuple[str, str]] = set()
+    able = [m for m, candidate in state.machines.items() if not candidate.draining]
+    while len(moves) < most:
+        order = sorted(able, key=lambda m: (len(state.on.get(m, ())), m))
+        move = next((found for fullest in reversed(order) if (found := _relief(state, fullest, order, stuck))), None)
+        if move is None:
+            return moves
+        state.remove(move.unit, move.source)
+        state.place(move.unit, move.target)
+        moves.append(move)
+    return moves
+
+
+def _relief(state: Placements, fullest: str, order: list[str], stuck: set[tuple[str, str]]) -> PlannedMove | None:
+    """The move of a unit from a machine to one that has at least two units less."""
+    units = sorted(state.on.get(fullest, ()))
+    emptier = [m for m in order if len(state.on.get(m, ())) + 1 < len(units)]
+    for unit in units:
+        spec = state.units.get(unit)
+        if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
+            continue
+        state.remove(unit, fullest)
+        target = next((m for m in emptier if not refusal(spec, state.machines[m], state)), "")
+        state.place(unit, fullest)
+        if target:
+            return PlannedMove(unit, fullest, target)
+        stuck.add((unit, fullest))
+    return None
+
+
+def brake(lost: int, known: int) -> bool:
+    """Whether so many machines are lost at once that nothing may move."""
+    return known > 1 and lost / known > BRAKE_SHARE

@@ -1,0 +1,100 @@
+"""A unit file that is being read: the spec that the handlers of keys fill in, and its specifiers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from . import names, syntax
+
+#: The instance name for which a template itself is checked: valid as a word, a number and a part of a path.
+ANY_INSTANCE = "1"
+
+S = TypeVar("S")
+
+
+@dataclass(frozen=True, slots=True)
+class MachineSpecifiers:
+    """What specifiers say of a machine; placeholders while a file is checked."""
+
+    id: str = "0" * 32
+    name: str = "machine"
+    boot_id: str = "0" * 32
+    kernel: str = "0"
+    architecture: str = "x86-64"
+
+
+@dataclass(slots=True)
+class Draft(Generic[S]):
+    """A spec that is not complete yet, and what the keys say beside it."""
+
+    spec: S
+    name: names.UnitName
+    file: str  # for messages
+    machine: MachineSpecifiers
+    notes: list[str] = field(default_factory=list)  # remarks for those who ask for them
+    health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
+    has_start_timeout: bool = False
+
+    def expand(self, text: str) -> str:
+        """A value with its specifiers replaced."""
+        return syntax.specifiers(text, self._specifier)
+
+    def words(self, text: str) -> list[str]:
+        """The words of a value, each with its specifiers replaced: what these stand for is never split."""
+        return [self.expand(word) for word in syntax.split_words(text)]
+
+    def _specifier(self, letter: str) -> str | None:
+        name, machine = self.name, self.machine
+        instance = name.instance or (ANY_INSTANCE if name.is_template else "")
+        table = _FIXED | {
+            "n": name.full,
+            "N": name.stem,
+            "p": name.prefix,
+            "P": _unescaped(name.prefix),
+            "i": instance,
+            "I": _unescaped(instance),
+            "j": name.prefix.rsplit("-", 1)[-1],
+            "H": machine.name,
+            "l": machine.name.split(".")[0],
+            "m": machine.id,
+            "b": machine.boot_id,
+            "v": machine.kernel,
+            "a": machine.architecture,
+            "f": f"/{_unescaped(instance or name.prefix)}",
+        }
+        return table.get(letter)
+
+
+#: Specifiers that are the same for all units and machines (systemd.unit(5)).
+_FIXED = {
+    "t": "/run",
+    "S": "/var/lib",
+    "C": "/var/cache",
+    "L": "/var/log",
+    "E": "/etc",
+    "T": "/tmp",  # noqa: S108 - what the specifier stands for
+    "V": "/var/tmp",  # noqa: S108 - what the specifier stands for
+    "u": "root",
+    "U": "0",
+    "g": "root",
+    "G": "0",
+    "h": "/root",
+    "s": "/bin/sh",
+}
+
+
+def _unescaped(text: str) -> str:
+    """A name as systemd-escape(1) would give it back: - is a slash, \\xNN a byte."""
+    out = bytearray()
+    at = 0
+    while at < len(text):
+        if text[at] == "-":
+            out += b"/"
+        elif text[at : at + 2] == "\\x" and all(c in "0123456789abcdefABCDEF" for c in text[at + 2 : at + 4].ljust(2)):
+            out.append(int(text[at + 2 : at + 4], 16))
+            at += 3
+        else:
+            out += text[at].encode()
+        at += 1
+    return out.decode("utf-8", "replace")

@@ -1,0 +1,435 @@
+"""The keys of unit files: what each sets in the spec, and which of systemd's keys have no effect."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable
+from typing import Any
+
+from .. import unit_identity
+from ..deploy import rollout
+from ..scheduling import constraints
+from ..scheduling.dependencies import RELATIONS
+from . import names, secrets, syntax, values
+from .draft import Draft
+from .spec import DIRECTORY_ROOTS, Condition, ExecCommand, UnitSpec
+from .values import LIMITS, integer
+
+#: Sets a value in the spec; raises ``ValueError``.
+Handler = Callable[[Draft[UnitSpec], str], None]
+
+RESTART = ("no", "on-success", "on-failure", "on-abnormal", "on-watchdog", "on-abort", "always")
+KILL_MODES = ("control-group", "mixed", "process", "none")
+FAILURE_MODES = ("terminate", "abort", "kill")
+TYPES = ("simple", "exec", "oneshot", "notify", "notify-reload", "forking", "idle")
+#: Conditions and Asserts that are understood (systemd.unit(5)).
+CONDITIONS = (
+    "PathExists PathExistsGlob PathIsDirectory PathIsSymbolicLink PathIsMountPoint PathIsReadWrite DirectoryNotEmpty "
+    "FileNotEmpty FileIsExecutable Host Architecture KernelVersion Memory CPUs Environment User Group"
+).split()
+
+
+def _ignored(keys: str, reason: str) -> dict[str, str]:
+    return dict.fromkeys(keys.split(), reason)
+
+
+#: Keys of systemd that are accepted and have no effect here, with the reason.
+IGNORED: dict[str, dict[str, str]] = {
+    "Unit": {
+        "Documentation": "it is for readers of the file",
+        "DefaultDependencies": "there are no dependencies by default",
+        "SourcePath": "it is for generators",
+        **_ignored(
+            "StopWhenUnneeded RefuseManualStart RefuseManualStop JobTimeoutSec PropagatesReloadTo ReloadPropagatedFrom "
+            "PropagatesStopTo StopPropagatedFrom JoinsNamespaceOf RequiresMountsFor OnFailureJobMode OnSuccessJobMode "
+            "IgnoreOnIsolate AllowIsolate",
+            "not acted upon; see the table of dependencies in docs/units.md",
+        ),
+        **_ignored("StartLimitAction FailureAction SuccessAction", "a unit does not reboot its machine here"),
+    },
+    "Service": {
+        "Slice": "every unit has a control group of its own, below the machine's",
+        "BusName": "there is no bus here",
+    },
+    "Install": _ignored(
+        "WantedBy RequiredBy UpheldBy Also DefaultInstance", "a unit is started by the cluster, not by enabling it"
+    ),
+}
+
+
+# -- handlers for kinds of values ------------------------------------------------------------
+
+
+def _parsed(attribute: str, parse: Callable[[str], Any]) -> Handler:
+    return lambda draft, value: setattr(draft.spec, attribute, parse(draft.expand(value)))
+
+
+def _text(attribute: str) -> Handler:
+    return _parsed(attribute, str)
+
+
+def _flag(attribute: str) -> Handler:
+    return _parsed(attribute, syntax.boolean)
+
+
+def _duration(attribute: str) -> Handler:
+    return _parsed(attribute, syntax.duration)
+
+
+def _timeout(attribute: str) -> Handler:
+    """A time span in which 0 is no limit."""
+    return _parsed(attribute, lambda value: syntax.duration(value) or syntax.INFINITY)
+
+
+def _number(attribute: str, low: int, high: int, base: int = 10) -> Handler:
+    return _parsed(attribute, lambda value: integer(value, low, high, base))
+
+
+def _choice(attribute: str, accepted: tuple[str, ...]) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        if value not in accepted:
+            hint = syntax.nearest(value, accepted)
+            raise ValueError(f"{value!r} is not one of {', '.join(accepted)}{hint}")
+        setattr(draft.spec, attribute, value)
+
+    return take
+
+
+def _list(attribute: str, parse: Callable[[Draft[UnitSpec], str], list[Any]]) -> Handler:
+    """A list that grows with each assignment; an empty one clears it."""
+
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        listed: list[Any] = getattr(draft.spec, attribute)
+        if value:
+            listed += parse(draft, value)
+        else:
+            listed.clear()
+
+    return take
+
+
+def _words(attribute: str) -> Handler:
+    return _list(attribute, lambda draft, value: draft.words(value))
+
+
+def _commands(attribute: str) -> Handler:
+    def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
+        return values.commands(value, draft.expand)
+
+    return _list(attribute, parse)
+
+
+def _statuses(attribute: str) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        found = set(getattr(draft.spec, attribute)) if value else set()
+        setattr(draft.spec, attribute, frozenset(found.union(map(values.exit_status, draft.words(value)))))
+
+    return take
+
+
+def _resource(attribute: str, parse: Callable[[str], float]) -> Handler:
+    return lambda draft, value: setattr(draft.spec.resources, attribute, parse(value) if value else math.inf)
+
+
+# -- handlers for single keys --------------------------------------------------------------------
+
+
+def _alias(draft: Draft[UnitSpec], value: str) -> None:
+    """Add aliases: those of a template are templates, and those of an instance follow from them (systemd.unit(5))."""
+    if not value.strip():
+        draft.spec.aliases.clear()
+    for word in value.split():
+        alias = names.parse(draft.expand(word) if draft.name.instance or "%" not in word else word.replace("%i", "x"))
+        if alias.suffix != draft.name.suffix:
+            raise ValueError(f"{word}: the alias of a {draft.name.suffix} ends in {draft.name.suffix}, too")
+        if draft.name.is_template and not alias.is_template and "%" not in word and not alias.instance:
+            raise ValueError(f"{word}: the alias of a template is a template, like {alias.prefix}@{alias.suffix}")
+        if "%" in word and not draft.name.instance:
+            continue  # of its instances
+        if alias.full != draft.name.full and not (draft.name.instance and alias.is_template):
+            draft.spec.aliases.append(alias.full)
+
+
+def _relation(key: str) -> Handler:
+    """Names of other units; an empty value does not clear them (systemd.unit(5))."""
+
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        listed: list[str] = draft.spec.related.setdefault(key, [])
+        for word in value.split():
+            name = draft.expand(word)
+            if name.endswith(names.FOREIGN):
+                draft.notes.append(f"{draft.file}: {key}={name}: there are no such units here, it counts as satisfied")
+            elif names.has_slash_in_instance(name):
+                draft.notes.append(f"{draft.file}: {key}={name} is ignored: a unit's name has no '/'")
+            elif (full := names.parse(name).full) not in listed:
+                listed.append(full)
+
+    return take
+
+
+def _environment(draft: Draft[UnitSpec], value: str) -> None:
+    if not value:
+        draft.spec.environment.clear()
+    for word in draft.words(value):
+        key, equals, text = word.partition("=")
+        if not equals or not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", key):
+            raise ValueError(f"{word!r} is not NAME=value")
+        draft.spec.environment[key] = text
+
+
+def _working_directory(draft: Draft[UnitSpec], value: str) -> None:
+    path = draft.expand(value)
+    draft.spec.working_directory_optional = path.startswith("-")
+    path = path.removeprefix("-") or "/"
+    if not path.startswith("/") and path != "~":
+        raise ValueError(f"{path!r}: an absolute path, or ~ for the home of User=")
+    draft.spec.working_directory = path
+
+
+def _directories(kind: str) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        listed = draft.spec.directories.setdefault(kind, [])
+        if not value:
+            listed.clear()
+        for word in draft.words(value):
+            if word.startswith("/") or any(part in ("", ".", "..") for part in word.split("/")):
+                raise ValueError(f"{word!r}: a relative path without . or ..")
+            listed.append(word)
+
+    return take
+
+
+def _directory_mode(kind: str) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        draft.spec.directory_modes[kind] = integer(value, 0, 0o7777, 8)
+
+    return take
+
+
+def _cpu_weight(draft: Draft[UnitSpec], value: str) -> None:
+    draft.spec.resources.cpu_weight = integer(value, 1, 10_000)
+
+
+def _resource_limit(name: str) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        draft.spec.resources.limits[name] = values.resource_limits(name, draft.expand(value))
+
+    return take
+
+
+def _condition(kind: str, is_assert: bool) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        if not value:
+            draft.spec.conditions = [c for c in draft.spec.conditions if c.is_assert is not is_assert]
+            return
+        text = draft.expand(value)
+        triggering = text.startswith("|")
+        text = text.removeprefix("|").strip()
+        negated = text.startswith("!")
+        text = text.removeprefix("!").strip()
+        if not text:
+            raise ValueError("its argument is missing")
+        if kind.startswith(("Path", "File", "Directory")) and not text.startswith("/"):
+            raise ValueError(f"{text!r}: an absolute path")
+        draft.spec.conditions.append(Condition(kind, text, negated, triggering, is_assert))
+
+    return take
+
+
+def _metadata(draft: Draft[UnitSpec], value: str) -> None:
+    for word in draft.words(value):
+        key, equals, text = word.partition("=")
+        if equals and text and "=" not in text and re.fullmatch(r"[^\s!~]+", key):
+            draft.spec.machine_metadata.append((key, text))
+        else:
+            draft.spec.machine_rules.append(constraints.rule(word))
+
+
+def _machine_of(draft: Draft[UnitSpec], value: str) -> None:
+    draft.spec.machine_of += [names.parse(word).full for word in draft.words(value)]
+
+
+def _affinity(draft: Draft[UnitSpec], value: str) -> None:
+    draft.spec.affinity += [constraints.affinity(word) for word in draft.words(value)]
+
+
+def _machine_id(draft: Draft[UnitSpec], value: str) -> None:
+    if not draft.spec.machine_id:
+        draft.spec.machine_id = draft.expand(value)
+
+
+def _port(draft: Draft[UnitSpec], value: str) -> None:
+    draft.spec.ports += [values.port(word) for word in draft.words(value)]
+
+
+def _announce(value: str) -> str:
+    if unit_identity.check_key(value).endswith("/"):
+        raise ValueError(f"{value!r} is not a key of the store like /services/api")
+    return value
+
+
+def _keys(draft: Draft[UnitSpec], value: str) -> list[unit_identity.KeyRight]:
+    found = unit_identity.parse_keys(value, draft.expand)
+    if len(draft.spec.keys) + len(found) > unit_identity.KEYS_MAX:
+        raise ValueError(f"keys_max: a unit has at most {unit_identity.KEYS_MAX} entries")
+    return found
+
+
+def _secret(draft: Draft[UnitSpec], value: str) -> list[secrets.Secret]:
+    secret = secrets.parse(draft.expand(value), in_container=False)
+    if not secret.is_variable and secret.target == unit_identity.TOKEN_FILE:
+        raise ValueError(f"target={secret.target}: the file of that name holds the unit's token")
+    if any((known.is_variable, known.target) == (secret.is_variable, secret.target) for known in draft.spec.secrets):
+        raise ValueError(f"target={secret.target}: another secret of this unit has that target")
+    return [secret]
+
+
+def _health_check(draft: Draft[UnitSpec], value: str) -> None:
+    draft.health["kind"], draft.health["target"] = values.health_check(draft.expand(value))
+
+
+def _health_setting(name: str, parse: Callable[[str], Any]) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        parsed = parse(draft.expand(value))
+        if parsed <= 0 and name != "start_period":
+            raise ValueError(f"{value!r}: more than zero")
+        draft.health[name] = parsed
+
+    return take
+
+
+def _timeout_start(draft: Draft[UnitSpec], value: str) -> None:
+    draft.has_start_timeout = True
+    draft.spec.timeout_start_sec = syntax.duration(draft.expand(value)) or syntax.INFINITY
+
+
+def _timeout_both(draft: Draft[UnitSpec], value: str) -> None:
+    _timeout_start(draft, value)
+    draft.spec.timeout_stop_sec = draft.spec.timeout_start_sec
+
+
+def _pid_file(value: str) -> str:
+    return value if value.startswith("/") or not value else f"/run/{value}"
+
+
+_START_LIMITS: dict[str, Handler] = {
+    "StartLimitIntervalSec": _duration("start_limit_interval_sec"),
+    "StartLimitInterval": _duration("start_limit_interval_sec"),
+    "StartLimitBurst": _number("start_limit_burst", 0, 1_000_000),
+}
+
+#: What is accepted in each section.
+KEYS: dict[str, dict[str, Handler]] = {
+    "Unit": {
+        "Description": _text("description"),
+        **_START_LIMITS,
+        **{f"Condition{kind}": _condition(kind, False) for kind in CONDITIONS},
+        **{f"Assert{kind}": _condition(kind, True) for kind in CONDITIONS},
+        **{key: _relation(key) for key in RELATIONS},
+    },
+    "Service": {
+        "Type": _choice("type", TYPES),
+        "RemainAfterExit": _flag("remain_after_exit"),
+        "GuessMainPID": _flag("guess_main_pid"),
+        "PIDFile": _parsed("pid_file", _pid_file),
+        "ExecCondition": _commands("exec_condition"),
+        "ExecStartPre": _commands("exec_start_pre"),
+        "ExecStart": _commands("exec_start"),
+        "ExecStartPost": _commands("exec_start_post"),
+        "ExecReload": _commands("exec_reload"),
+        "ExecStop": _commands("exec_stop"),
+        "ExecStopPost": _commands("exec_stop_post"),
+        "Restart": _choice("restart", RESTART),
+        "RestartSec": _duration("restart_sec"),
+        "RestartSteps": _number("restart_steps", 0, 1000),
+        "RestartMaxDelaySec": _duration("restart_max_delay_sec"),
+        "TimeoutStartSec": _timeout_start,
+        "TimeoutStopSec": _timeout("timeout_stop_sec"),
+        "TimeoutAbortSec": _duration("timeout_abort_sec"),
+        "ExitType": _choice("exit_type", ("main", "cgroup")),
+        "TimeoutStartFailureMode": _choice("timeout_start_failure_mode", FAILURE_MODES),
+        "TimeoutStopFailureMode": _choice("timeout_stop_failure_mode", FAILURE_MODES),
+        "TimeoutSec": _timeout_both,
+        "RuntimeMaxSec": _timeout("runtime_max_sec"),
+        "WatchdogSec": _duration("watchdog_sec"),
+        "NotifyAccess": _choice("notify_access", ("none", "main", "exec", "all")),
+        **_START_LIMITS,
+        "KillMode": _choice("kill_mode", KILL_MODES),
+        "KillSignal": _parsed("kill_signal", values.signal_number),
+        "RestartKillSignal": _parsed("restart_kill_signal", values.signal_number),
+        "FinalKillSignal": _parsed("final_kill_signal", values.signal_number),
+        "WatchdogSignal": _parsed("watchdog_signal", values.signal_number),
+        "ReloadSignal": _parsed("reload_signal", values.signal_number),
+        "SendSIGHUP": _flag("send_sighup"),
+        "SendSIGKILL": _flag("send_sigkill"),
+        "SuccessExitStatus": _statuses("success_exit_status"),
+        "RestartPreventExitStatus": _statuses("restart_prevent_exit_status"),
+        "RestartForceExitStatus": _statuses("restart_force_exit_status"),
+        "Environment": _environment,
+        "EnvironmentFile": _list("environment_files", lambda draft, value: [values.optional_path(draft.expand(value))]),
+        "PassEnvironment": _words("pass_environment"),
+        "UnsetEnvironment": _words("unset_environment"),
+        "WorkingDirectory": _working_directory,
+        "User": _text("user"),
+        "Group": _text("group"),
+        "SupplementaryGroups": _words("supplementary_groups"),
+        "UMask": _number("umask", 0, 0o777, 8),
+        "Nice": _number("nice", -20, 19),
+        "OOMScoreAdjust": _number("oom_score_adjust", -1000, 1000),
+        "NoNewPrivileges": _flag("no_new_privileges"),
+        "StandardOutput": _parsed("standard_output", values.output),
+        "StandardError": _parsed("standard_error", values.output),
+        **{f"{kind.capitalize()}Directory": _directories(kind) for kind in DIRECTORY_ROOTS},
+        **{f"{kind.capitalize()}DirectoryMode": _directory_mode(kind) for kind in DIRECTORY_ROOTS},
+        "RuntimeDirectoryPreserve": _choice("runtime_directory_preserve", ("no", "yes", "restart")),
+        "MemoryMax": _resource("memory_max", values.size_or_infinity),
+        "MemoryLimit": _resource("memory_max", values.size_or_infinity),
+        "MemoryHigh": _resource("memory_high", values.size_or_infinity),
+        "MemorySwapMax": _resource("memory_swap_max", values.size_or_infinity),
+        "CPUQuota": _resource("cpu_quota", values.cpu_quota),
+        "CPUWeight": _cpu_weight,
+        "TasksMax": _resource("tasks_max", values.tasks),
+        **{f"Limit{name}": _resource_limit(name) for name in LIMITS},
+    },
+    "Install": {"Alias": _alias},
+    "X-Fleet": {
+        "MachineID": _machine_id,
+        "MachineOf": _machine_of,
+        "MachineMetadata": _metadata,
+        "Conflicts": _words("conflicts"),
+        "Replaces": _words("replaces"),
+        "Global": _flag("is_global"),
+        "X-ConditionMachineID": _machine_id,
+        "X-ConditionMachineOf": _machine_of,
+        "X-ConditionMachineMetadata": _metadata,
+        "X-Conflicts": _words("conflicts"),
+    },
+    "X-Argosy": {
+        "Port": _port,
+        "Announce": _parsed("announce", _announce),
+        "HealthCheck": _health_check,
+        "HealthInterval": _health_setting("interval", syntax.duration),
+        "HealthTimeout": _health_setting("timeout", syntax.duration),
+        "HealthRetries": _health_setting("retries", int),
+        "HealthStartPeriod": _health_setting("start_period", syntax.duration),
+        "OnPartition": _choice("on_partition", ("stop", "keep")),
+        "LostAfter": _duration("lost_after"),
+        "Cpu": _parsed("cpu", values.processors),
+        "Memory": _parsed("memory", syntax.size),
+        "MaxPerMachine": _number("max_per_machine", 0, 100_000),
+        "Spread": _text("spread"),
+        "Affinity": _affinity,
+        "Placement": _choice("placement", ("spread", "pack")),
+        "Priority": _number("priority", 0, 100),
+        "Reschedule": _number("reschedule", 0, 1000),
+        "Replicas": _number("replicas", 0, 10_000),
+        "MaxUnavailable": _number("max_unavailable", 1, 10_000),
+        "Update": _parsed("update", rollout.policy),
+        "RemoveAfter": _duration("remove_after"),
+        "Secret": _list("secrets", _secret),
+        "Keys": _list("keys", _keys),
+        "SharedVolumes": _words("shared_volumes"),
+        "WithVolumes": _words("with_volumes"),
+    },
+}

@@ -1,0 +1,226 @@
+"""Unit files: systemd's service, fleet's placement, and Argosy's own keys.
+
+:func:`load` returns a checked :class:`UnitSpec`, or raises every problem at once.  The store keeps
+the text; each machine derives the spec from it, with its own values of the specifiers.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any
+
+from ..container import keys as container_keys
+from ..container import section as container
+from . import names, native, rules, syntax, timer
+from .draft import ANY_INSTANCE, Draft, MachineSpecifiers
+from .dropins import Origins
+from .keys import IGNORED, KEYS
+from .spec import UnitSpec
+from .syntax import Problem, Setting, UnitFileError
+from .timer import TimerSpec
+
+__all__ = ["MachineSpecifiers", "check", "content_hash", "load", "load_timer", "secret_names", "verify"]
+
+#: Files of templates whose specs are kept for their instances.
+TEMPLATES_MAX = 1_024
+#: Why a key that begins with X- has no effect.
+_FOREIGN = "it is not Argosy's"
+#: When a key that only systemd carries out has no effect.
+_NATIVE = 'accepted, and without effect: only systemd sets it up (supervisor = "systemd" on its machine)'
+_NEEDED = 'the unit starts only where systemd runs the units (supervisor = "systemd")'
+
+
+def content_hash(text: str) -> str:
+    """The hash that identifies a version of a unit."""
+    return hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
+
+
+def load(unit: str, text: str, machine: MachineSpecifiers | None = None, file: str = "") -> tuple[UnitSpec, list[str]]:
+    """Check a service's file; returns (spec, warnings).
+
+    Raises :class:`UnitFileError` with every problem, or ``names.NameError_``.
+    """
+    reader = _read(unit, text, machine, file)
+    if reader.problems or not isinstance(reader.draft.spec, UnitSpec):
+        raise UnitFileError(reader.problems or [Problem(file or unit, 0, "", "is not a service")])
+    return reader.draft.spec, reader.warnings
+
+
+def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) -> UnitSpec:
+    """As :func:`load`, for those who hold the specs of many units and change none.
+
+    Instances of a template whose file has no specifiers share everything but their names.
+    """
+    name = names.parse(unit)
+    if name.template and "%" not in text and "Alias" not in text:
+        try:
+            return _of_instances(name.template, text).renamed(name)
+        except UnitFileError:
+            pass  # its problems are to name the unit itself
+    return load(unit, text, machine)[0]
+
+
+@lru_cache(TEMPLATES_MAX)
+def _of_instances(template: str, text: str) -> UnitSpec:
+    return load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
+
+
+def load_timer(unit: str, text: str) -> TimerSpec:
+    """Check a timer's file; raises as :func:`load` does."""
+    reader = _read(unit, text, None, "")
+    if reader.problems or not isinstance(reader.draft.spec, TimerSpec):
+        raise UnitFileError(reader.problems or [Problem(unit, 0, "", "is not a timer")])
+    return reader.draft.spec
+
+
+def check(unit: str, text: str, file: str = "", origins: Origins | None = None, has_systemd: bool = False) -> list[str]:
+    """Check a file of any kind and return its warnings; raises as :func:`load` does.
+
+    ``origins``: the files that the text was merged from, for the positions of problems.  ``has_systemd``: it runs
+    the units, so its own keys have their effect.
+    """
+    reader = _read(unit, text, None, file, origins, has_systemd)
+    if reader.problems:
+        raise UnitFileError(reader.problems)
+    return reader.warnings
+
+
+def verify(
+    unit: str, text: str, file: str = "", origins: Origins | None = None, has_systemd: bool = False
+) -> tuple[list[Problem], list[str]]:
+    """All problems of a file, and all warnings and remarks; see :func:`check`."""
+    try:
+        reader = _read(unit, text, None, file, origins, has_systemd)
+    except names.NameError_ as error:
+        return [Problem(file or unit, 0, "", str(error))], []
+    return reader.problems, reader.warnings + reader.draft.notes
+
+
+def secret_names(spec: UnitSpec) -> list[str]:
+    """The secrets, and logins of registries, that a unit needs for its start."""
+    if spec.container is not None:
+        return container.secret_names(spec.container)
+    return list(dict.fromkeys(secret.name for secret in spec.secrets))
+
+
+def _read(
+    unit: str,
+    text: str,
+    machine: MachineSpecifiers | None,
+    file: str,
+    origins: Origins | None = None,
+    has_systemd: bool = False,
+) -> _Reader:
+    name = names.parse(unit)
+    reader = _Reader(name, file or name.full, machine or MachineSpecifiers(), origins or Origins(), has_systemd)
+    parsed = syntax.read(file or name.full, text)
+    reader.problems += parsed.problems
+    for setting in parsed.settings:
+        if len(reader.problems) >= syntax.PROBLEMS_MAX:
+            break
+        reader.take(setting)
+    reader.finish()
+    return reader
+
+
+def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
+    """Keep a key for systemd; an empty value clears what was assigned before, there as well."""
+    draft, key = target
+    draft.spec.native.append((key, draft.expand(value)))
+
+
+class _Reader:
+    """Fills a spec from the assignments of a file and collects problems."""
+
+    def __init__(
+        self, name: names.UnitName, file: str, machine: MachineSpecifiers, origins: Origins, has_systemd: bool
+    ) -> None:
+        self._is_timer = name.suffix == ".timer"
+        self.draft: Draft[Any] = Draft(TimerSpec(name) if self._is_timer else UnitSpec(name), name, file, machine)
+        self._origins = origins
+        self._has_systemd = has_systemd
+        self._keys: Mapping[str, Mapping[str, Any]] = timer.KEYS if self._is_timer else KEYS
+        self._ignored = timer.IGNORED if self._is_timer else IGNORED
+        self._lines: dict[str, int] = {}  # of the keys
+        self.problems: list[Problem] = []
+        self.warnings: list[str] = []
+
+    def take(self, setting: Setting) -> None:
+        """Carry out one assignment."""
+        section, key = setting.section, setting.key
+        if section == "Container" and not self._is_timer:
+            self._take_container(setting)
+        elif section == "Quadlet" and not self._is_timer:
+            self.draft.notes.append(f"{self._at(setting)}: [Quadlet] is for podman's generator")
+        elif section not in self._keys and section.startswith("X-"):
+            self.warnings.append(f"{self._at(setting)}: [{section}] is not used here")
+        elif section not in self._keys:
+            self._complain(setting, f"no section is called [{section}]{syntax.nearest(section, tuple(self._keys))}")
+        elif key in self._keys[section]:
+            self._set(setting, self._keys[section][key], self.draft, setting.value)
+        else:
+            self._take_unknown(setting)
+
+    def _set(self, setting: Setting, handler: Any, target: Any, value: str) -> None:
+        self._lines.setdefault(setting.key, setting.line)
+        try:
+            handler(target, value)
+        except ValueError as error:
+            self._complain(setting, str(error))
+
+    def _take_container(self, setting: Setting) -> None:
+        key, spec = setting.key, self.draft.spec
+        spec.container = spec.container or container.ContainerSpec()
+        if key in container_keys.KEYS:
+            try:
+                value = self.draft.expand(setting.value)
+            except ValueError as error:
+                self._complain(setting, str(error))
+                return
+            self._set(setting, container_keys.KEYS[key], spec.container, value)
+        elif key in container_keys.IGNORED:
+            reason = container_keys.IGNORED[key]
+            self.warnings.append(f"{self._at(setting)}: {key}: accepted, and without effect: {reason}")
+        else:
+            hint = syntax.nearest(key, {*container_keys.KEYS, *container_keys.IGNORED})
+            self._complain(setting, f"unknown key in [Container]{hint}")
+
+    def _take_unknown(self, setting: Setting) -> None:
+        section, key = setting.section, setting.key
+        if section == "Service" and key in native.KEYS and not self._is_timer:
+            self._set(setting, _take_native, (self.draft, key), setting.value)
+            if not self._has_systemd or self.draft.spec.container is not None:
+                self.warnings.append(f"{self._at(setting)}: {key}: {_NEEDED if key in native.NEEDED else _NATIVE}")
+            return
+        reason = self._ignored.get(section, {}).get(key)
+        if reason is not None or (key.startswith("X-") and section != "X-Fleet"):
+            note = f"{self._at(setting)}: {key}: accepted, and without effect: {reason or _FOREIGN}"
+            is_harmless = section == "Install" or key == "Documentation"
+            (self.draft.notes if is_harmless else self.warnings).append(note)
+            return
+        others = [f"[{other}]" for other, keys in self._keys.items() if key in keys]
+        if others:
+            self._complain(setting, f"belongs to {' or '.join(others)}, not to [{section}]")
+            return
+        known = {*self._keys[section], *self._ignored.get(section, ()), *(native.KEYS if section == "Service" else ())}
+        self._complain(setting, f"unknown key in [{section}]{syntax.nearest(key, known)}")
+
+    def _at(self, setting: Setting) -> str:
+        """Where a setting is, as ``FILE:LINE``."""
+        file, line = self._origins.of(setting.line)
+        return f"{file or self.draft.file}:{line}"
+
+    def _complain(self, setting: Setting, text: str) -> None:
+        self.problems.append(Problem(self.draft.file, setting.line, setting.key, text, setting.column))
+
+    def finish(self) -> None:
+        """Check the rules between keys, and sort the problems by position."""
+        if not self._is_timer:
+            found = rules.finish(self.draft, self._lines.keys(), not self.problems)
+        else:
+            found = timer.finish(self.draft.spec) if not self.problems else []
+        self.problems += [Problem(self.draft.file, self._lines.get(key, 0), key, text) for key, text in found]
+        self.problems.sort(key=lambda problem: (problem.line, problem.column))
+        self.problems = [self._origins.place(problem) for problem in self.problems]

@@ -1,0 +1,151 @@
+"""Rules between the keys of a service's file, and defaults that depend on other keys."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+
+from ..container import keys, section
+from ..container.section import ContainerSpec
+from ..scheduling import placement
+from ..volumes import usage
+from . import syntax
+from .draft import Draft
+from .spec import ExecCommand, HealthCheck, UnitSpec
+
+#: Units that MachineOf=, Conflicts= and Replaces= may name, each.
+PEERS_MAX = 200
+#: Keys of [Service] that are not for containers.
+_FOR_PROCESSES = (
+    "ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost ExecReload ExecCondition PIDFile User Group"
+).split()
+
+#: Keys, each with what is wrong about it.
+Problems = list[tuple[str, str]]
+
+
+def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) -> Problems:
+    """Complete a spec.  ``given``: the keys of the file; ``is_readable``: whether each of them was accepted."""
+    spec = draft.spec
+    problems: Problems = []
+    if spec.container is not None:
+        problems += _finish_container(spec, spec.container, given, is_readable)
+    elif not spec.exec_start and is_readable and not (spec.remain_after_exit and spec.exec_stop):
+        problems.append(("ExecStart", "a service needs one (or RemainAfterExit=yes and ExecStop)"))
+    problems += _finish_type(draft, given)
+    problems += _placement_problems(spec)
+    problems += _finish_volumes(spec, given)
+    if draft.health.get("kind"):
+        spec.health = HealthCheck(**draft.health)
+        if spec.health.kind in ("http", "tcp") and "PORT" in spec.health.target and not spec.ports:
+            problems.append(("HealthCheck", "names PORT, but the unit has no Port="))
+    elif draft.health:
+        problems.append(("HealthInterval", "settings of a health check need a HealthCheck="))
+    if spec.announce and not spec.ports:
+        problems.append(("Announce", "needs a Port= to announce"))
+    return problems
+
+
+def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
+    """Type=, and what follows from it."""
+    spec = draft.spec
+    problems: Problems = []
+    if "Type" not in given and not spec.exec_start:
+        spec.type = "oneshot"
+    if spec.type == "idle":
+        spec.type = "simple"  # there is no console whose messages could be mixed up
+    if spec.type == "simple" and spec.secrets:
+        spec.type = "exec"  # its start may wait for the secrets, and TimeoutStartSec= ends that
+    if spec.notify_access == "none" and (spec.notifies or spec.watchdog_sec):
+        spec.notify_access = "main"
+    if spec.type != "oneshot":
+        if len(spec.exec_start) > 1:
+            problems.append(("ExecStart", "more than one is only for Type=oneshot"))
+        return problems
+    if spec.exit_type == "cgroup":
+        problems.append(("ExitType", "cgroup is not for Type=oneshot"))
+    if spec.restart in ("always", "on-success"):
+        problems.append(("Restart", f"{spec.restart} is not for Type=oneshot"))
+    if "RuntimeMaxSec" in given:
+        problems.append(("RuntimeMaxSec", "is not for Type=oneshot: TimeoutStartSec is"))
+    if not draft.has_start_timeout:
+        spec.timeout_start_sec = syntax.INFINITY
+    return problems
+
+
+def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[str], is_readable: bool) -> Problems:
+    """A container takes the place of the main process."""
+    told = "is for processes; a container has Exec=, User=, ReloadCmd= in [Container]"
+    problems = [(key, told) for key in _FOR_PROCESSES if key in given and key not in keys.KEYS]
+    if spec.secrets:
+        problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
+    if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
+        problems.append(("Type", f"{spec.type} is not for a container: exec, notify or oneshot is"))
+    if spec.type != "oneshot":
+        spec.type = "notify" if inner.notify_healthy else "exec"
+    if is_readable and not problems:
+        problems += section.finish(inner)
+    ports = {"PORT", *(name for name, _ in spec.ports)}
+    problems += [
+        ("PublishPort", f"names {name}, but the unit has no such Port=")
+        for name in inner.named_ports()
+        if name not in ports
+    ]
+    _join(inner, spec)
+    return problems
+
+
+def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
+    """Give a container the limits of [Service], and the unit the commands of its container."""
+    limits = spec.resources
+    if math.isfinite(limits.memory_max) and not inner.memory:
+        inner.memory = int(limits.memory_max)
+    if math.isfinite(limits.cpu_quota):
+        inner.nano_cpus = int(limits.cpu_quota * 1e9)
+    if math.isfinite(limits.tasks_max):
+        inner.pids_limit = int(limits.tasks_max)
+    inner.oom_score_adjust = inner.oom_score_adjust or spec.oom_score_adjust
+    spec.exec_start = [ExecCommand(("container",))]
+    spec.exec_reload = [ExecCommand(tuple(inner.reload_cmd))] if inner.reload_cmd else []
+    spec.timeout_stop_sec = float(inner.stop_timeout)
+
+
+def _placement_problems(spec: UnitSpec) -> Problems:
+    for key, peers in (("MachineOf", spec.machine_of), ("Conflicts", spec.conflicts), ("Replaces", spec.replaces)):
+        if len(peers) > PEERS_MAX:
+            return [(key, f"names {len(peers)} units; at most {PEERS_MAX} are accepted")]
+    excluded = [*spec.conflicts, *spec.replaces]
+    is_single = not spec.name.template and not spec.name.is_template
+    problems: Problems = []
+    if spec.machine_id and (spec.machine_of or excluded or spec.is_global):
+        problems.append(("MachineID", "excludes MachineOf, Conflicts, Global and Replaces"))
+    if spec.is_global and (spec.machine_of or spec.replaces):
+        problems.append(("Global", "excludes MachineOf and Replaces"))
+    if spec.conflicts and spec.replaces:
+        problems.append(("Replaces", "excludes Conflicts"))
+    for peer in spec.machine_of:
+        if placement.matching(excluded, peer):
+            problems.append(("MachineOf", f"names {peer}, which Conflicts= or Replaces= matches"))
+    if is_single and spec.replicas is not None:
+        problems.append(("Replicas", "is for templates (NAME@.service): a unit by itself runs once"))
+    if is_single and spec.update.order == "start-first":
+        problems.append(("Update", "order start-first is for templates: there is one copy of a unit at a time"))
+    if spec.reschedule and spec.is_global:
+        problems.append(("Reschedule", "is not for Global units: they run on every machine that qualifies"))
+    if is_single and spec.max_per_machine:
+        problems.append(("MaxPerMachine", "is for templates (NAME@.service)"))
+    if spec.remove_after != syntax.INFINITY and spec.type != "oneshot":
+        problems.append(("RemoveAfter", "is for Type=oneshot: other services do not end their work"))
+    return problems
+
+
+def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
+    """Which of the unit's volumes belong to a machine; a unit that keeps data runs once."""
+    own = usage.used(spec)
+    known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
+    if own and not spec.is_global and "OnPartition" not in given:
+        spec.on_partition = "stop"
+    if not spec.is_global:  # on every machine it has data of that machine
+        spec.volumes = tuple(name for name in own if name not in spec.shared_volumes)
+    missing = [name for name in spec.shared_volumes if name not in own]
+    return [("SharedVolumes", f"{name!r} is no volume of this unit: {known}") for name in missing]

@@ -1,0 +1,260 @@
+"""The parsed form of a unit file."""
+
+from __future__ import annotations
+
+import math
+import re
+import signal
+from dataclasses import dataclass, field
+
+import msgspec
+
+from ..container.section import ContainerSpec
+from ..deploy.rollout import Policy
+from ..scheduling.constraints import Affinity, Rule
+from ..unit_identity import KeyRight
+from . import names, syntax
+from .secrets import Secret
+
+
+@dataclass(frozen=True, slots=True)
+class ExecCommand:
+    """One command line, before variables are expanded, and its prefixes."""
+
+    words: tuple[str, ...]
+    ignore_failure: bool = False
+    argv0: str = ""
+    no_expansion: bool = False
+    #: ``+``, ``!`` or ``!!``: without User= and Group=
+    privileged: bool = False
+
+    def expand(self, environment: dict[str, str]) -> list[str]:
+        """The words with ``$VAR`` (split) and ``${VAR}`` (one word) replaced."""
+        if self.no_expansion:
+            return list(self.words)
+        out = [self.words[0]]
+        for word in self.words[1:]:
+            whole = re.fullmatch(r"\$([A-Za-z_][A-Za-z0-9_]*)", word)
+            if whole:
+                out += syntax.split_words(environment.get(whole.group(1), ""))
+                continue
+            out.append(
+                re.sub(
+                    r"\$\$|\$\{([A-Za-z_][A-Za-z0-9_]*)\}",
+                    lambda m: "$" if m.group(0) == "$$" else environment.get(m.group(1), ""),
+                    word,
+                )
+            )
+        return out
+
+
+@dataclass(frozen=True, slots=True)
+class HealthCheck:
+    """A health check: ``http``, ``tcp`` or ``exec``."""
+
+    kind: str
+    target: str
+    interval: float = 2.0
+    timeout: float = 2.0
+    retries: int = 2
+    start_period: float = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A Condition or Assert: ``kind`` is its key without that word, as ``PathExists``."""
+
+    kind: str
+    argument: str
+    negated: bool = False
+    #: ``|``: one of these is enough
+    triggering: bool = False
+    #: an Assert that is not met fails the unit; a Condition skips it
+    is_assert: bool = False
+
+    def __str__(self) -> str:
+        signs = ("|" if self.triggering else "") + ("!" if self.negated else "")
+        return f"{'Assert' if self.is_assert else 'Condition'}{self.kind}={signs}{self.argument}"
+
+
+@dataclass(frozen=True, slots=True)
+class Output:
+    """Where a standard stream goes: ``log``, ``null``, ``file``, ``append``, ``truncate``, ``inherit``."""
+
+    kind: str
+    path: str = ""
+
+
+#: Kinds of directories that are made for a service, and their parents (file-hierarchy(7)).
+DIRECTORY_ROOTS = {
+    "runtime": "/run",
+    "state": "/var/lib",
+    "cache": "/var/cache",
+    "logs": "/var/log",
+    "configuration": "/etc",
+}
+
+
+@dataclass(slots=True)
+class Resources:
+    """Limits of a unit's resources; infinity is no limit (systemd.resource-control(5))."""
+
+    memory_max: float = math.inf  # bytes
+    memory_high: float = math.inf
+    memory_swap_max: float = math.inf
+    cpu_quota: float = math.inf  # processors: 0.2 is a fifth of one
+    cpu_weight: int = 0  # 1 to 10000; 0 is the kernel's default
+    tasks_max: float = math.inf
+    #: systemd's name of a limit -> (soft, hard), as setrlimit(2) takes them; infinity is -1
+    limits: dict[str, tuple[int, int]] = field(default_factory=dict)
+
+    @property
+    def needs_group(self) -> bool:
+        """Whether a control group is needed to enforce them."""
+        numbers = (self.memory_max, self.memory_high, self.memory_swap_max, self.cpu_quota, self.tasks_max)
+        return bool(self.cpu_weight) or any(map(math.isfinite, numbers))
+
+
+class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 100 fields for each unit
+    """Everything a unit file says, with systemd's defaults; times in seconds."""
+
+    name: names.UnitName
+    description: str = ""
+    conditions: list[Condition] = msgspec.field(default_factory=list)
+    #: the units that it names, by the key of [Unit]: After, Requires, ...
+    related: dict[str, list[str]] = msgspec.field(default_factory=dict)
+    #: other names of the unit; of a template, other templates
+    aliases: list[str] = msgspec.field(default_factory=list)
+    # [Service]: its life
+    type: str = "simple"
+    remain_after_exit: bool = False
+    guess_main_pid: bool = True
+    pid_file: str = ""
+    exec_condition: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_start_pre: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_start: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_start_post: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_reload: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_stop: list[ExecCommand] = msgspec.field(default_factory=list)
+    exec_stop_post: list[ExecCommand] = msgspec.field(default_factory=list)
+    restart: str = "no"
+    restart_sec: float = 0.1
+    restart_steps: int = 0
+    restart_max_delay_sec: float = syntax.INFINITY
+    timeout_start_sec: float = 90.0
+    timeout_stop_sec: float = 90.0
+    timeout_abort_sec: float = 0.0  # 0: as timeout_stop_sec
+    exit_type: str = "main"  # or cgroup: it runs as long as any of its processes does
+    timeout_start_failure_mode: str = "terminate"
+    timeout_stop_failure_mode: str = "terminate"
+    runtime_max_sec: float = syntax.INFINITY
+    watchdog_sec: float = 0.0
+    notify_access: str = "none"
+    start_limit_interval_sec: float = 10.0
+    start_limit_burst: int = 5
+    success_exit_status: frozenset[int | str] = frozenset()
+    restart_prevent_exit_status: frozenset[int | str] = frozenset()
+    restart_force_exit_status: frozenset[int | str] = frozenset()
+    # [Service]: how it is killed
+    kill_mode: str = "control-group"
+    kill_signal: int = signal.SIGTERM
+    restart_kill_signal: int = 0  # 0: as kill_signal
+    final_kill_signal: int = signal.SIGKILL
+    watchdog_signal: int = signal.SIGABRT
+    reload_signal: int = signal.SIGHUP
+    send_sighup: bool = False
+    send_sigkill: bool = True
+    # [Service]: what its processes find
+    environment: dict[str, str] = msgspec.field(default_factory=dict)
+    environment_files: list[tuple[str, bool]] = msgspec.field(default_factory=list)
+    pass_environment: list[str] = msgspec.field(default_factory=list)
+    unset_environment: list[str] = msgspec.field(default_factory=list)
+    working_directory: str = "/"
+    working_directory_optional: bool = False
+    user: str = ""
+    group: str = ""
+    supplementary_groups: list[str] = msgspec.field(default_factory=list)
+    umask: int = 0o022
+    nice: int = 0
+    oom_score_adjust: int = 0
+    no_new_privileges: bool = False
+    standard_output: Output = Output("log")
+    standard_error: Output = Output("inherit")
+    directories: dict[str, list[str]] = msgspec.field(default_factory=dict)
+    directory_modes: dict[str, int] = msgspec.field(default_factory=dict)
+    runtime_directory_preserve: str = "no"
+    resources: Resources = msgspec.field(default_factory=Resources)
+    #: keys that systemd itself carries out (``fleet/unitfile/native.py``), with their values
+    native: list[tuple[str, str]] = msgspec.field(default_factory=list)
+    #: the container that runs in place of a process
+    container: ContainerSpec | None = None
+    # [X-Fleet]
+    machine_id: str = ""
+    machine_of: list[str] = msgspec.field(default_factory=list)
+    machine_metadata: list[tuple[str, str]] = msgspec.field(default_factory=list)
+    #: the rules of MachineMetadata= that are not fleet's KEY=VALUE
+    machine_rules: list[Rule] = msgspec.field(default_factory=list)
+    conflicts: list[str] = msgspec.field(default_factory=list)
+    replaces: list[str] = msgspec.field(default_factory=list)
+    is_global: bool = False
+    # [X-Argosy]
+    #: secrets of a process; a container has its own
+    secrets: list[Secret] = msgspec.field(default_factory=list)
+    #: keys of the store that the unit may read or write where access is restricted
+    keys: list[KeyRight] = msgspec.field(default_factory=list)
+    ports: list[tuple[str, int]] = msgspec.field(default_factory=list)
+    announce: str = ""
+    health: HealthCheck | None = None
+    #: what to do while its machine holds no lease, ``stop`` or ``keep``; empty: see :meth:`keeps_running`
+    on_partition: str = ""
+    #: seconds after the end of its machine's lease before the unit is placed elsewhere
+    lost_after: float = 0.0
+    cpu: float = 0.0  # processors reserved
+    memory: int = 0  # bytes reserved
+    max_per_machine: int = 0  # instances of the template; 0 is no limit
+    spread: str = ""
+    affinity: list[Affinity] = msgspec.field(default_factory=list)
+    placement: str = "spread"
+    priority: int = 50
+    #: how often in an hour the unit may move because it failed for good
+    reschedule: int = 0
+    replicas: int | None = None
+    #: instances of the template that a drain or a rebalance may have down at once
+    max_unavailable: int = 1
+    update: Policy = msgspec.field(default_factory=Policy)
+    #: seconds after which a oneshot that has done its work is destroyed
+    remove_after: float = syntax.INFINITY
+    #: volumes that have the same data on every machine, as NFS
+    shared_volumes: list[str] = msgspec.field(default_factory=list)
+    #: volumes that the unit uses by their paths: it runs where they are
+    with_volumes: list[str] = msgspec.field(default_factory=list)
+    #: volumes that belong to a machine: names of the engine's, paths of state directories
+    volumes: tuple[str, ...] = ()
+
+    def renamed(self, name: names.UnitName) -> UnitSpec:
+        """The spec of another unit with the same file.  Both share their lists: neither may be changed."""
+        return msgspec.structs.replace(self, name=name)
+
+    @property
+    def announcement(self) -> str:
+        """The key that announces the unit's address; empty if it is not announced."""
+        return f"{self.announce}/{self.name.instance or self.name.prefix}" if self.announce else ""
+
+    def keeps_running(self, default: str, has_timer: bool) -> bool:
+        """Whether the unit keeps running while its machine holds no lease, though another machine may start it.
+
+        ``default``: the stored default of the unit; ``has_timer``: whether a timer starts it.
+        """
+        if self.on_partition or default == "stop":  # for a unit with volumes it is "stop", unless its file says keep
+            return self.on_partition == "keep"
+        return self.is_global or not (self.type == "oneshot" or has_timer)
+
+    @property
+    def is_job(self) -> bool:
+        """Whether the unit's work comes to an end."""
+        return self.type == "oneshot" and not self.remain_after_exit and not self.is_global
+
+    @property
+    def notifies(self) -> bool:
+        """Whether the service reports when it is ready."""
+        return self.type in ("notify", "notify-reload")

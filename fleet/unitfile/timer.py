@@ -1,0 +1,182 @@
+"""Timer units: what a ``.timer`` file says, and when it elapses next (systemd.timer(5)).
+
+A timer belongs to the whole cluster, not to a machine: what systemd counts from a machine's boot
+counts here from the start of the timer.  Pure.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from ..records import TimerRecord
+from ..scheduling.dependencies import RELATIONS
+from . import names, syntax
+from .calendar import Calendar, parse
+from .draft import Draft
+
+#: Keys of systemd that do nothing here, with the reason.
+IGNORED = {
+    "Unit": {
+        "Documentation": "it is for readers of the file",
+        "DefaultDependencies": "there are none",
+        **dict.fromkeys(RELATIONS, "a timer depends on no unit; the unit that it starts may"),
+    },
+    "Timer": {
+        "WakeSystem": "no machine of the cluster is asleep",
+        "OnClockChange": "the clocks of many machines are not one clock",
+        "OnTimezoneChange": "write the time zone into OnCalendar=",
+        "RemainAfterElapse": "a timer stays until it is stopped or destroyed",
+    },
+    "Install": dict.fromkeys(
+        ("WantedBy", "RequiredBy", "Also", "Alias"), "a timer is started by the cluster, not by enabling it"
+    ),
+}
+
+
+#: Elapses of one calendar that are tried within its random delay before the rest is skipped.
+DELAYED_MAX = 1000
+
+
+@dataclass(slots=True)
+class TimerSpec:
+    """Everything a timer file says; times in seconds."""
+
+    name: names.UnitName
+    description: str = ""
+    #: the service that it starts; by default the one of the same name
+    unit: str = ""
+    calendars: list[Calendar] = field(default_factory=list)
+    on_active: list[float] = field(default_factory=list)  # OnActiveSec=, OnBootSec=, OnStartupSec=
+    on_unit_active: list[float] = field(default_factory=list)
+    on_unit_inactive: list[float] = field(default_factory=list)
+    accuracy: float = 60.0
+    randomized_delay: float = 0.0
+    fixed_random_delay: bool = False
+    persistent: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """When the unit that the timer starts was last started and ended, in seconds since 1970; 0 for never."""
+
+    active_since: float = 0.0
+    inactive_since: float = 0.0
+
+
+def next_elapse(spec: TimerSpec, record: TimerRecord, target: Target, now: float) -> float | None:
+    """When to start the unit, perhaps in the past; None while there is no such moment.
+
+    An elapse of a calendar that nobody acted on within the timer's accuracy is skipped, unless
+    Persistent= asks for one start in its place.
+    """
+    found: list[float] = []
+    for calendar in spec.calendars:
+        moment = _calendar_elapse(spec, calendar, max(record.last, record.since), now)
+        if moment is not None:
+            found.append(moment)
+    started = [record.since + seconds for seconds in spec.on_active]
+    found += [moment + _delay(spec, moment) for moment in started if moment > record.last]
+    ran = max(record.fired, target.active_since)
+    if ran:
+        found += [moment + _delay(spec, moment) for s in spec.on_unit_active if (moment := ran + s) > record.last]
+    if target.inactive_since:
+        ended = [target.inactive_since + seconds for seconds in spec.on_unit_inactive]
+        found += [moment + _delay(spec, moment) for moment in ended if moment > record.last]
+    return min(found, default=None)
+
+
+def _calendar_elapse(spec: TimerSpec, calendar: Calendar, base: float, now: float) -> float | None:
+    """The next elapse of a calendar after ``base``, with its delay."""
+    elapse = calendar.next_after(base)
+    if spec.persistent:
+        return None if elapse is None else elapse + _delay(spec, elapse)
+    oldest = now - spec.accuracy
+    if elapse is not None and elapse < oldest - spec.randomized_delay:
+        elapse = calendar.next_after(oldest - spec.randomized_delay)
+    for _ in range(DELAYED_MAX):
+        if elapse is None or elapse + _delay(spec, elapse) >= oldest:
+            break
+        elapse = calendar.next_after(elapse)
+    else:
+        elapse = calendar.next_after(oldest)
+    return None if elapse is None else elapse + _delay(spec, elapse)
+
+
+def _delay(spec: TimerSpec, elapse: float) -> float:
+    """RandomizedDelaySec=: the same on every machine, so that no two leaders disagree."""
+    if not spec.randomized_delay:
+        return 0.0
+    seed = spec.name.full if spec.fixed_random_delay else f"{spec.name.full} {elapse:.6f}"
+    digest = hashlib.sha256(seed.encode()).digest()
+    return int.from_bytes(digest[:8], "big") / 2**64 * spec.randomized_delay
+
+
+# -- the file --------------------------------------------------------------------------------------
+
+
+#: Sets a value in the spec; raises ``ValueError``.
+Handler = Callable[[Draft[TimerSpec], str], None]
+#: Moments of each kind that a timer may name.
+MOMENTS_MAX = 100
+
+
+def _parsed(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
+    return lambda draft, value: setattr(draft.spec, attribute, parse_value(draft.expand(value)))
+
+
+def _moments(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
+    """Moments add up; an empty value clears those of every kind."""
+
+    def take(draft: Draft[TimerSpec], value: str) -> None:
+        spec = draft.spec
+        listed: list[Any] = getattr(spec, attribute)
+        if not value:
+            for one in (spec.calendars, spec.on_active, spec.on_unit_active, spec.on_unit_inactive):
+                one.clear()
+        elif len(listed) >= MOMENTS_MAX:
+            raise ValueError(f"a timer names at most {MOMENTS_MAX} moments of a kind")
+        else:
+            listed.append(parse_value(draft.expand(value)))
+
+    return take
+
+
+def _service(value: str) -> str:
+    name = names.parse(value)
+    if name.suffix != ".service":
+        raise ValueError(f"{name.full}: a timer starts a service")
+    return name.full
+
+
+KEYS: dict[str, dict[str, Handler]] = {
+    "Unit": {"Description": _parsed("description", str)},
+    "Timer": {
+        "OnCalendar": _moments("calendars", parse),
+        "OnActiveSec": _moments("on_active", syntax.duration),
+        "OnBootSec": _moments("on_active", syntax.duration),
+        "OnStartupSec": _moments("on_active", syntax.duration),
+        "OnUnitActiveSec": _moments("on_unit_active", syntax.duration),
+        "OnUnitInactiveSec": _moments("on_unit_inactive", syntax.duration),
+        "AccuracySec": _parsed("accuracy", syntax.duration),
+        "RandomizedDelaySec": _parsed("randomized_delay", syntax.duration),
+        "FixedRandomDelay": _parsed("fixed_random_delay", syntax.boolean),
+        "Persistent": _parsed("persistent", syntax.boolean),
+        "Unit": _parsed("unit", _service),
+    },
+    "Install": {},
+}
+
+
+def finish(spec: TimerSpec) -> list[tuple[str, str]]:
+    """Rules between keys: (key, what is wrong)."""
+    if not spec.unit:
+        spec.unit = spec.name.stem + ".service"
+    on = (spec.calendars, spec.on_active, spec.on_unit_active, spec.on_unit_inactive)
+    if not any(on):
+        return [("OnCalendar", "a timer needs at least one On...= key")]
+    if spec.persistent and not spec.calendars:
+        return [("Persistent", "is for OnCalendar= only")]
+    return []

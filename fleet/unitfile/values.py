@@ -1,0 +1,213 @@
+"""Kinds of values in unit files: each function parses one and raises ``ValueError`` with what is accepted."""
+
+from __future__ import annotations
+
+import ipaddress
+import math
+import re
+import signal
+from collections.abc import Callable
+
+from . import syntax
+from .spec import ExecCommand, Output
+
+#: systemd's limits by unit of measurement; each is a resource of setrlimit(2) (``resource.RLIMIT_...``).
+_LIMITS = {
+    "bytes": "FSIZE DATA STACK CORE RSS AS MEMLOCK MSGQUEUE",
+    "number": "NOFILE NPROC LOCKS SIGPENDING RTPRIO",
+    "seconds": "CPU",
+    "microseconds": "RTTIME",
+    "nice": "NICE",
+}
+LIMITS = {name: kind for kind, listed in _LIMITS.items() for name in listed.split()}
+
+_EXIT_STATUSES = {"SUCCESS": 0, "FAILURE": 1} | {
+    name: number
+    for number, name in enumerate(
+        "USAGE DATAERR NOINPUT NOUSER NOHOST UNAVAILABLE SOFTWARE OSERR OSFILE CANTCREAT IOERR TEMPFAIL PROTOCOL "
+        "NOPERM CONFIG".split(),
+        start=64,  # sysexits(3)
+    )
+}
+
+
+def integer(value: str, low: int, high: int, base: int = 10) -> int:
+    """A whole number within bounds."""
+    try:
+        number = int(value, base)
+    except ValueError:
+        raise ValueError(f"{value!r} is not a number") from None
+    if not low <= number <= high:
+        raise ValueError(f"{number} is not between {low} and {high}")
+    return number
+
+
+def commands(value: str, expand: Callable[[str], str] = str) -> list[ExecCommand]:
+    """The command lines in one Exec value (``;`` separates them)."""
+    out: list[ExecCommand] = []
+    words = syntax.split_words(value)
+    while words:
+        end = words.index(";") if ";" in words else len(words)
+        line, words = words[:end], words[end + 1 :]
+        if line:
+            out.append(_command([expand(word.replace("\\;", ";")) for word in line]))
+    if not out:
+        raise ValueError("a command is missing")
+    return out
+
+
+def _command(words: list[str]) -> ExecCommand:
+    program = words[0].lstrip("-@:+!")
+    flags = words[0][: len(words[0]) - len(program)]
+    if not program:
+        raise ValueError("a command is missing after its prefix")
+    if ("+" in flags and "!" in flags) or flags.count("!") > 2:
+        raise ValueError(f"{words[0]!r}: only one of the prefixes +, ! and !! is accepted")
+    if "$" in program:
+        raise ValueError("the program itself may not be a variable")
+    if not program.startswith("/") and "/" in program:
+        raise ValueError(f"{program!r}: an absolute path or a bare name")
+    rest, argv0 = words[1:], ""
+    if "@" in flags:
+        if not rest:
+            raise ValueError("@ needs the name to run under as its first word")
+        argv0, rest = rest[0], rest[1:]
+    return ExecCommand((program, *rest), "-" in flags, argv0, ":" in flags, "+" in flags or "!" in flags)
+
+
+def signal_number(value: str) -> int:
+    """A signal by its number or name, as 9, KILL or SIGKILL."""
+    if value.isdigit() and 1 <= int(value) <= 64:
+        return int(value)
+    name = value if value.startswith("SIG") else f"SIG{value}"
+    if name not in signal.Signals.__members__:
+        hint = syntax.nearest(name, tuple(signal.Signals.__members__))
+        raise ValueError(f"no signal is called {value!r}{hint}")
+    return int(signal.Signals[name])
+
+
+def exit_status(word: str) -> int | str:
+    """An exit status, by its number or name, or the name of a signal."""
+    if word.isdigit() and int(word) <= 255:
+        return int(word)
+    if word in _EXIT_STATUSES:
+        return _EXIT_STATUSES[word]
+    for name in (word, f"SIG{word}"):
+        if name in signal.Signals.__members__:
+            return name
+    raise ValueError(f"{word!r} is not an exit status or a signal")
+
+
+def output(value: str) -> Output:
+    """Where a standard stream goes."""
+    kind, colon, path = value.partition(":")
+    if kind in ("file", "append", "truncate") and colon:
+        if not path.startswith("/"):
+            raise ValueError(f"{value!r}: an absolute path must follow the colon")
+        return Output(kind, path)
+    if value in ("null", "inherit"):
+        return Output(value)
+    if value in ("journal", "journal+console", "kmsg", "kmsg+console", "syslog"):
+        return Output("log")
+    raise ValueError(f"{value!r} is not one of null, inherit, journal, file:, append: or truncate: with a path")
+
+
+def optional_path(value: str) -> tuple[str, bool]:
+    """An absolute path, and whether a leading ``-`` allows that it is missing."""
+    path = value.removeprefix("-")
+    if not path.startswith("/"):
+        raise ValueError(f"{path!r}: an absolute path")
+    return path, value.startswith("-")
+
+
+# -- limits ------------------------------------------------------------------------------------
+
+
+def size_or_infinity(value: str) -> float:
+    """Bytes, or ``infinity``."""
+    return math.inf if value == "infinity" else float(syntax.size(value))
+
+
+def cpu_quota(value: str) -> float:
+    """Processors from a percentage of one."""
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)%", value)
+    if match is None or not float(match.group(1)):
+        raise ValueError(f"{value!r} is not a share of a processor above zero: 20% or 150%")
+    return float(match.group(1)) / 100
+
+
+def processors(value: str) -> float:
+    """Processors: 0.5, or 500m (thousandths)."""
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)(m?)", value)
+    if match is None:
+        raise ValueError(f"{value!r} is not a number of processors: 2, 0.5 or 500m are")
+    return float(match.group(1)) / (1000 if match.group(2) else 1)
+
+
+def tasks(value: str) -> float:
+    """A number of processes and threads, or ``infinity``."""
+    return math.inf if value == "infinity" else float(integer(value, 1, 2**31))
+
+
+def resource_limits(name: str, value: str) -> tuple[int, int]:
+    """The soft and the hard limit of a resource, as setrlimit(2) takes them."""
+    soft, colon, hard = value.partition(":")
+    low = _resource_limit(LIMITS[name], soft)
+    high = _resource_limit(LIMITS[name], hard) if colon else low
+    if high != -1 and (low == -1 or low > high):
+        raise ValueError(f"{value!r}: the soft limit is above the hard one")
+    return low, high
+
+
+def _resource_limit(kind: str, value: str) -> int:
+    if value == "infinity":
+        return -1
+    if kind == "bytes":
+        return syntax.size(value)
+    if kind == "seconds":
+        return math.ceil(syntax.duration(value))
+    if kind == "microseconds":
+        return round(float(value)) if value.isdigit() else round(syntax.duration(value) * 1e6)
+    if kind == "nice" and value[:1] in ("+", "-"):
+        return 20 - integer(value, -20, 19)
+    return integer(value, 0, 2**62)
+
+
+# -- Argosy's own ------------------------------------------------------------------------------
+
+
+def port(word: str) -> tuple[str, int]:
+    """``NAME`` or ``NAME:NUMBER``; without a number the host chooses one, which is 0 here."""
+    name, colon, number = word.partition(":")
+    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]*", name):
+        raise ValueError(f"{word!r} is not NAME or NAME:NUMBER")
+    if colon and not (number.isdigit() and 1 <= int(number) <= 65535):
+        raise ValueError(f"{number!r} is not a port: 1 to 65535")
+    return name, int(number) if colon else 0
+
+
+def _check_host(host: str, url: str) -> None:
+    """Refuse a host of a URL that is meant as an IPv6 address, and is none."""
+    if host.startswith("[") and host.endswith("]"):
+        try:
+            ipaddress.IPv6Address(host[1:-1])
+        except ValueError:
+            raise ValueError(f"{url!r}: {host} is not an IPv6 address") from None
+    elif ":" in host:
+        raise ValueError(f"{url!r}: an IPv6 address stands in brackets, as in tcp://[::1]:PORT")
+
+
+def health_check(value: str) -> tuple[str, str]:
+    """The kind of a health check (``http``, ``tcp`` or ``exec``) and its target."""
+    kind, found, target = value.partition("://")
+    if found and kind in ("http", "tcp"):
+        parts = re.fullmatch(r"(\S*):(PORT(_[A-Za-z0-9_]+)?|\d+)", target.split("/", 1)[0])
+        if parts is None:
+            raise ValueError(f"{value!r}: a port is missing: http://:PORT/path or tcp://:PORT")
+        _check_host(parts[1], value)
+        return kind, target
+    if not value.startswith("exec:"):
+        raise ValueError(f"{value!r} is not http://:PORT/path, tcp://:PORT or exec:COMMAND")
+    target = value.removeprefix("exec:").strip()
+    commands(target)
+    return "exec", target

@@ -1,0 +1,1 @@
+"""Decides how machines update their system: releases, policy, waves and states."""

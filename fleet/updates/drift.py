@@ -1,0 +1,42 @@
+"""Finds the machines whose system differs from that of the majority."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from ..records import MachineRecord
+
+
+class Drift(Struct, frozen=True):
+    """A machine that differs, and how."""
+
+    machine: str
+    reason: str
+
+
+def find(machines: Iterable[MachineRecord]) -> list[Drift]:
+    """Machines with a damaged system, or another one than most; in a tie, the first machine by name decides."""
+    ordered = sorted(machines, key=lambda machine: machine.name)
+    counts = Counter(map(_identity, ordered))
+    if not counts:
+        return []
+    usual = max(ordered, key=lambda machine: counts[_identity(machine)])
+    found = []
+    for machine in ordered:
+        if machine.system_damaged:
+            found.append(Drift(machine.name, "has a system partition that does not match its hash"))
+        elif _identity(machine) != _identity(usual):
+            found.append(Drift(machine.name, f"runs {_describe(machine)} instead of {_describe(usual)}"))
+    return found
+
+
+def _identity(machine: MachineRecord) -> str:
+    """The hash, if there is one: a system has another version as a release than when it was installed from a disk."""
+    return machine.system or machine.version
+
+
+def _describe(machine: MachineRecord) -> str:
+    return f"{machine.version} ({machine.system[:8]})" if machine.system else machine.version

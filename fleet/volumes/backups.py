@@ -1,0 +1,195 @@
+"""Backups of volumes with restic(1): their repositories, and the units that make them.  Pure.
+
+A backup is a unit like any other: a timer starts it, its log says what it did, and it follows
+the volume to another machine.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from kernel.backups import Repository, Snapshot
+
+#: The secret that encrypts all backups, and those that open an S3 address.
+PASSWORD = "restic-password"  # noqa: S105 - a secret's name
+_S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
+#: Backups of a volume that are kept, unless it is said.
+KEEP = 30
+#: The tag with the owner and mode of the volume's own directory, which restic does not store.
+ROOT_TAG = "argosy-root="
+#: The tag of a backup that lacks files which could not be read.
+INCOMPLETE_TAG = "argosy-incomplete"
+#: What the name of a staging directory begins with.
+STAGING_PREFIX = ".argosy-staging-"
+#: What takes in a restored volume until it is complete.
+_PART = ".argosy-restore"
+#: Text that means the same in a unit file, and between double quotes in a shell.
+_LITERAL = r"[^\s\"'`%\\$]+"
+
+_UNIT = """[Unit]
+Description={description}
+[Service]
+Type=oneshot
+WorkingDirectory={path}
+Environment=RESTIC_REPOSITORY={repository} RESTIC_CACHE_DIR=/var/cache/restic
+KillSignal=SIGINT
+{commands}
+[X-Argosy]
+WithVolumes={volume}
+{secrets}
+"""
+
+# The unit's user may have replaced a state directory by a link.  The one link that is followed is systemd's, for
+# DynamicUser=.
+_CHECK_PLACE = """\
+lib=$(cd /var/lib && pwd -P);
+case $(pwd -P) in "$lib/{name}" | "$lib/private/{name}") ;;
+*) echo "/var/lib/{name} leads to $(pwd -P): links are not followed" >&2; exit 1 ;; esac"""
+
+# `run` waits for locks: restic before 0.16 cannot.  `restic unlock` removes only stale ones, which are those of dead
+# processes of this machine and all that are older than 30 minutes; 700 attempts take longer than that.
+# Status 3 means that files were left out, which is no failure if they were deleted meanwhile.
+_BACK_UP = """\
+run() {{ for try in $(seq 700); do
+  {{ said=$(restic "$@" 2>&1 >&3); status=$?; }} 3>&1;
+  case $said in *"already locked"*) ;; *) break ;; esac;
+  [ $try != 2 ] || echo "waiting for a lock: $said" >&2;
+  restic unlock --quiet; [ $try = 1 ] || sleep $((3 + $$ % 4));
+done; [ -z "$said" ] || echo "$said" >&2; return $status; }};
+flock --wait 60 "$(command -v restic)" sh -c "restic cat config --no-lock >/dev/null 2>&1 || restic init" || exit;
+run backup --host "{volume}" --tag "{tag}$(stat -c %u:%g:%a .)" --exclude "$(pwd -P)/{staging}*" . ||
+  [ $status = 3 ] || exit $status;
+if echo "$said" | grep -v "no such file or directory" | grep -q "^error"; then
+  run tag --host "{volume}" --add {incomplete} latest; exit 3; fi;
+run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
+
+
+def check_repository(address: str) -> None:
+    """Raises ``ValueError`` unless this is a directory or an address of restic's."""
+    if not re.fullmatch(rf"(/|[a-z0-9]+:){_LITERAL}", address):
+        raise ValueError(f"{address!r} is neither an absolute path nor an address like s3:https://HOST/BUCKET")
+
+
+def check_snapshot(snapshot: str) -> None:
+    """Raises ``ValueError`` unless this can name a backup."""
+    if not re.fullmatch(r"[0-9a-f]{4,64}|latest", snapshot):
+        raise ValueError(f"{snapshot!r} is no snapshot: 'latest', or an id that 'argosy volume backups' shows")
+
+
+def secrets_of(address: str) -> dict[str, str]:
+    """The secrets that open a repository, each with its variable."""
+    return {PASSWORD: "RESTIC_PASSWORD", **(_S3_SECRETS if address.startswith("s3:") else {})}
+
+
+def opened(address: str, secrets: Mapping[str, bytes]) -> Repository:
+    """A repository with its credentials; ``secrets``: the values of those that :func:`secrets_of` names."""
+    variables = secrets_of(address).items()
+    return Repository(
+        address, {variable: secrets[name].decode(errors="replace").rstrip("\n") for name, variable in variables}
+    )
+
+
+def without_password(text: str) -> str:
+    """A text without the credentials in its URLs."""
+    return re.sub(r"(?<=://)[^/\s]*@", "***@", text)
+
+
+def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
+    """A volume's latest complete backup, or the one whose id begins with ``wanted``; raises ``ValueError``."""
+    if wanted == "latest":
+        found = [snapshot for snapshot in snapshots if snapshot.volume == volume and snapshot.is_complete][-1:]
+    else:
+        found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted)]
+    if len(found) == 1:
+        return found[0]
+    if wanted == "latest":
+        others = ", ".join(sorted({snapshot.volume for snapshot in snapshots} - {volume})[:10])
+        raise ValueError(
+            f"the repository has no complete backup of {volume}" + (f", only of {others}" if others else "")
+        )
+    problem = "several backups begin with" if found else "the repository has no backup"
+    raise ValueError(f"{problem} {wanted}; 'argosy volume backups {volume}' lists them")
+
+
+def unit_stem(volume: str) -> str:
+    """The name of the service and the timer that back a volume up, without the suffix."""
+    return f"backup-{volume.strip('/').replace('/', '-')}"
+
+
+def repository_in(unit: str) -> str:
+    """The repository that the file of a backup's service names; empty if it is another kind of file."""
+    found = re.search(r"^Environment=RESTIC_REPOSITORY=(\S+)", unit, re.MULTILINE)
+    return found[1] if found else ""
+
+
+def relocated(unit: str, path: str) -> str:
+    """The file of a backup's service, for a volume that has got another path."""
+    if not repository_in(unit) or not re.fullmatch(_LITERAL, path):
+        return unit
+    keys = r"^(WorkingDirectory=|AssertPathIsSymbolicLink=!).*"
+    return re.sub(keys, lambda found: found[1] + path, unit, flags=re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """Where a volume is, and where its backups go; raises ``ValueError``."""
+
+    volume: str
+    path: str  # of its data on the machine that has it
+    repository: str  # a directory of that machine, or an address of restic's, such as s3:https://HOST/BUCKET
+
+    def __post_init__(self) -> None:
+        check_repository(self.repository)
+        if not re.fullmatch(_LITERAL, self.volume + self.path):
+            raise ValueError(f"{self.path!r} cannot be backed up: it has white space, quotes or one of % \\ $")
+
+    @property
+    def name(self) -> str:
+        """Of its unit and its timer, without the suffix."""
+        return unit_stem(self.volume)
+
+    def unit(self, keep: int = KEEP) -> str:
+        """The file of the service that makes one backup, and deletes those beyond the last ``keep``."""
+        script = _BACK_UP.format(
+            volume=self.volume, tag=ROOT_TAG, incomplete=INCOMPLETE_TAG, staging=STAGING_PREFIX, keep=keep
+        )
+        return self._unit(f"Backup of volume {self.volume}", [_shell(script)])
+
+    def timer(self, when: str) -> str:
+        """The file of the timer that starts it, at an OnCalendar= of systemd's."""
+        return f"[Unit]\nDescription=Backups of volume {self.volume}\n[Timer]\nOnCalendar={when}\nPersistent=yes\n"
+
+    def restoring(self, snapshot: str) -> str:
+        """The file of a service that replaces the data with a backup; whoever runs it stops the volume's units.
+
+        ``argosy volume restore`` does not use it: see ``fleet/volumes/operations.py``.
+        """
+        check_snapshot(snapshot)
+        commands = (
+            f"/bin/rm -rf {_PART}",
+            f"restic restore {snapshot} --host {self.volume} --target {self.path}/{_PART}",
+            f"/usr/bin/find . -mindepth 1 -maxdepth 1 -not -name {_PART} -exec rm -rf {{}} +",
+            f"/usr/bin/find {_PART} -mindepth 1 -maxdepth 1 -exec mv -t . {{}} +",
+            f"/bin/rmdir {_PART}",
+        )
+        return self._unit(f"Volume {self.volume} from its backup", commands)
+
+    def _unit(self, description: str, commands: Sequence[str]) -> str:
+        if self.volume.startswith("/"):
+            commands = [_shell(_CHECK_PLACE.format(name=self.volume.removeprefix("/var/lib/"))), *commands]
+        secrets = secrets_of(self.repository).items()
+        return _UNIT.format(
+            description=description,
+            path=self.path,
+            repository=self.repository,
+            volume=self.volume,
+            commands="\n".join(f"ExecStart={command}" for command in commands),
+            secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
+        )
+
+
+def _shell(script: str) -> str:
+    """The command line that runs a script, whose line breaks count as spaces."""
+    return "/bin/sh -c '" + script.replace("$", "$$").replace("%", "%%").replace("\n", " \\\n  ") + "'"

@@ -1,0 +1,236 @@
+"""Moves and restores of volumes: what to do next, given the stored operation and the state of the cluster.  Pure.
+
+    move:     checking -> stopping -> copying  -> switching -> done
+    restore:  checking -> copying  -> stopping -> switching -> done
+
+New data is written to a staging directory, and old data is deleted only after ``done``.  Every phase before may end in
+``failed``, which releases the volumes on the machine that had them, so that their units start there again.  Only a
+restore in place touches the old data, in ``switching``: it waits for a machine that is lost then, and reaches
+``failed`` through ``undoing``.  See docs/decisions/20-volume-operations.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum
+
+from msgspec.structs import replace
+
+from ..records import VolumeCopy, VolumeOperation, VolumePhase
+from ..scheduling.placement import size
+from .usage import contains
+
+#: Operations that run at a time, and volumes in one of them.
+RUNNING_MAX, VOLUMES_MAX = 4, 16
+#: Operations that are remembered after their end, and for how many seconds.
+KEPT_MAX, KEPT_S = 100, 7 * 24 * 3600.0
+#: Seconds for which an operation waits for a machine without a lease, and for units to stop.
+MACHINE_WAIT_S, STOP_WAIT_S = 15.0, 900.0
+CANCELED = "it was canceled"
+
+CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
+_ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING, COPYING, STOPPING, SWITCHING)}
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What the store says about the machines and volumes of an operation."""
+
+    now: float
+    #: those of its machines that hold a lease, and those that belong to the cluster
+    alive: frozenset[str]
+    known: frozenset[str]
+    #: the copies of its volumes on its machines, by machine and volume
+    copies: dict[tuple[str, str], VolumeCopy]
+    #: units that still use its volumes on the source
+    users: tuple[str, ...] = ()
+    #: whether another operation holds them there as well
+    is_held_by_other: bool = False
+    #: seconds for which the same machines have been without a lease
+    absent_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """The next state of an operation, and the copies that change with it; None deletes one."""
+
+    operation: VolumeOperation
+    copies: dict[tuple[str, str], VolumeCopy | None] = field(default_factory=dict)
+
+
+class Work(Enum):
+    """What the machines are to do next."""
+
+    WAIT = "nothing yet"
+    CHECK = "measure the data, and make room for it on the target"
+    COPY = "stage the data on the target"
+    SWITCH = "put the staged data in place"
+    UNDO = "put the old data back"
+    TIDY_TARGET = "delete the staging directory, and what a failed operation has written"
+    TIDY_SOURCE = "delete the volumes that have moved"
+
+
+def holds(operation: VolumeOperation) -> bool:
+    """Whether an operation keeps units from its volumes on the source."""
+    order = _ORDER[operation.kind]
+    return operation.phase in (*order[order.index(STOPPING) :], UNDOING)
+
+
+def is_in_place(operation: VolumeOperation) -> bool:
+    """Whether it restores a volume on the machine that has it."""
+    return operation.source == operation.target
+
+
+def may_cancel(operation: VolumeOperation) -> bool:
+    """Whether it has not begun to put the new data in place."""
+    return operation.phase in (CHECKING, STOPPING, COPYING)
+
+
+def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
+    """The next step of an operation."""
+    if operation.phase.is_over:
+        return _tidy(operation, facts)
+    if reason := _obstacle(operation, facts):
+        return _end(operation, facts, reason)
+    if _absent(operation, facts):
+        return Work.WAIT
+    if operation.phase is STOPPING:
+        return Work.WAIT if facts.users else advance(operation, facts)
+    return {CHECKING: Work.CHECK, COPYING: Work.COPY, SWITCHING: Work.SWITCH, UNDOING: Work.UNDO}[operation.phase]
+
+
+def advance(operation: VolumeOperation, facts: Facts) -> Update:
+    """The work of a phase is done."""
+    if operation.phase is UNDOING:
+        return _end(operation, facts, operation.reason)
+    if operation.phase is SWITCHING:
+        return _complete(operation, facts)
+    order = _ORDER[operation.kind]
+    following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now)
+    if operation.phase is COPYING:
+        following = replace(following, done_bytes=operation.total_bytes)
+    if following.phase is not STOPPING:
+        return Update(following)
+    return Update(
+        following, {key: replace(copy, target=operation.target_name) for key, copy in _sources(operation, facts)}
+    )
+
+
+def fail(operation: VolumeOperation, facts: Facts, reason: str) -> Update | None:
+    """The work of a phase has failed.  None: it must be tried again, since no unit can run until it is done."""
+    if operation.phase is UNDOING:
+        return None
+    if operation.phase is SWITCHING and is_in_place(operation):
+        return Update(replace(operation, phase=UNDOING, since=facts.now, reason=reason))
+    return _end(operation, facts, reason)
+
+
+def tidied(operation: VolumeOperation, machine: str, problem: str = "") -> Update:
+    """Nothing more is deleted on a machine; ``problem``: why files stay there."""
+    name = operation.target_name if machine == operation.target else operation.source_name
+    notes = (*operation.notes, f"old files stay on {name}: {problem}") if problem else operation.notes
+    return Update(replace(operation, leftovers=tuple(m for m in operation.leftovers if m != machine), notes=notes))
+
+
+def _sources(operation: VolumeOperation, facts: Facts) -> list[tuple[tuple[str, str], VolumeCopy]]:
+    return [(key, copy) for key, copy in facts.copies.items() if key[0] == operation.source]
+
+
+def _absent(operation: VolumeOperation, facts: Facts) -> str:
+    """The name of a machine that this phase needs, and that has no lease."""
+    if operation.target not in facts.alive:
+        return operation.target_name
+    needs_source = operation.kind == "move" and operation.phase is not SWITCHING
+    return operation.source_name if needs_source and operation.source not in facts.alive else ""
+
+
+def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
+    """Why an operation has to end; empty if it can go on."""
+    if operation.canceled and may_cancel(operation):
+        return CANCELED
+    for volume in operation.volumes:
+        copy = facts.copies.get((operation.source, volume))
+        if operation.source and (copy is None or (holds(operation) and not copy.target)):
+            return f"{volume} on {operation.source_name} was changed by another command"
+        if not is_in_place(operation) and (operation.target, volume) in facts.copies:
+            return f"a unit has begun to use {volume} on {operation.target_name}"
+    if absent := _absent(operation, facts):
+        must_wait = is_in_place(operation) and not may_cancel(operation) and operation.target in facts.known
+        return f"{absent} was lost" if facts.absent_s >= MACHINE_WAIT_S and not must_wait else ""
+    if operation.phase is STOPPING and facts.users and facts.now - operation.since >= STOP_WAIT_S:
+        return f"{', '.join(facts.users[:3])} did not stop within {STOP_WAIT_S / 60:.0f} minutes"
+    return ""
+
+
+def _released(operation: VolumeOperation, facts: Facts) -> dict[tuple[str, str], VolumeCopy | None]:
+    """The copies on the source, once this operation does not hold them."""
+    if facts.is_held_by_other or not holds(operation):
+        return {}
+    return {key: replace(copy, target="") for key, copy in _sources(operation, facts)}
+
+
+def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
+    failed = replace(operation, phase=FAILED, since=facts.now, reason=reason, leftovers=(operation.target,))
+    return Update(failed, _released(operation, facts))
+
+
+def _complete(operation: VolumeOperation, facts: Facts) -> Update:
+    """The volumes belong to the target.  A restore on another machine deletes nothing: the source may be newer."""
+    done = replace(operation, phase=DONE, since=facts.now, leftovers=(operation.target,))
+    copies = _released(operation, facts)
+    if is_in_place(operation):
+        return Update(done, copies)
+    for volume in operation.volumes:
+        if any(contains(outer, volume) for outer in operation.copied):
+            before = facts.copies.get((operation.source, volume))
+            copies[operation.target, volume] = VolumeCopy(operation.target_name, before.units if before else ())
+            if before is not None:
+                copies[operation.source, volume] = None
+    if operation.kind == "move":
+        done = replace(done, leftovers=(operation.source, operation.target))
+    elif operation.source and not operation.replaces:  # what is overwritten may be shared with the source
+        done = replace(done, notes=(f"the old data on {operation.source_name} is not deleted, and no unit uses it",))
+    return Update(done, copies)
+
+
+def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
+    """Delete leftovers, but never what a unit may use, nor what may be the last copy."""
+    for machine in operation.leftovers:
+        if machine not in facts.known:
+            return tidied(operation, machine)
+        if machine not in facts.alive:
+            continue
+        is_used = any((machine, volume) in facts.copies for volume in operation.volumes)
+        if machine == operation.target and (operation.phase is DONE or is_in_place(operation)):
+            return Work.TIDY_TARGET
+        if is_used:
+            return tidied(operation, machine, "a unit uses the volume there")
+        if machine == operation.target:
+            return Work.TIDY_TARGET
+        if operation.target not in facts.alive:
+            return tidied(operation, machine, f"{operation.target_name}, which has the new copy, was lost")
+        return Work.TIDY_SOURCE
+    return Work.WAIT
+
+
+def summary(operation: VolumeOperation) -> str:
+    """One line about an operation, without its repository: every role may read it."""
+    what = f"move to {operation.target_name}" if operation.kind == "move" else f"restore on {operation.target_name}"
+    if operation.phase is FAILED:
+        return f"{what} failed: {operation.reason}"
+    return f"{what}: {activity(operation)}{_progress(operation)}"
+
+
+def activity(operation: VolumeOperation) -> str:
+    """What happens in an operation's phase."""
+    return {
+        STOPPING: "stopping the units",
+        SWITCHING: "putting the data in place",
+        UNDOING: f"putting the old data back: {operation.reason}",
+    }.get(operation.phase, operation.phase.value)
+
+
+def _progress(operation: VolumeOperation) -> str:
+    if operation.phase is not COPYING:
+        return ""
+    return f", {size(min(operation.done_bytes, operation.total_bytes))} of {size(operation.total_bytes)}"

@@ -1,0 +1,124 @@
+"""Plans a move or a restore of a volume, and refuses one after which a unit could run nowhere.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from kernel.errors import BadRequest, Failed
+
+from ..scheduling import placement
+from ..scheduling.placement import Placements
+from ..unitfile.spec import UnitSpec
+from ..unitfile.syntax import FALSE
+from .operations import VOLUMES_MAX
+from .usage import contains, used
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What an operation involves; see the fields of :class:`~fleet.records.VolumeOperation`."""
+
+    volumes: tuple[str, ...]
+    copied: tuple[str, ...]
+    units: tuple[str, ...]
+    placed: tuple[str, ...]
+    private: tuple[str, ...]
+
+
+def move(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
+    """A volume moves with all that its units use beside it.  ``wanted``: the units that belong on a machine."""
+    there, group = state.volumes.on(source), {volume}
+    while True:
+        users = _users(state, group, source)
+        more = _overlapping(there, group).union(*(spec.volumes for spec in users)).intersection(there) - group
+        if not more:
+            break
+        group |= more
+    if len(group) > VOLUMES_MAX:
+        raise BadRequest(f"volumes_max: {VOLUMES_MAX} volumes move together; the units of {volume} tie {len(group)}")
+    copied = [one for one in group if not any(contains(other, one) for other in group - {one})]
+    plan = _plan(state, group, copied, users, (source, target))
+    _check_target(state, group, [spec for spec in users if spec.name.full in wanted], source, target)
+    return plan
+
+
+def restore(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
+    """A backup replaces one volume, on its machine or on another; ``source`` is empty if no machine has it."""
+    group = _overlapping(state.volumes.on(source), {volume}) | {volume}
+    if source != target:
+        group = {one for one in group if contains(volume, one)}
+    users = _users(state, group, source)
+    plan = _plan(state, group, [volume], users, (source, target))
+    if source != target:
+        _check_other_volumes(state, group, users, target)
+        _check_target(state, group, [spec for spec in users if spec.name.full in wanted], source, target)
+    return plan
+
+
+def _overlapping(known: Collection[str], group: Collection[str]) -> set[str]:
+    return {one for one in known if any(contains(one, other) or contains(other, one) for other in group)}
+
+
+def _users(state: Placements, group: set[str], source: str) -> list[UnitSpec]:
+    """The units that have their data in these volumes on a machine, or would put it there."""
+    return [
+        spec
+        for unit, spec in sorted(state.units.items())
+        if not spec.name.is_template
+        and any(
+            state.volumes.home(volume, unit) == source or state.volumes.would_join(spec, volume, source)
+            for volume in group.intersection(spec.volumes)
+        )
+    ]
+
+
+def _plan(
+    state: Placements, group: set[str], copied: list[str], users: list[UnitSpec], machines: tuple[str, str]
+) -> Plan:
+    for machine in machines:
+        for unit in sorted(state.on.get(machine, ())):
+            spec = state.units.get(unit)
+            if spec is not None and (unbound := _overlapping(set(used(spec)).difference(spec.volumes), copied)):
+                why = "Global=" if spec.is_global else "SharedVolumes="
+                where = state.machines[machine].name
+                raise Failed(f"{unit} uses {min(unbound)} on {where} with {why}; 'argosy unit unload {unit}' first")
+    dynamic = {volume for spec in users if _has_dynamic_user(spec) for volume in spec.volumes}
+    private = sorted(dynamic.intersection(copied))
+    units = tuple(spec.name.full for spec in users)
+    placed = tuple(unit for unit in units if unit in state.where)
+    return Plan(tuple(sorted(group)), tuple(sorted(copied)), units, placed, tuple(private))
+
+
+def _has_dynamic_user(spec: UnitSpec) -> bool:
+    return dict(spec.native).get("DynamicUser", "no").lower() not in FALSE
+
+
+def _check_other_volumes(state: Placements, group: set[str], users: list[UnitSpec], target: str) -> None:
+    """Other volumes of the same units must be on the target, or on a lost machine: they are restored next."""
+    for spec in users:
+        for volume in sorted(set(spec.volumes) - group):
+            home = state.volumes.home(volume, spec.name.full)
+            if home != target and home in state.machines:
+                name = state.machines[home].name
+                raise Failed(
+                    f"{spec.name.full} also uses {volume}, which is on {name}: restore with --machine {name}, "
+                    "then move the volumes together"
+                )
+
+
+def _check_target(state: Placements, group: set[str], users: list[UnitSpec], source: str, target: str) -> None:
+    """The target must take the volumes and all their units.  ``state`` is changed as if they had left the source."""
+    machine = state.machines[target]
+    if machine.cannot_write:
+        raise Failed(f"{machine.name} is refused: {placement.CANNOT_WRITE}")
+    for volume in sorted(state.volumes.on(target)):
+        if any(contains(outer, volume) for outer in group):
+            raise BadRequest(f"{machine.name} has a volume {volume} of its own; 'volume forget' it first")
+    for spec in sorted(users, key=lambda spec: bool(spec.machine_of)):
+        state.remove(spec.name.full, source)
+        if why := placement.refusal(replace(spec, volumes=()), machine, state):
+            raise Failed(f"{spec.name.full} could not run on {machine.name}: {why}")
+        state.place(spec.name.full, target)

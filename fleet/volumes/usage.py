@@ -1,0 +1,213 @@
+"""Volumes: which ones a unit uses, which machine has them, and where the unit may run because of that.
+
+A volume has its name in the engine (``pgdata``), a state directory its path (``/var/lib/shop``).  A
+unit stays with the data that it has written.  Another unit that uses the same volume runs on the
+same machine; an instance of the same template may start a copy of its own elsewhere.  Pure.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from ..records import VolumeCopy, VolumeOperation, VolumePhase
+from ..unitfile import names
+from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
+
+#: Where state directories are.
+STATE_ROOT = DIRECTORY_ROOTS["state"]
+#: Machines that one refusal names.
+_NAMED_MAX = 3
+#: Seconds after an operation for which room is kept for the units that it has stopped.
+_RETURN_S = 60.0
+_NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
+
+
+def check_name(volume: str) -> None:
+    """Raises ``ValueError`` unless this can be the name of a volume."""
+    if not _NAME.fullmatch(volume):
+        raise ValueError(f"{volume!r} is no volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
+
+
+def used(spec: UnitSpec) -> list[str]:
+    """The named volumes and state directories of a unit, including shared ones."""
+    found = [f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())]
+    if spec.container is not None:
+        found += [bind.partition(":")[0] for bind in spec.container.binds if not bind.startswith("/")]
+        mounts = spec.container.mounts
+        found += [mount["Source"] for mount in mounts if mount["Type"] == "volume" and "Source" in mount]
+    return list(dict.fromkeys([*found, *spec.with_volumes]))
+
+
+def contains(outer: str, inner: str) -> bool:
+    """Whether a volume is another one, or a state directory that has the other inside."""
+    return inner == outer or inner.startswith(outer + "/")
+
+
+class Volumes:
+    """Which machines have which volumes, and what is being done to them."""
+
+    def __init__(self) -> None:
+        self._copies: dict[str, dict[str, VolumeCopy]] = {}  # by volume, then by machine
+        self._homes: dict[tuple[str, str], str] = {}  # by volume and unit: the machine with that unit's data
+        self._operations: dict[str, list[VolumeOperation]] = {}  # by volume
+        self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
+
+    def copies(self, volume: str) -> dict[str, VolumeCopy]:
+        """A volume's copies by the machines that have them; to be read, not changed."""
+        return self._copies.get(volume, {})
+
+    def home(self, volume: str, unit: str) -> str:
+        """The machine that has a unit's data in a volume; empty if there is none yet."""
+        return self._homes.get((volume, unit), "")
+
+    def on(self, machine: str) -> list[str]:
+        """The volumes that a machine has."""
+        return [volume for volume, copies in self._copies.items() if machine in copies]
+
+    def would_join(self, spec: UnitSpec, volume: str, machine: str) -> bool:
+        """Whether a unit without data in a volume has to use a machine's copy of it."""
+        copies = self.copies(volume)
+        return (
+            not self.home(volume, spec.name.full) and list(copies) == [machine] and not _is_of_instances(spec, copies)
+        )
+
+    def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
+        """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
+        copies = self._copies.setdefault(volume, {})
+        before = copies.pop(machine, None)
+        for unit in before.units if before is not None else ():
+            if self.home(volume, unit) == machine:
+                del self._homes[volume, unit]
+        if copy is not None:
+            copies[machine] = copy
+            self._homes.update(dict.fromkeys(((volume, unit) for unit in copy.units), machine))
+        if not copies:
+            del self._copies[volume]
+        return {unit for one in (before, copy) if one is not None for unit in one.units}
+
+    def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
+        """Take over all stored operations."""
+        self._operations, self._operations_on = {}, {}
+        for operation in sorted(operations, key=lambda operation: operation.began):
+            for volume in operation.volumes:
+                self._operations.setdefault(volume, []).append(operation)
+            for machine in {operation.source, operation.target}:
+                self._operations_on.setdefault(machine, []).append(operation)
+
+    def operations(self, volume: str) -> list[VolumeOperation]:
+        """The stored operations on a volume, the newest last."""
+        return self._operations.get(volume, [])
+
+    def is_home(self, spec: UnitSpec, machine: str) -> bool:
+        """Whether a unit has data on a machine."""
+        return any(self.home(volume, spec.name.full) == machine for volume in spec.volumes)
+
+    def has_left(self, spec: UnitSpec, machine: str) -> bool:
+        """Whether a unit's data is on other machines than this one."""
+        return any(self.home(volume, spec.name.full) for volume in spec.volumes) and not self.is_home(spec, machine)
+
+    def was_stopped(self, spec: UnitSpec, machine: str, since: float) -> bool:
+        """Whether an operation that was running at that time, or later, took a unit off the machine with its data."""
+        return self.is_home(spec, machine) and any(
+            operation.since >= since and spec.name.full in operation.placed
+            for operation in self._operations_on.get(machine, ())
+        )
+
+    def expected(self, machine: str, now: float) -> list[str]:
+        """Units that an operation brings to a machine, or may bring back."""
+        found: list[str] = []
+        for operation in self._operations_on.get(machine, ()):
+            home = operation.target if operation.phase is VolumePhase.DONE else operation.source
+            if not operation.phase.is_over or (machine == home and now - operation.since < _RETURN_S):
+                found += operation.placed
+        return found
+
+    def is_awaited(self, volume: str) -> bool:
+        """Whether no machine has a volume, and the last attempt to restore it has failed."""
+        operations = self.operations(volume)
+        return bool(operations) and is_awaited(operations[-1]) and not self.copies(volume)
+
+    def refusal(self, spec: UnitSpec, machine: str) -> str:
+        """Why a unit may not run on a machine: its data is elsewhere, or is being written; empty if it may."""
+        for volume in spec.volumes:
+            copies = self.copies(volume)
+            home = self.home(volume, spec.name.full)
+            if copies and (home or not _is_of_instances(spec, copies)):
+                homes = {home: copies[home]} if home else copies
+                if machine not in homes:
+                    there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
+                    return f"its volume {volume} is on {', '.join(there)}"
+            if why := self._busy(volume, machine):
+                return f"its volume {volume} {why}"
+        return ""
+
+    def _busy(self, volume: str, machine: str) -> str:
+        """What keeps units from using a volume on a machine, or from creating it there."""
+        copies, operations = self.copies(volume), self.operations(volume)
+        running = [operation for operation in operations if not operation.phase.is_over]
+        does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
+        if machine in copies:
+            return f"{does} {copies[machine].target}" if copies[machine].target else ""
+        if running and not copies:
+            return f"{does} {running[-1].target_name}"
+        if self.is_awaited(volume):
+            return "could not be restored"
+        for operation in self._operations_on.get(machine, ()):
+            if any(contains(outer, volume) for outer in operation.volumes):
+                if not operation.phase.is_over:
+                    return (
+                        f"is being {'moved to' if operation.kind == 'move' else 'restored on'} {operation.target_name}"
+                    )
+                if machine in operation.leftovers:
+                    return "is being deleted there"
+        return ""
+
+
+def is_awaited(operation: VolumeOperation) -> bool:
+    """Whether it has failed to restore a volume that no machine had, and the operator has not given that up."""
+    return operation.awaited and operation.phase is VolumePhase.FAILED
+
+
+def _is_of_instances(spec: UnitSpec, copies: dict[str, VolumeCopy]) -> bool:
+    """Whether the first user of a volume was an instance of the unit's template."""
+    first = next(iter(copies.values())).units
+    return bool(spec.name.template and first) and names.parse(first[0]).template == spec.name.template
+
+
+class Links:
+    """Volumes that belong on one machine, because a unit uses them together."""
+
+    def __init__(self, specs: Iterable[UnitSpec]) -> None:
+        self._users: dict[str, dict[str, UnitSpec]] = {}  # by volume and name: units with several volumes
+        for spec in specs:
+            self.add(spec)
+
+    def add(self, spec: UnitSpec) -> None:
+        """Note a unit."""
+        for volume in spec.volumes if len(spec.volumes) > 1 else ():
+            self._users.setdefault(volume, {})[spec.name.full] = spec
+
+    def remove(self, spec: UnitSpec) -> None:
+        """Forget a unit."""
+        for volume in spec.volumes if len(spec.volumes) > 1 else ():
+            del self._users[volume][spec.name.full]
+            if not self._users[volume]:
+                del self._users[volume]
+
+    def machines(self, spec: UnitSpec, volumes: Volumes) -> set[str]:
+        """The machines with volumes that other units need beside those that this unit is about to create."""
+        found: set[str] = set()
+        todo = [volume for volume in spec.volumes if not volumes.copies(volume)]
+        seen = set(todo)
+        while todo:
+            for user in self._users.get(todo.pop(), {}).values():
+                if spec.name.template and spec.name.template in (user.name.template, user.name.full):
+                    continue  # instances keep apart what they have in common
+                for volume in set(user.volumes) - seen:
+                    seen.add(volume)
+                    home = volumes.home(volume, user.name.full)
+                    found.update([home] if home else volumes.copies(volume))
+                    if not volumes.copies(volume):
+                        todo.append(volume)
+        return found

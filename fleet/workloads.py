@@ -1,0 +1,408 @@
+"""Interfaces to what runs on a machine for its units: processes, and containers.
+
+``runners/processes/port.py`` and ``runners/containers/port.py`` implement them for real,
+``runners/sim/processes.py`` in the simulator; ``tests/ports/`` holds all of them to the same cases.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import PurePath
+from typing import Any, NamedTuple, Protocol
+
+import msgspec
+
+from .container.arguments import ContainerRun, ImageSource
+from .service import Exit
+from .unitfile.execution import Setup
+from .unitfile.native import Native
+from .unitfile.secrets import Secret
+from .unitfile.spec import Condition
+
+#: Exit status of a container that could not be created or started, as the engine's own clients have it.
+NOT_CREATED = 125
+
+
+# -- events ---------------------------------------------------------------------------------------------
+
+
+class Event(msgspec.Struct, frozen=True, tag_field="ev"):
+    """What a handle reports.  Tags and fields of :data:`ShimEvent` are the shim's JSON protocol.
+
+    ``step`` names the command that an event is about, as :meth:`Handle.run` was told.
+    """
+
+
+class Started(Event, frozen=True, tag="started"):
+    """A command runs."""
+
+    step: str
+    main: bool
+    pid: int
+    container: str = ""
+
+
+class Failed(Event, frozen=True, tag="failed"):
+    """A command could not be started."""
+
+    step: str
+    main: bool
+    error: str
+    code: int = NOT_CREATED
+
+
+class Ended(Event, frozen=True, tag="ended"):
+    """A command ended, by itself with an exit code or by a signal."""
+
+    step: str = ""
+    main: bool = False
+    code: int = 0
+    signal: int = 0
+    dumped: bool = False
+    oom: bool = False
+    fenced: bool = False  # ended because the machine's lease ran out
+    left: bool = False  # other processes of the unit still run
+
+    @property
+    def exit(self) -> Exit:
+        """How it ended."""
+        return Exit(self.code, self.signal, self.dumped, self.oom)
+
+
+class MainFound(Event, frozen=True, tag="main"):
+    """The answer to :meth:`Handle.find_main`; ``running``: the unit has processes, but no main one is known."""
+
+    found: bool
+    running: bool = False
+    error: str = ""
+
+
+class Notified(Event, frozen=True, tag="notify"):
+    """The service sent a message of sd_notify(3)."""
+
+    said: dict[str, str]
+
+
+class Empty(Event, frozen=True, tag="empty"):
+    """No process of the unit is left."""
+
+    fenced: bool = False
+
+
+class KnownProcess(msgspec.Struct, frozen=True):
+    """A process that a handle found running; ``start`` is the kernel's start time of it."""
+
+    step: str
+    main: bool
+    start: str = ""
+
+
+class Keeper(msgspec.Struct, frozen=True):
+    """What holds the unit's processes: a shim, by its process id, or a container."""
+
+    pid: int = 0
+    container: str = ""
+
+
+class Hello(Event, frozen=True, tag="hello"):
+    """The first event of a handle, and of each new connection to the same shim: the state of the unit."""
+
+    keeper: Keeper = msgspec.field(name="me")
+    notes: dict[str, Any] = msgspec.field(name="meta")  # from :meth:`Handle.remember`
+    processes: dict[int, KnownProcess]  # by process id
+    ends: dict[str, Ended]  # of this run, by step; ``main`` for the main process
+    empty: bool
+    pending: tuple[ShimEvent, ...] = ()  # events since the last connection
+    said: dict[str, str] = {}  # by the service, in messages of sd_notify(3)
+    fenced: bool | None = None  # whether the unit stops with the machine's lease; None: as the handle was opened
+
+
+class Lost(Event, frozen=True):
+    """The last event of a handle.  ``gone``: nothing of the unit runs; otherwise its state is unknown."""
+
+    error: str
+    gone: bool = True
+
+
+class Pulling(Event, frozen=True):
+    """The engine fetches the image of a container that is being started."""
+
+    image: str
+
+
+class Pulled(Event, frozen=True):
+    """The image is here."""
+
+
+class EngineSilent(Event, frozen=True):
+    """The engine does not answer; the start is tried again."""
+
+    error: str
+
+
+class HealthChanged(Event, frozen=True):
+    """The engine's own health check of a container: ``healthy``, ``unhealthy`` or ``starting``."""
+
+    status: str
+    detail: str = ""
+
+
+class StartAsked(Event, frozen=True):
+    """Somebody on the machine asks for a new run of the unit (``systemctl start``, ``systemctl restart``).
+
+    The request is answered by the next start of ExecStart=, or by :meth:`Handle.decline_start`.
+    """
+
+
+class StopAsked(Event, frozen=True):
+    """Somebody on the machine ends the current run (``systemctl stop``)."""
+
+
+#: Events that a shim sends.
+ShimEvent = Hello | Started | Failed | Ended | MainFound | Notified | Empty
+
+
+# -- what runs ------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    """A command on the machine."""
+
+    argv: Sequence[str]
+    environment: dict[str, str]
+    main: bool = False
+    setup: Setup = field(default_factory=Setup)
+    native: Native = field(default_factory=Native)
+
+
+@dataclass(frozen=True, slots=True)
+class Inside:
+    """A command inside the unit's running container."""
+
+    argv: Sequence[str]
+    environment: dict[str, str]
+
+
+class Session(Protocol):
+    """An operator's command in a unit, with a terminal or with pipes."""
+
+    #: whether it ends with the unit's shim
+    needs_shim: bool
+    #: exit status once it ended (128 and the number of a signal), and why it could not run
+    code: int | None
+    error: str
+
+    @property
+    def has_news(self) -> bool:
+        """Whether there is output, or the end."""
+
+    def fetch(self) -> list[tuple[str, bytes]]:
+        """(stream, bytes) since the last call."""
+
+    def write(self, data: bytes) -> None:
+        """Input for the command; raises ``BufferError`` if too much of it is unread."""
+
+    def end_input(self) -> None:
+        """Let the command read an end of file."""
+
+    def resize(self, rows: int, columns: int) -> None:
+        """Change the size of the terminal."""
+
+    def begun(self) -> None:
+        """The handle reported that the command started."""
+
+    def ended(self, code: int, error: str = "") -> None:
+        """The handle reported that the command ended."""
+
+    def hang_up(self) -> None:
+        """End the command because its unit stops."""
+
+    def close(self) -> None:
+        """End the command and discard its output."""
+
+
+class Handle(Protocol):
+    """The connection to what runs of one unit.  It reports events and decides nothing."""
+
+    def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
+        """Start a command; ``Started`` or ``Failed`` follows, and later ``Ended``.
+
+        A container is the main process of its unit.  Raises ``ValueError`` for a command that is too large.
+        """
+
+    def enter(
+        self, name: str, command: Process | Inside, size: tuple[int, int] | None, on_news: Callable[[], None]
+    ) -> Session:
+        """Run a command for an operator; raises ``OSError`` and ``ValueError`` if it cannot be.
+
+        ``size``: rows and columns of its terminal, None for pipes.  ``on_news`` is called when there is
+        something to fetch.  Events whose step is ``name`` are for the session.
+        """
+
+    def end_session(self, name: str) -> None:
+        """Kill what an operator's session runs."""
+
+    def kill(self, number: int, whole: bool) -> None:
+        """Send a signal to the main process, or to all; ``Empty`` follows when none is left."""
+
+    def decline_start(self) -> None:
+        """The unit does not start in spite of :class:`StartAsked`; only a handle that reports that has to act."""
+        return
+
+    def remember(self, notes: dict[str, Any]) -> None:
+        """Keep notes for the next host process; a new ``invocation`` among them begins a new run."""
+
+    def find_main(self, pid_file: str, guess: bool) -> None:
+        """Look for the main process of a forking service; ``MainFound`` follows."""
+
+    def tidy(self, directories: list[str], files: list[str]) -> None:
+        """Remove runtime directories, a PID file and the control group after a run."""
+
+    def quit(self) -> None:
+        """End everything that runs of the unit; ``Lost`` follows."""
+
+    def close(self) -> None:
+        """Disconnect.  The processes continue; no more events are reported."""
+
+
+class Runner(Protocol):
+    """What processes and containers have in common."""
+
+    def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> Handle:
+        """Connect to what runs of a unit; ``Hello`` is reported first, or ``Lost``.
+
+        ``fenced``: it is ended when the machine's lease is not renewed.
+        """
+
+    def existing(self) -> list[str]:
+        """Units that have, or had, something here."""
+
+    def forget(self, unit: str) -> None:
+        """Remove the files of a unit that left this machine; its log is kept."""
+
+
+# -- processes ------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """The instance that must answer a health check: a unit's processes, or its container."""
+
+    unit: str
+    container: str = ""
+    pid: int = 0
+    #: ports of the machine at which the engine answers for the container; None: the unit listens itself
+    published: frozenset[int] | None = None
+    #: the port of the container to which each of them leads
+    targets: Mapping[int, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A check: of a unit's health, or of what may prevent a reboot.
+
+    ``kind``: ``exec``, ``tcp`` or ``http``; ``users``: nobody is logged in; ``query``: a query to a
+    Prometheus server (``URL EXPRESSION``) has no result.
+    """
+
+    kind: str
+    target: str
+    environment: dict[str, str]  # of a command; also where the name of a port is looked up
+    timeout: float
+    #: whom a command runs as; empty: as the host process
+    user: str = ""
+    group: str = ""
+    #: who must answer at a port of this machine, if that matters
+    instance: Instance | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RunningProcess:
+    """A row of a unit's process tree; memory is resident memory, shared pages included."""
+
+    pid: int
+    depth: int
+    command: str
+    memory_bytes: int
+    cpu_s: float
+
+
+class LogLine(NamedTuple):
+    """One line of a unit's log; ``time`` in seconds since 1970."""
+
+    time: float
+    text: str
+    invocation: str = ""
+
+
+class LogPage(NamedTuple):
+    """Lines of a log, the position after them, and sentences about lines that are missing."""
+
+    position: str
+    lines: list[LogLine]
+    notices: tuple[str, ...] = ()
+
+
+class Credentials(Protocol):
+    """The directories in which units find their secrets."""
+
+    def folder(self, unit: str) -> PurePath:
+        """The directory of a unit."""
+
+    def write(self, unit: str, user: str, group: str, files: list[tuple[Secret, bytes]]) -> None:
+        """Replace the files of a unit; raises ``OSError``, and ``ValueError`` for a user that does not exist."""
+
+    def drop(self, unit: str) -> None:
+        """Remove the files of a unit."""
+
+
+class Processes(Runner, Protocol):
+    """The processes of units, and facts about the machine.  Callbacks run on the event loop."""
+
+    boot_id: str
+    credentials: Credentials  # secrets of units as files
+
+    def set_lease(self, stop_in: float, kill_in: float) -> None:
+        """The machine's lease: fenced units get SIGTERM and SIGKILL after so many seconds unless it is renewed."""
+
+    def free_port(self) -> int:
+        """A TCP port that is not in use."""
+
+    def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
+        """Run one check; ``done(passed, detail)`` follows."""
+
+    def read_environment(self, pattern: str) -> dict[str, str]:
+        """The variables in all files that match an EnvironmentFile=; raises ``OSError``."""
+
+    def variable(self, name: str) -> str | None:
+        """A variable of the host process (PassEnvironment=)."""
+
+    def unmet(self, wanted: list[Condition], host: tuple[str, ...], done: Callable[[Condition | None], None]) -> None:
+        """Evaluate conditions; ``done`` gets the first that prevents the start, or None.
+
+        ``host``: names and ids that ConditionHost= matches.
+        """
+
+    def running(self, unit: str, container: str, pid: int, done: Callable[[list[RunningProcess]], None]) -> None:
+        """The process tree of a unit, or of a container by its id and first process."""
+
+    def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
+        """The last ``lines`` since a Unix time, or what follows the position ``after``."""
+
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        """Those of the units that have a log on this machine."""
+
+
+class Containers(Runner, Protocol):
+    """The containers of units."""
+
+    def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
+        """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty text."""
+
+    def find_version(self, done: Callable[[str], None]) -> None:
+        """Ask the engine for its version; ``done`` gets an empty text if there is no answer."""
+
+    def sweep_soon(self, known: set[str]) -> None:
+        """Remove containers of this machine that belong to no ``known`` unit."""

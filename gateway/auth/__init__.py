@@ -1,0 +1,1 @@
+"""Authenticates callers of the APIs: etcd's users, operators and units."""

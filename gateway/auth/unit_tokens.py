@@ -1,0 +1,63 @@
+"""Authenticates units by their tokens, and limits them to the keys that ``Keys=`` names.
+
+A token is good while the unit is placed on the machine that made it, and until its next start there.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from functools import lru_cache
+
+from brain.auth import READ, WRITE, Grant
+from brain.store import Store, prefix_end
+from fleet import unit_identity
+from fleet.records import ALIVE, PLACES, STATES, key_of
+from fleet.unitfile import parser
+
+#: Units whose files are remembered as the rights that they give.
+UNITS_KEPT_MAX = 10_000
+
+
+class UnitTokens:
+    """Looks into this host's copy of the store."""
+
+    def __init__(self, store: Callable[[], Store]) -> None:
+        self._store = store
+
+    def grants(self, authorization: str) -> tuple[Grant, ...] | None:
+        """The ranges of the unit that sent this header; None if it has no token of a unit that is placed."""
+        kind, _, rest = authorization.partition(" ")
+        token = rest.strip() if kind.lower() == "bearer" else authorization
+        named = unit_identity.holder(token)
+        if named is None:
+            return None
+        machine, unit = named
+        live, where = self._store().live, f"{machine}/{unit}".encode()
+        place, state = live.get(PLACES + where), live.get(STATES + where)
+        alive = live.get(key_of(ALIVE, machine))
+        if place is None or state is None or alive is None:
+            return None
+        record = json.loads(state.value)
+        if record["fence"] != place.create or not unit_identity.is_token(token, record.get("token_hash")):
+            return None
+        return _grants_of(machine, unit, place.value, alive.value)
+
+
+@lru_cache(UNITS_KEPT_MAX)
+def _grants_of(machine: str, unit: str, place: bytes, alive: bytes) -> tuple[Grant, ...]:
+    """The rights from ``Keys=`` of a placed unit, in the form of etcd's roles."""
+    about = json.loads(alive)
+    here = parser.MachineSpecifiers(machine, about["name"], about["boot_id"])
+    try:
+        spec, _ = parser.load(unit, json.loads(place)["content"], here)
+    except ValueError:  # it does not run there either
+        return ()
+    found: list[Grant] = []
+    for right in spec.keys:
+        what = READ + WRITE if right.may_write else READ
+        key = right.key.encode()  # a * in it is a character like others
+        found.append((what, key + b"/", prefix_end(key + b"/")))
+        if key:
+            found.append((what, key, None))
+    return tuple(found)

@@ -1,0 +1,180 @@
+"""Authenticates clients with etcd's users: by name and password (v2), or by token (v3).
+
+A password costs 50 ms of a thread once; what was verified is remembered as a keyed digest
+for as long as the user's entry stays as it is.  Tokens are signed with a secret of the
+cluster, so every host accepts what any host gave out.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hashlib
+import hmac
+import logging
+import os
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import Final
+
+from brain import auth
+from brain.auth import AuthState
+from brain.store import Store
+
+from .password_queue import PasswordQueue, Run
+
+logger = logging.getLogger("argosy.access")
+
+#: Seconds that a token is good for.
+TOKEN_S: Final = 300
+#: Verified credentials remembered.
+VERIFIED_MAX: Final = 10_000
+#: Longest password, in bytes.
+PASSWORD_BYTES_MAX: Final = 1024
+_SCRYPT: Final = {"n": 2**14, "r": 8, "p": 1, "maxmem": 64 * 1024 * 1024}
+
+
+def hash_password(password: str) -> str:
+    """A salted digest of a password.  It takes 50 ms: never call this on the event loop."""
+    salt = os.urandom(16)
+    digest = hashlib.scrypt(password.encode()[:PASSWORD_BYTES_MAX], salt=salt, **_SCRYPT)  # type: ignore[arg-type]
+    return f"scrypt${salt.hex()}${digest.hex()}"
+
+
+def verify_password(password: str, stored: str) -> bool:
+    """Whether it is the password; costs 50 ms, so never on the loop."""
+    kind, _, rest = stored.partition("$")
+    salt, _, digest = rest.partition("$")
+    has_password = kind == "scrypt"  # who has none is not told apart by the time that the answer takes
+    found = hashlib.scrypt(
+        password.encode()[:PASSWORD_BYTES_MAX],
+        salt=bytes.fromhex(salt) if has_password else bytes(16),
+        **_SCRYPT,  # type: ignore[arg-type]
+    )
+    return has_password and hmac.compare_digest(found.hex(), digest)
+
+
+def basic(header: str) -> tuple[str, str] | None:
+    """(name, password) of a Basic header; None for another header."""
+    kind, _, rest = header.partition(" ")
+    if kind.lower() != "basic":
+        return None
+    try:
+        name, colon, password = base64.b64decode(rest, validate=True).decode().partition(":")
+    except (binascii.Error, ValueError):
+        return None
+    return (name, password) if colon else None
+
+
+class Access:
+    """Looks up users in this host's replica and verifies passwords in a separate thread."""
+
+    def __init__(self, store: Callable[[], Store], run: Run, now: Callable[[], float]) -> None:
+        """``store``: this host's copy; ``run(work, then)``: work elsewhere, then back here."""
+        self._store = store
+        self.queue = PasswordQueue(run)
+        self._now = now
+        self._mod = -1
+        self._book = AuthState()
+        self._key = os.urandom(32)
+        self._verified: OrderedDict[bytes, None] = OrderedDict()
+        #: requests of one client that wait for the same check
+        self._checked: dict[tuple[str, bytes], list[Callable[[bool | None], None]]] = {}
+
+    def book(self) -> AuthState:
+        """The current users and roles."""
+        store = self._store()
+        item = store.live.get(auth.KEY)
+        mod = item.mod if item is not None else 0
+        if mod != self._mod:
+            try:
+                self._book = auth.book_of(store)
+            except (ValueError, KeyError, TypeError, AttributeError):
+                logger.critical("the book of users cannot be read: nobody is let in")
+                self._book = AuthState(enabled=True)
+            self._mod = mod
+        return self._book
+
+    def roles(self, user: str | None) -> list[str]:
+        """The user of a request; without a name, the guest if that role exists."""
+        book = self.book()
+        if user is None:
+            return [auth.GUEST] if auth.GUEST in book.roles else []
+        return list(book.users[user].roles) if user in book.users else []
+
+    def allows(self, user: str | None, what: str, key: bytes, end: bytes | None = None) -> bool:
+        """Whether ``user`` may read (r) or write (w) all of a range; yes while authentication is off."""
+        book = self.book()
+        return not book.enabled or book.allows(self.roles(user), what, key, end)
+
+    def is_root(self, user: str | None) -> bool:
+        """Whether ``user`` may manage the cluster; everybody while authentication is off."""
+        return not self.book().enabled or auth.ROOT in self.roles(user)
+
+    def hash(self, client: str, name: str, password: str, then: Callable[[str | None], None]) -> None:
+        """The digest of a new password; None if too many passwords of the client wait."""
+        self.queue.add(client, name, lambda: hash_password(password), then)
+
+    def verify(self, client: str, name: str, password: str, then: Callable[[bool | None], None]) -> None:
+        """Whether the password is right; None if too many passwords of the client wait.
+
+        ``then`` is called at once when it is known already.
+        """
+        stored = self._stored(name)
+        proof = hmac.digest(self._key, f"{name}\0{password}\0{stored}".encode(), "sha256")
+        if proof in self._verified:
+            self._verified.move_to_end(proof)
+            then(True)
+            return
+        if (client, proof) in self._checked:
+            self._checked[client, proof].append(then)
+            return
+        self._checked[client, proof] = [then]
+
+        def done(right: bool | None) -> None:
+            if stored != self._stored(name):  # the password was changed meanwhile
+                right = False
+            if right:
+                self._verified[proof] = None
+                while len(self._verified) > VERIFIED_MAX:
+                    self._verified.popitem(last=False)
+            for answer in self._checked.pop((client, proof)):
+                try:
+                    answer(right)
+                except Exception:  # the others are answered all the same
+                    logger.exception("a request could not be answered after its password was checked")
+
+        # names that nobody has take turns as one: there is no end of them
+        user = name if name in self.book().users else ""
+        self.queue.add(client, user, lambda: verify_password(password, stored), done)
+
+    def _stored(self, name: str) -> str:
+        """The digest of a user's password; empty for a user who does not exist."""
+        user = self.book().users.get(name)
+        return user.hash if user is not None else ""
+
+    def token(self, user: str) -> str:
+        """A token for a user whose password was right."""
+        text = f"{int(self._now()) + TOKEN_S}.{self._entry(user)}.{user}"
+        return f"{base64.urlsafe_b64encode(text.encode()).decode().rstrip('=')}.{self._sign(text)}"
+
+    def user_of(self, token: str) -> str | None:
+        """The user of a token; None if it is forged, expired, or the user was deleted."""
+        body, _, signature = token.partition(".")
+        try:
+            text = base64.urlsafe_b64decode(body + "=" * (-len(body) % 4)).decode()
+        except (binascii.Error, ValueError):
+            return None
+        if not hmac.compare_digest(self._sign(text).encode(), signature.encode("utf-8", "replace")):
+            return None
+        expires, _, rest = text.partition(".")
+        entry, _, user = rest.partition(".")
+        known = user in self.book().users and entry == self._entry(user)
+        return user if known and int(expires) >= self._now() else None
+
+    def _entry(self, user: str) -> str:
+        """What changes with the user's password, and with the user: a token ends with it."""
+        return hashlib.sha256(self.book().users[user].hash.encode()).hexdigest()[:16]
+
+    def _sign(self, text: str) -> str:
+        return hmac.digest(self.book().secret.encode(), text.encode(), "sha256").hex()

@@ -1,0 +1,440 @@
+"""Delivers events to watchers: in order, each exactly once.
+
+A gateway has one watch in the store, over all keys, and finds the watchers of each event itself.  So the
+number of watchers does not slow down writes, and they are served a few at a time, between other work.
+
+A slow reader pauses, and later continues from the store's history.  Its watch ends only if the history no
+longer reaches back far enough.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Callable, Hashable
+from typing import Any, Protocol, TypeVar
+
+from actors.replica.messages import CORRUPT, Query, ReplicaError, Unwatch, Watch, Watched
+from actors.replica.watches import bytes_of
+from brain.store import Event, Store, StoreError
+from brain.watch import WatchHub, part_of
+from kernel.errors import ArgosyError
+
+T = TypeVar("T")
+
+#: Steps of jobs in one turn of the loop, and seconds that they may take.
+STEPS_PER_TURN, TURN_S = 200, 0.005
+#: Bytes of history that are delivered to a reader at a time, and events that are searched for them.
+PIECE_BYTES, LOOKED_THROUGH_MAX = 1024 * 1024, 500
+#: Bytes of events that wait to be matched with watchers; beyond that, events are read from history.
+EVENTS_BYTES_MAX = 16 * 1024 * 1024
+#: Events that wait for readers, counted once per range; beyond that, no further events are matched.
+EVENTS_WAITING_MAX = 100_000
+#: Watches, long polls and locks that wait, of all clients of a door.
+DOOR_WATCHES_MAX = 20_000
+#: Seconds to wait for a leader before a watch "from now" is refused.
+NOW_S_MAX = 5.0
+
+
+class Job(Protocol):
+    """Work that is done in steps, each of them short."""
+
+    def step(self) -> bool:
+        """Do one step; returns whether there is more to do now."""
+
+
+class Turns:
+    """Jobs take turns, one step each, for a few milliseconds; then the loop does other work."""
+
+    def __init__(self, after: Callable[[float, Callable[[], None]], object], now: Callable[[], float]) -> None:
+        """``after(seconds, action)``: the door's; ``now``: monotonic seconds."""
+        self._after = after
+        self._now = now
+        self._jobs: OrderedDict[Job, None] = OrderedDict()
+        self._due = False
+
+    def add(self, job: Job) -> None:
+        """Queue a job; one that is queued already keeps its place."""
+        self._jobs[job] = None
+        if not self._due:
+            self._due = True
+            self._after(0, self._next)
+
+    def _next(self) -> None:
+        until = self._now() + TURN_S
+        for _ in range(STEPS_PER_TURN):
+            if not self._jobs:
+                break
+            job, _ = self._jobs.popitem(last=False)
+            if job.step():
+                self._jobs[job] = None
+            if self._now() >= until:
+                break
+        self._due = bool(self._jobs)
+        if self._due:
+            self._after(0, self._next)
+
+
+class Batch:
+    """Delivers events to all watchers of a range, and encodes each event once for all of them."""
+
+    __slots__ = ("_made", "events")
+
+    def __init__(self, events: list[Event]) -> None:
+        self.events = events
+        self._made: dict[Hashable, Any] = {}
+
+    def once(self, form: Hashable, make: Callable[[], T]) -> T:
+        """``make()``, called once for each form."""
+        if form not in self._made:
+            self._made[form] = make()
+        return self._made[form]  # type: ignore[no-any-return]
+
+
+class Reader(Protocol):
+    """Receives the events of a feed, on the event loop's thread."""
+
+    def watching(self, revision: int) -> None:
+        """The watch has started, with the store at ``revision``.  Called once."""
+
+    def take(self, batch: Batch) -> bool:
+        """Take events of whole revisions; False pauses the feed until :meth:`WatchSubscription.resume`."""
+
+    def lost(self, error: BaseException) -> None:
+        """The feed has ended; with code ``compacted`` if history does not reach back far enough."""
+
+
+class Door(Protocol):
+    """What feeds need from the gateway."""
+
+    feeds: WatchSubscriptions
+    turns: Turns
+
+    def ask_peer(self, message: Any, then: Callable[[Any, BaseException | None], None]) -> None:
+        """Ask the Raft peer."""
+
+    def tell(self, message: Any) -> None:
+        """Send a message to the Raft peer."""
+
+    def store(self) -> Store:
+        """This host's copy of the store."""
+
+    def quarantine(self) -> str:
+        """Why this host's copy of the store must not be shown; empty if it may."""
+
+
+class _Range:
+    """The feeds on one range that have caught up."""
+
+    __slots__ = ("_batch", "_events", "_feeds", "_last", "_left", "feeds", "key", "number")
+
+    def __init__(self, feeds: WatchSubscriptions, number: int, key: tuple[bytes, bytes | None]) -> None:
+        self._feeds = feeds
+        self.number = number
+        self.key = key
+        self.feeds: dict[WatchSubscription, None] = {}
+        self._last = 0  # latest revision received
+        self._events: list[Event] = []  # for the next round
+        self._batch = Batch([])  # of this round
+        self._left: list[WatchSubscription] = []  # who has not received it, in reverse order
+
+    def add(self, event: Event) -> None:
+        """Queue an event, unless it is repeated after a restart of the Raft peer."""
+        if event.revision > self._last:
+            self._last = event.revision
+            self._events.append(event)
+            self._feeds.waiting += 1
+
+    def told_up_to(self, revision: int) -> int:
+        """The revision up to which all feeds have received everything; ``revision``: what was matched so far."""
+        waiting = self._batch.events if self._left else self._events
+        return waiting[0].revision - 1 if waiting else revision
+
+    def step(self) -> bool:
+        """Deliver the events to one feed."""
+        if not self._left:
+            self._batch, self._events = Batch(self._events), []
+            self._left = list(reversed(self.feeds))
+        if self._left:
+            self._left.pop().deliver(self._batch)
+        if not self._left:
+            self._feeds.waiting -= len(self._batch.events)
+            self._batch = Batch([])
+        return bool(self._left or self._events)
+
+
+class _Subscription:
+    """A subscription to all keys."""
+
+    __slots__ = ("_feeds",)
+
+    def __init__(self, feeds: WatchSubscriptions) -> None:
+        self._feeds = feeds
+
+    def offer(self, message: Watched) -> bool:
+        """Take events from the Raft peer; False ends the watch."""
+        return self._feeds.hear(self, message.events)
+
+
+class WatchSubscriptions:
+    """All feeds of a gateway."""
+
+    def __init__(self, door: Door) -> None:
+        self._door = door
+        self._all: set[WatchSubscription] = set()
+        self._ranges: dict[tuple[bytes, bytes | None], _Range] = {}
+        self._numbers: dict[int, _Range] = {}
+        self._hub = WatchHub()
+        self._next = 0
+        self._events: deque[Event] = deque()  # received, and not matched with watchers yet
+        self._bytes = 0  # size of these events
+        self._heard = 0  # the revision up to which events were received
+        self._subscription: _Subscription | None = None  # None while there is no subscription
+        self._watch = 0  # the store's number of the subscription; 0 until it is known
+        self._store: Store | None = None  # of the Raft peer's present incarnation
+        self._early: list[WatchSubscription] = []  # that wait until the store is up
+        self.waiting = 0  # events, for each range that they are in
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def add(self, feed: WatchSubscription) -> bool:
+        """Count a feed; False if there are too many."""
+        if len(self._all) >= DOOR_WATCHES_MAX and feed not in self._all:
+            return False
+        self._all.add(feed)
+        return True
+
+    def remove(self, feed: WatchSubscription) -> None:
+        """Stop counting a feed."""
+        self._all.discard(feed)
+
+    def store(self) -> Store | None:
+        """The store to read history from; None while the Raft peer starts."""
+        store = self._door.store()
+        return store if store is self._store else None
+
+    def wait(self, feed: WatchSubscription) -> None:
+        """Open the feed once the Raft peer runs."""
+        self._early.append(feed)
+
+    # -- feeds that have caught up -----------------------------------------------------------------
+
+    def join(self, feed: WatchSubscription, key: tuple[bytes, bytes | None]) -> _Range:
+        """Deliver live events of a range to a feed."""
+        found = self._ranges.get(key)
+        if found is None:
+            self._next += 1
+            found = self._ranges[key] = self._numbers[self._next] = _Range(self, self._next, key)
+            self._hub.add(self._next, *key)
+        found.feeds[feed] = None
+        if self._subscription is None and not self._events:
+            self._heard = self._door.store().revision
+            self._subscribe()
+        return found
+
+    def leave(self, feed: WatchSubscription, joined: _Range) -> None:
+        """Stop delivering live events to a feed."""
+        del joined.feeds[feed]
+        if not joined.feeds:
+            del self._ranges[joined.key], self._numbers[joined.number]
+            self._hub.remove(joined.number)
+
+    @property
+    def told_up_to(self) -> int:
+        """The revision up to which events were matched with watchers."""
+        return self._events[0].revision - 1 if self._events else self._heard
+
+    # -- the watch over all keys -------------------------------------------------------------------
+
+    def renew(self) -> None:
+        """The Raft peer was restarted: watch again from the last known revision."""
+        self._store = self._door.store()
+        self._heard = min(self.told_up_to, self._store.revision)
+        self._events.clear()
+        self._bytes = 0
+        early, self._early = self._early, []
+        for feed in early:
+            feed.open()
+        if self._ranges:
+            self._subscribe()
+
+    def _subscribe(self) -> None:
+        subscription = self._subscription = _Subscription(self)
+        self._watch = 0
+        watch = Watch(b"", b"", self._heard + 1, subscription, PIECE_BYTES)
+        self._door.ask_peer(watch, lambda answer, error: self._subscribed(subscription, answer, error))
+
+    def _subscribed(self, subscription: _Subscription, answer: Any, error: BaseException | None) -> None:
+        if subscription is not self._subscription:
+            if error is None:
+                self._door.tell(Unwatch(answer.watch))
+        elif error is None:
+            self._watch = answer.watch
+            if not answer.watch:  # this was a piece of history: the next one is requested after its delivery
+                self._subscription = None
+                self._door.turns.add(self)
+        elif isinstance(error, ArgosyError):  # otherwise the peer has crashed, and publishes when it is up again
+            self._subscription = None
+            self._read_separately()
+
+    def _read_separately(self) -> None:
+        """The subscription was refused: each feed reads on from history by itself."""
+        for joined in list(self._ranges.values()):
+            for feed in list(joined.feeds):
+                feed.read_on(self._heard + 1)
+
+    def hear(self, subscription: _Subscription, events: list[Event]) -> bool:
+        """Receive events; False ends the subscription."""
+        if subscription is not self._subscription:
+            return False
+        for event in events:
+            self._events.append(event)
+            self._bytes += bytes_of(event)
+        self._heard = events[-1].revision
+        self._door.turns.add(self)
+        if self._watch and (self._bytes > EVENTS_BYTES_MAX or not self._ranges):
+            self._subscription = None
+        return self._subscription is not None
+
+    def step(self) -> bool:
+        """Find the watchers of the next event."""
+        if self._events and self.waiting < EVENTS_WAITING_MAX:
+            event = self._events.popleft()
+            self._bytes -= bytes_of(event)
+            for number, parts in self._hub.match([event]).items():
+                self._numbers[number].add(parts[0])
+                self._door.turns.add(self._numbers[number])
+        if not self._events and self._ranges and self._subscription is None:
+            self._subscribe()
+        return bool(self._events)
+
+
+class WatchSubscription:
+    """One range of keys, watched for one reader."""
+
+    __slots__ = ("_door", "_joined", "_paused", "_range", "_reader", "_started", "closed", "next")
+
+    def __init__(self, door: Door, key: bytes, end: bytes | None, start: int, reader: Reader) -> None:
+        """``start``: the first revision to deliver; 0 for events from now on."""
+        self._door = door
+        self._range = (key, end)
+        self._reader = reader
+        self._joined: _Range | None = None  # None until it has caught up
+        self._started = False  # the reader was told
+        self._paused = False
+        self.next = start  # the first revision that the reader has not had
+        self.closed = False
+
+    def open(self) -> None:
+        """Start the watch; it ends at once if the gateway has too many."""
+        if not self._door.feeds.add(self):
+            text = f"door_watches_max: this member serves {DOOR_WATCHES_MAX} watches already; ask another one"
+            self._end_with(StoreError("watches_max", text))
+        elif self.next:
+            self._door.turns.add(self)
+        else:  # a peer that has just started must first learn the commit index
+            self._door.ask_peer(Query(lambda store: store.revision, False, NOW_S_MAX), self._found)
+
+    def _found(self, revision: Any, error: BaseException | None) -> None:
+        if self.closed:
+            return
+        if error is None:
+            self.next = revision + 1
+            self._door.turns.add(self)
+        elif isinstance(error, ArgosyError):
+            self._end_with(error)
+        else:  # the peer has crashed
+            self._door.feeds.wait(self)
+
+    def _end_with(self, error: BaseException) -> None:
+        self.close()
+        self._reader.lost(error)
+
+    def resume(self) -> None:
+        """The reader has room again."""
+        if self._paused and not self.closed:
+            self._paused = False
+            self._door.turns.add(self)
+
+    def close(self) -> None:
+        """End the feed."""
+        self.closed = True
+        self._door.feeds.remove(self)
+        self._leave()
+
+    def _leave(self) -> None:
+        joined, self._joined = self._joined, None
+        if joined is not None:
+            self._door.feeds.leave(self, joined)
+
+    @property
+    def told_up_to(self) -> int:
+        """The revision up to which the reader has had everything."""
+        if self._joined is None:
+            return self.next - 1
+        return max(self.next - 1, self._joined.told_up_to(self._door.feeds.told_up_to))
+
+    def read_on(self, revision: int) -> None:
+        """Read history instead of live events, from ``revision`` on, or from where the reader is if that is later."""
+        self._leave()
+        self.next = max(self.next, revision)
+        self._door.turns.add(self)
+
+    def step(self) -> bool:
+        """Continue in the history, then switch to live events."""
+        if self.closed or self._paused or self._joined is not None:
+            return False
+        feeds = self._door.feeds
+        store = feeds.store()
+        if store is None:
+            feeds.wait(self)
+            return False
+        try:
+            if refusal := self._door.quarantine():
+                raise ReplicaError(CORRUPT, refusal)
+            events = store.events_from(self.next, LOOKED_THROUGH_MAX)
+        except (ReplicaError, StoreError) as error:
+            self._end_with(error)
+            return False
+        if not self._started:
+            self._started = True
+            self._reader.watching(store.revision)
+        if not self._hand(self._read(events)):
+            return False
+        if events and self.next <= store.revision:  # revision 1 has no event
+            return True
+        self._joined = feeds.join(self, self._range)
+        return False
+
+    def _read(self, events: list[Event]) -> list[Event]:
+        """The parts of these events in the range, up to the size that is delivered at a time."""
+        found: list[Event] = []
+        size = 0
+        for event in events:
+            self.next = max(self.next, event.revision + 1)
+            part = part_of(event, *self._range)
+            if part is not None:
+                found.append(part)
+                size += bytes_of(part)
+                if size > PIECE_BYTES:
+                    break
+        return found
+
+    def deliver(self, batch: Batch) -> None:
+        """Deliver live events to the reader."""
+        if self._joined is None:
+            return
+        if batch.events[0].revision < self.next:  # it has read some of them from history
+            batch = Batch([event for event in batch.events if event.revision >= self.next])
+        if batch.events:
+            self.next = batch.events[-1].revision + 1
+            if not self._take(batch):
+                self._leave()
+
+    def _hand(self, events: list[Event]) -> bool:
+        return not self.closed and (not events or self._take(Batch(events)))
+
+    def _take(self, batch: Batch) -> bool:
+        if not self._reader.take(batch):
+            self._paused = not self.closed
+        return not (self._paused or self.closed)

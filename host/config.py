@@ -1,0 +1,281 @@
+"""One host's configuration: flag, then variable, then file; every mistake in one answer."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import socket
+import tomllib
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any
+
+from fleet import unit_identity
+from fleet.unitfile.syntax import nearest
+from kernel.host_port import join_host_port, split_host_port
+from runners.processes.supervisor import AUTO, SUPERVISORS
+
+ROLES = ("voter", "agent")
+SEAL_KEYS = ("auto", "no")
+#: Where a machine that joins with a token keeps its state unless it is said.
+JOINED_DATA_DIR = "/var/lib/argosy"
+
+
+class ConfigError(Exception):
+    """A configuration that cannot be used; one line per problem."""
+
+    def __init__(self, problems: list[str]) -> None:
+        super().__init__("\n".join(problems))
+        self.problems = problems
+
+
+def _option(help_: str, default: str | bool = "") -> Any:
+    """A setting with its help text."""
+    return field(default=default, metadata={"help": help_})
+
+
+@dataclass(slots=True)
+class HostConfig:
+    """The settings of a host: each is a key of the file, a variable, and a flag of ``argosy start``."""
+
+    name: str = _option("This host's name in the cluster; default: the machine's host name.")
+    data_dir: str = _option("Where this host keeps its state.")
+    transport: str = _option("HOST:PORT or INTERFACE:PORT for other hosts.", "127.0.0.1:7001")
+    client: list[str] = field(
+        default_factory=lambda: ["127.0.0.1:4001"],
+        metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP; repeatable."},
+    )
+    grpc: str = _option("HOST:PORT for gRPC.")
+    bootstrap: bool = _option("Found a new cluster with this host.", False)
+    join: list[str] = field(default_factory=list, metadata={"help": "HOST:PORT[,HOST:PORT...] of the cluster to join."})
+    token: str = _option("What 'argosy cluster token' printed.")
+    metadata: dict[str, str] = field(
+        default_factory=dict, metadata={"help": "KEY=VALUE, a label that units choose machines by; repeatable."}
+    )
+    role: str = _option("voter (default) or agent, which keeps no copy of the store.", "voter")
+    advertise: str = _option("The address that this machine's units are announced with.")
+    insecure: bool = _option("Let the network reach HTTP and gRPC without TLS.", False)
+    engine: str = _option("The address of the Docker Engine, for containers.", "unix:///var/run/docker.sock")
+    store: str = _option(
+        "etcd://HOST:PORT[,HOST:PORT...][/PREFIX]: an etcd that keeps the log and votes; default: the hosts do."
+    )
+    store_ca: str = _option("The certificate of etcd's authority.")
+    store_certificate: str = _option("This host's certificate for etcd, if it wants one.")
+    store_key: str = _option("The key of that certificate.")
+    store_user: str = _option("This cluster's user of etcd.")
+    store_password: str = _option("A file with that user's password.")
+    supervisor: str = _option(
+        "What runs the processes of units: systemd, built-in, or auto (default) for systemd where it can.", AUTO
+    )
+    slot_devices: list[str] = field(
+        default_factory=list, metadata={"help": "The two block devices of the system images; default: directories."}
+    )
+    efi: str = _option(
+        "Where the EFI system partition is mounted, on a machine that boots an image of 'argosy os build'."
+    )
+    reboot_command: str = _option(
+        "A command that reboots this machine, like 'systemctl reboot'; default: only the host process restarts."
+    )
+    locksmith_clients: bool = _option("Let locksmith's clients take and release the reboot lock.", False)
+    seal_keys: str = _option("auto (default) or no: whether systemd-creds seals the keys of secrets.", "auto")
+    open_keys: bool = _option("Whether clients without a certificate or token may use keys; default: they may.", True)
+    resync: bool = _option("Replace a damaged store with that of the other hosts.", False)
+
+    @property
+    def member(self) -> tuple[str, str, str]:
+        """What the member list has of this host: its name, its transport address, and the URL for clients."""
+        return self.name, self.transport, f"http://{self.client[0]}" if self.client else ""
+
+    @property
+    def store_endpoints(self) -> tuple[str, ...]:
+        """The addresses of etcd's members; empty if the hosts keep the log."""
+        addresses = self.store.removeprefix("etcd://").partition("/")[0]
+        return tuple(addresses.split(",")) if addresses else ()
+
+    @property
+    def store_prefix(self) -> str:
+        """Below which key all clusters are in that etcd."""
+        return "/" + (self.store.removeprefix("etcd://").partition("/")[2].strip("/") or "argosy")
+
+
+_KINDS = {"str": str, "bool": bool, "list[str]": list, "dict[str, str]": dict}
+#: The keys of the file, with their types.
+KEYS: dict[str, type] = {setting.name.replace("_", "-"): _KINDS[str(setting.type)] for setting in fields(HostConfig)}
+
+
+def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
+    """``HOST:PORT``; the host may be an interface's name."""
+    try:
+        host, port = split_host_port(text)
+    except ValueError:
+        host, port = "", 0
+    if not host or not port:
+        problems.append(f"{what}: {text!r} is not HOST:PORT or INTERFACE:PORT")
+        return "", 0
+    return host, port
+
+
+def read_file(path: str) -> tuple[dict[str, Any], list[str]]:
+    """(values, problems) of a TOML file."""
+    problems: list[str] = []
+    try:
+        values = tomllib.loads(Path(path).read_text())
+    except OSError as error:
+        raise ConfigError([f"{path}: {error.strerror}"]) from None
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        raise ConfigError([f"{path}: {error}"]) from None
+    lines = Path(path).read_text().splitlines()
+    for key, value in list(values.items()):
+        line = next((n for n, text in enumerate(lines, 1) if re.match(rf"\s*\[?{re.escape(key)}\b", text)), 0)
+        where = f"{path}:{line}"
+        wanted: Any = KEYS.get(key)
+        if wanted is None:
+            problems.append(f"{where}: unknown key {key!r}{nearest(key, list(KEYS))}")
+            del values[key]
+        elif wanted is list and isinstance(value, str):
+            values[key] = [value]
+        elif not isinstance(value, wanted) or (wanted is list and not all(isinstance(v, str) for v in value)):
+            problems.append(f"{where}: {key} is a {_type_name(wanted)}, not {value!r}")
+            del values[key]
+    return values, problems
+
+
+def _type_name(kind: type) -> str:
+    return {str: "text", list: "list of texts", dict: "table", bool: "boolean (true or false)"}[kind]
+
+
+def _from_environment(problems: list[str]) -> dict[str, Any]:
+    out: dict[str, Any] = {}
+    for key, kind in KEYS.items():
+        text = os.environ.get("ARGOSY_" + key.upper().replace("-", "_"))
+        if text is None or (key == "token" and unit_identity.holder(text)):
+            continue  # a host that runs in a unit: the variable has the unit's own token
+        if kind is bool:
+            if text.lower() not in ("1", "true", "yes", "0", "false", "no"):
+                problems.append(f"ARGOSY_{key.upper()}: {text!r} is not true or false")
+            out[key] = text.lower() in ("1", "true", "yes")
+        elif kind is list:
+            out[key] = [part for part in text.split(",") if part]
+        elif kind is dict:
+            out[key] = parse_metadata(text.split(","), problems)
+        else:
+            out[key] = text
+    return out
+
+
+def parse_metadata(words: list[str] | tuple[str, ...], problems: list[str]) -> dict[str, str]:
+    """``k=v`` words as a table."""
+    out = {}
+    for word in words:
+        key, equals, value = word.partition("=")
+        if not equals or not re.fullmatch(r"[A-Za-z0-9_.-]{1,64}", key) or not value:
+            problems.append(f"--metadata: {word!r} is not KEY=VALUE")
+        else:
+            out[key] = value
+    return out
+
+
+def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
+    """The configuration in force; raises :class:`ConfigError` with every problem."""
+    values: dict[str, Any] = {}
+    problems: list[str] = []
+    if path:
+        values, problems = read_file(path)
+    values.update(_from_environment(problems))
+    values.update({k: v for k, v in flags.items() if v not in (None, (), [], "", {})})
+    config = HostConfig()
+    for key, value in values.items():
+        setattr(config, key.replace("-", "_"), list(value) if isinstance(value, tuple) else value)
+    config.name = config.name or socket.gethostname().partition(".")[0]
+    if config.join:  # the command that 'argosy cluster add' prints says no more than that, and a token
+        config.data_dir = config.data_dir or JOINED_DATA_DIR
+        if "transport" not in values:
+            config.transport = join_host_port(_address_towards(config.join[0]), 7001)
+    _check(config, problems)
+    if problems:
+        raise ConfigError(problems)
+    return config
+
+
+def _check_store(config: HostConfig, problems: list[str]) -> None:
+    """Whoever can write to the store controls every machine."""
+    if not config.store:
+        problems += [
+            f"--{key.replace('_', '-')}: only with --store"
+            for key in ("store_ca", "store_certificate", "store_key", "store_user", "store_password")
+            if getattr(config, key)
+        ]
+        return
+    if not config.store.startswith("etcd://") or not config.store_endpoints:
+        problems.append(f"--store: {config.store!r} is not etcd://HOST:PORT[,HOST:PORT...][/PREFIX]")
+        return
+    for address in config.store_endpoints:
+        split_address(address, "--store", problems)
+    if bool(config.store_user) != bool(config.store_password):
+        problems.append("--store-user and --store-password belong together")
+    if bool(config.store_certificate) != bool(config.store_key):
+        problems.append("--store-certificate and --store-key belong together")
+    if not config.insecure and not (config.store_ca and config.store_user):
+        problems.append(
+            "--store: whoever writes to it controls every machine: name etcd's authority (--store-ca) and a user "
+            "(--store-user, --store-password), or say --insecure"
+        )
+
+
+def _address_towards(member: str) -> str:
+    """This machine's address as a member of the cluster sees it; nothing is sent."""
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(*split_host_port(member), type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.connect(address)
+            return str(probe.getsockname()[0])
+    except (OSError, ValueError):
+        return "127.0.0.1"
+
+
+def name_problems(name: str) -> list[str]:
+    """Why a machine cannot have this name; empty if it can."""
+    is_valid = re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", name)
+    return [] if is_valid else [f"--name: {name!r}: letters, digits, '.' and '-', at most 63"]
+
+
+def _check(config: HostConfig, problems: list[str]) -> None:
+    problems += name_problems(config.name)
+    if not config.data_dir:
+        problems.append("--data-dir: a host needs a directory of its own")
+    if config.role not in ROLES:
+        problems.append(f"--role: {config.role!r} is not one of {', '.join(ROLES)}{nearest(config.role, ROLES)}")
+    if config.seal_keys not in SEAL_KEYS:
+        problems.append(f"--seal-keys: {config.seal_keys!r} is not one of {', '.join(SEAL_KEYS)}")
+    if config.supervisor not in SUPERVISORS:
+        hint = nearest(config.supervisor, SUPERVISORS)
+        problems.append(f"--supervisor: {config.supervisor!r} is not one of {', '.join(SUPERVISORS)}{hint}")
+    _check_store(config, problems)
+    if config.bootstrap and config.join:
+        problems.append("--bootstrap and --join exclude each other")
+    if config.token and not config.join:
+        problems.append("--token: only with --join ADDR")
+    split_address(config.transport, "--transport", problems)
+    for address in config.client:
+        split_address(address, "--client", problems)
+    for address in config.join:
+        split_address(address, "--join", problems)
+    for key, value in config.metadata.items():
+        if not isinstance(value, str):
+            problems.append(f"metadata.{key}: text, not {value!r}")
+    if not config.engine.startswith(("unix:///", "tcp://", "http://", "https://")):
+        problems.append(f"--engine: {config.engine!r} is not unix:///PATH or tcp://HOST:PORT")
+    if config.slot_devices and len(set(config.slot_devices)) != 2:
+        problems.append(f"--slot-devices: two of them, one for each image, or none; not {len(config.slot_devices)}")
+    problems += [
+        f"--slot-devices: {text!r} is not the path of a block device"
+        for text in config.slot_devices
+        if not text.startswith("/")
+    ]
+    try:
+        shlex.split(config.reboot_command)
+    except ValueError as error:
+        problems.append(f"--reboot-command: {config.reboot_command!r}: {error}")
+    if config.grpc:
+        split_address(config.grpc, "--grpc", problems)

@@ -1,0 +1,65 @@
+"""Checks a running host's disk and certificate, and reports what is wrong as problems of its machine."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from brain.wal import SEGMENT_BYTES
+from kernel.problems import Problems
+from metrics.sample import Sample
+from runners.machine.disk_check import MIB, DiskCheck
+
+#: Seconds between two checks.
+CHECK_S = 2.0
+#: Seconds after which a disk that has not answered a check counts as stalled.
+STALL_S = 30.0
+#: Free bytes that the data directory needs for the states and logs of units.
+UNITS_BYTES = MIB
+#: Seconds before its end from which a certificate is a problem; it is due for renewal months earlier.
+CERTIFICATE_S = 60 * 86400
+
+
+def certificate_problem(end: float, now: float) -> str:
+    """What is wrong with a certificate that ends then; ``end`` is 0 without TLS."""
+    if not end or end - now > CERTIFICATE_S:
+        return ""
+    day = time.strftime("%Y-%m-%d", time.gmtime(end))
+    return f"certificate not renewed: it ends {day}, and the machine must then join again; its host's log says why"
+
+
+class SelfCheck:
+    """See the module docstring."""
+
+    def __init__(self, problems: Problems, folder: Path, has_log: bool, certificate_end: Callable[[], float]) -> None:
+        """``folder``: the data directory.  ``has_log``: it contains the log, which may be on a disk of its own."""
+        self._problems = problems
+        self._certificate_end = certificate_end
+        self._disks = {"data": DiskCheck(folder, UNITS_BYTES)}
+        if has_log:
+            self._disks = {"log": DiskCheck(folder / "raft", SEGMENT_BYTES), **self._disks}
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        while True:
+            self._problems.report("certificate", certificate_problem(self._certificate_end(), time.time()))
+            found = [await self._check(disk) for disk in self._disks.values()]
+            self._problems.report("disk", next(filter(None, found), ""), cannot_write=True)
+            await asyncio.sleep(CHECK_S)
+
+    async def _check(self, disk: DiskCheck) -> str:
+        """A check that hangs is waited for, so that it occupies only one thread."""
+        check = asyncio.get_running_loop().run_in_executor(None, disk.run)
+        await asyncio.wait([check], timeout=STALL_S)
+        if not check.done():
+            text = f"disk stalled: {disk.folder} has not answered for {STALL_S:g} s; see the kernel's log"
+            self._problems.report("disk", text, cannot_write=True)
+        return await check
+
+    def metrics(self) -> Iterator[Sample]:
+        """The free space of each directory."""
+        for name, disk in self._disks.items():
+            if disk.free_bytes is not None:
+                yield Sample("argosy_disk_free_bytes", disk.free_bytes, (name,))

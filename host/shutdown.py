@@ -1,0 +1,80 @@
+"""The end of a host process: a planned restart keeps its units, and another voter takes the lead."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+from typing import Any
+
+from actors.machine import PrepareRestart
+from actors.replica.messages import ReplicaStatus, Status, TransferLeadership
+
+from .addresses import ask
+
+logger = logging.getLogger("argosy.host")
+
+#: Seconds after which a reboot that did not happen is ordered again.
+REBOOT_AGAIN_S = 30.0
+#: Seconds that preparing a restart may take, and the transfer of leadership.
+PREPARE_S, TRANSFER_S = 3.0, 1.0
+#: Seconds between two looks at who leads, during the transfer.
+TRANSFER_CHECK_S = 0.01
+#: Seconds that systemd's answer may take.
+SYSTEMCTL_S = 1.0
+
+
+async def reboot(command: str) -> None:
+    """Run the configured command until it is obeyed.
+
+    Meanwhile the machine holds the reboot lock, which shows as overdue to operators.
+    """
+    words = shlex.split(command)
+    while True:
+        logger.warning("rebooting this machine: %s", command)
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *words, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+            )
+            status = await process.wait()
+            if status:
+                logger.error("%s: exit status %d", command, status)
+        except OSError as error:
+            logger.error("--reboot-command %s: %s", command, error.strerror)
+        await asyncio.sleep(REBOOT_AGAIN_S)
+
+
+async def is_machine_stopping() -> bool:
+    """Whether systemd is stopping the whole machine, and the units with it."""
+    try:
+        systemctl = await asyncio.create_subprocess_exec(
+            "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
+        )
+        state, _ = await asyncio.wait_for(systemctl.communicate(), SYSTEMCTL_S)
+    except (OSError, TimeoutError):
+        return False
+    return state.strip() == b"stopping"
+
+
+async def prepare_restart(machine: Any) -> None:
+    """Let the machine keep its lease, and with it its units, until the next host process has started."""
+    try:
+        is_kept = await asyncio.wait_for(ask(machine, PrepareRestart()), PREPARE_S)
+    except Exception as error:
+        logger.warning("the machine's lease could not be kept for the restart: %s", error or "no answer in time")
+    else:
+        logger.info("the machine's lease is %s", "kept for the restart" if is_kept else "not held")
+
+
+async def transfer_leadership(raft: Any) -> None:
+    """Let another voter lead, if this one does and there is another."""
+    raft.offer(TransferLeadership())
+    try:
+        async with asyncio.timeout(TRANSFER_S):
+            while True:
+                status: ReplicaStatus = await ask(raft, Status())
+                if status.role != "leader" or not status.active:
+                    return
+                await asyncio.sleep(TRANSFER_CHECK_S)
+    except Exception as error:  # a replica that still reads its disk does not answer in time
+        logger.info("leadership was not transferred: %s", error or "no answer in time")

@@ -1,0 +1,87 @@
+"""The fence of a machine's containers, seen from the host process: its lease, and the guard that enforces it."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import struct
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from ..container_guard import ENDED_FILE, LOCK_FILE
+from ..shim.facts import LEASE, boottime
+from ..units.labels import DIRECTORY_VARIABLE
+
+#: Seconds the guard has to start.
+GUARD_START_S_MAX = 20.0
+_GUARD = Path(__file__).parents[1] / "container_guard.py"
+
+
+class ContainerFence:
+    """``base`` is the machine's directory."""
+
+    def __init__(self, base: Path, engine_url: str, machine: str) -> None:
+        self._base = base
+        self._engine_url = engine_url
+        self._machine = machine
+        self._lock = threading.Lock()
+
+    def lease_is_over(self) -> bool:
+        """Whether the machine's lease has run out, or there is none."""
+        try:
+            stop_at, _ = LEASE.unpack((self._base / "lease").read_bytes()[: LEASE.size])
+        except (OSError, struct.error):
+            return True
+        return bool(boottime() >= stop_at)
+
+    def has_ended(self, container: str) -> bool:
+        """Whether the guard ended a container because the lease ran out."""
+        try:
+            return container in json.loads((self._base / ENDED_FILE).read_text())
+        except (OSError, ValueError):
+            return False
+
+    def ensure_guard(self) -> None:
+        """Start the guard if it does not run; raises ``OSError``.  In a thread."""
+        if not self._engine_url.startswith("unix://"):
+            raise OSError("a unit that stops with its machine's lease needs an engine at a unix:// address")
+        with self._lock:
+            if self._guard_runs():
+                return
+            self._start_guard()
+            if not self._guard_runs():
+                raise OSError("the guard of the machine's containers ended as soon as it was started")
+
+    def _guard_runs(self) -> bool:
+        """Whether a guard holds its lock; the file's new time tells it that it is needed."""
+        lock = os.open(self._base / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            os.utime(lock)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+        finally:
+            os.close(lock)
+        return False
+
+    def _start_guard(self) -> None:
+        path = self._engine_url.removeprefix("unix://")
+        try:
+            done = subprocess.run(
+                [sys.executable, "-I", "-S", str(_GUARD), path, str(self._base / "lease"), self._machine],
+                env={"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self._base)},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.PIPE,
+                timeout=GUARD_START_S_MAX,
+                check=False,
+                start_new_session=True,
+            )
+        except subprocess.TimeoutExpired:
+            raise OSError(f"the guard did not start within {GUARD_START_S_MAX:g} s") from None
+        if done.returncode != 0:
+            text = done.stderr.decode("utf-8", "replace").strip().splitlines()
+            raise OSError(f"the guard did not start: {text[-1] if text else done.returncode}")

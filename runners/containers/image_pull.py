@@ -1,0 +1,103 @@
+"""Pulls the image of a container, as Pull=, Retry= and RetryDelay= say; can be cancelled at any moment."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from fleet.container.arguments import ImageSource
+
+from .engine import EngineAway, Refused, shut
+from .engine_calls import EngineCalls
+
+#: The engine's status for an image that the registry does not have, or does not allow us to see.
+NOT_THERE = 404
+#: Messages of registries for such an image; some engines pass them on with status 500.
+NOT_THERE_TEXTS = (
+    "manifest unknown",
+    "repository name not known to registry",
+    "requested access to the resource is denied",
+    "authentication required",
+)
+
+
+class Cancelled(Exception):
+    """The start of the container was cancelled."""
+
+
+class ImagePull:
+    """One pull."""
+
+    def __init__(self, calls: EngineCalls, unit: str) -> None:
+        self._calls = calls
+        self._unit = unit
+        self._cancelled = asyncio.Event()
+        self._stream: Any = None
+
+    def cancel(self) -> None:
+        """End the pull at once; :meth:`run` raises :class:`Cancelled`."""
+        self._cancelled.set()
+        if self._stream is not None:
+            shut(self._stream)
+
+    async def run(self, source: ImageSource, on_begin: Callable[[], None]) -> bool:
+        """Have the image on this machine; whether it had to be pulled, before which ``on_begin`` is called.
+
+        Raises ``Refused`` with the engine's reason, and ``EngineAway`` if the engine does not answer.
+        """
+        image = source.image
+        have = await self._calls.call(self._unit, lambda: self._calls.engine.has_image(image))
+        if source.pull == "never" and not have:
+            raise Refused(f"image {image} is not on this machine, and Pull=never forbids pulling it", NOT_THERE)
+        if source.pull == "never" or (source.pull == "missing" and have):
+            return False
+        on_begin()
+        pause = source.retry_delay
+        for left in range(source.retries, -1, -1):
+            try:
+                await self._pull(source)
+                break
+            except (Refused, EngineAway) as error:
+                self._check()
+                if source.pull == "newer" and have:
+                    break
+                status = error.status if isinstance(error, Refused) else 0
+                if not left or status == NOT_THERE or any(text in str(error) for text in NOT_THERE_TEXTS):
+                    raise Refused(f"image {image} could not be pulled: {error}", status) from error
+            await self._unless_cancelled(asyncio.sleep(pause))
+            pause *= 2
+        return True
+
+    async def _pull(self, source: ImageSource) -> None:
+        async with self._calls.pulls:
+            self._check()
+            await self._unless_cancelled(self._calls.stream(lambda: self._pull_in_thread(source)))
+
+    def _pull_in_thread(self, source: ImageSource) -> None:
+        def begun(stream: Any) -> None:
+            self._stream = stream
+            if self._cancelled.is_set():
+                shut(stream)
+
+        try:
+            self._calls.engine.pull(source.image, source.login, begun)
+        finally:
+            self._stream = None
+            self._check()
+
+    async def _unless_cancelled(self, work: Awaitable[None]) -> None:
+        """A stop does not wait for an engine that is slow to cancel a pull."""
+        working, stopped = asyncio.ensure_future(work), asyncio.ensure_future(self._cancelled.wait())
+        try:
+            await asyncio.wait({working, stopped}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopped.cancel()
+            if not working.done():
+                working.cancel()
+        self._check()
+        working.result()
+
+    def _check(self) -> None:
+        if self._cancelled.is_set():
+            raise Cancelled

@@ -1,0 +1,183 @@
+"""The containers of one machine's units, in the Docker Engine: see :class:`fleet.workloads.Containers`.
+
+The engine is the parent of what runs, so it outlives the host process; a container is found
+again by its labels, and its name makes a second one impossible.  No call to the engine is
+made on the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shutil
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from fleet import workloads
+from fleet.container.arguments import ImageSource
+from fleet.workloads import Event
+
+from ..container_guard import RECORD_FILE
+from ..units import logs
+from ..units.labels import folder_name, unit_name
+from .engine import Engine, EngineAway, Refused, Seen
+from .engine_calls import EngineCalls
+from .fence import ContainerFence
+from .handle import ContainerHandle
+from .image_pull import ImagePull
+from .record import CLUSTER, MACHINE, UNIT, Site
+from .secrets import ContainerSecrets
+
+logger = logging.getLogger("argosy.containers")
+
+#: Seconds between two looks whether the guard runs.
+GUARD_LOOK_S = 5.0
+#: Seconds that an unknown container is left alone before a sweep removes it.
+SWEEP_GRACE_S = 60.0
+
+
+class Containers(workloads.Containers):
+    """``base`` is the machine's directory.
+
+    ``prefix`` begins the names of containers; where several machines share one engine it
+    must tell them apart.
+    """
+
+    def __init__(
+        self,
+        base_url: str,
+        loop: asyncio.AbstractEventLoop,
+        base: Path,
+        machine: str,
+        cluster: str,
+        prefix: str = "argosy-",
+        sweep_grace_s: float = SWEEP_GRACE_S,
+    ) -> None:
+        self.engine = Engine(base_url)
+        self._loop = loop
+        self._calls = EngineCalls(self.engine, loop)
+        self._site = Site(
+            self._calls,
+            ContainerFence(base, base_url, machine),
+            ContainerSecrets(base, machine),
+            base,
+            {CLUSTER: cluster, MACHINE: machine},
+            prefix,
+            Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
+        )
+        self._handles: dict[str, ContainerHandle] = {}
+        self._sweep_grace_s = sweep_grace_s
+        self._unknown: dict[str, float] = {}  # containers that no unit owns, and since when
+        self._fetches: dict[tuple[str, str], asyncio.Task[str]] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    def folder(self, unit: str) -> Path:
+        """Where the record and the log of a unit are."""
+        return self._site.folder(unit)
+
+    def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> ContainerHandle:
+        handle = self._handles[unit] = ContainerHandle(self._site, unit, fenced, on_event)
+        if fenced and ("guard" not in self._tasks or self._tasks["guard"].done()):
+            self._tasks["guard"] = self._loop.create_task(self._keep_guard())
+        return handle
+
+    async def _keep_guard(self) -> None:
+        """See to it that the guard runs for as long as fenced containers may."""
+        while any(handle.is_fenced for handle in self._open_handles().values()):
+            await asyncio.sleep(GUARD_LOOK_S)
+            if any(handle.needs_guard for handle in self._open_handles().values()):
+                try:
+                    await self._calls.stream(self._site.fence.ensure_guard)
+                except OSError:
+                    pass  # the next look tries again; no fenced container starts without it
+
+    def _open_handles(self) -> dict[str, ContainerHandle]:
+        return {unit: handle for unit, handle in self._handles.items() if not handle.is_closed}
+
+    def existing(self) -> list[str]:
+        return sorted(unit_name(path.parent.name) for path in self._site.base.glob(f"units/*/{RECORD_FILE}"))
+
+    def forget(self, unit: str) -> None:
+        self._site.secrets.drop(unit)
+        folder = self.folder(unit)
+        logs.keep(folder, self._site.base / "logs" / folder_name(unit))
+        shutil.rmtree(folder, ignore_errors=True)
+        self._loop.run_in_executor(None, logs.prune, self._site.base / "logs")
+        if unit not in self._open_handles():
+            self._handles.pop(unit, None)
+            self._calls.forget(unit)
+
+    def close(self) -> None:
+        """Disconnect from the engine; the containers and the guard stay."""
+        for handle in self._open_handles().values():
+            handle.close()
+        for task in (*self._tasks.values(), *self._fetches.values()):
+            task.cancel()
+        self.engine.close()
+
+    # -- images and the engine -------------------------------------------------------------------
+
+    def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
+        key = unit, source.image
+        task = self._fetches.get(key)
+        if task is None:
+            task = self._fetches[key] = self._loop.create_task(self._fetch(unit, source))
+            task.add_done_callback(lambda _: self._fetches.pop(key))
+        task.add_done_callback(lambda over: None if over.cancelled() else done(over.result()))
+
+    async def _fetch(self, unit: str, source: ImageSource) -> str:
+        try:
+            await ImagePull(self._calls, unit).run(source, lambda: None)
+        except (Refused, EngineAway) as error:
+            return str(error)
+        return ""
+
+    def find_version(self, done: Callable[[str], None]) -> None:
+        async def ask() -> None:
+            try:
+                version = await self._calls.stream(self.engine.version)
+            except (EngineAway, Refused):
+                version = ""
+            done(version)
+
+        self._tasks["version"] = self._loop.create_task(ask())
+
+    # -- the sweep -------------------------------------------------------------------------------
+
+    def sweep_soon(self, known: set[str]) -> None:
+        async def run() -> None:
+            try:
+                for name in await self.sweep(known, dry_run=False):
+                    logger.warning("container %s belonged to no unit of this machine: it was removed", name)
+                self._site.secrets.sweep({*self.existing(), *self._open_handles()})
+            except (EngineAway, OSError):
+                pass  # the next sweep looks again
+
+        if self.existing() or self._open_handles() or self._unknown:  # else this machine never had a container
+            self._tasks["sweep"] = self._loop.create_task(run())
+
+    async def sweep(self, known: set[str], dry_run: bool) -> list[str]:
+        """Remove this machine's containers that belong to no known unit; returns their names.
+
+        One is left alone until it was seen in two sweeps, some time apart.  A container of a
+        known unit that its supervisor did not start is one too.  ``dry_run`` only looks.
+        """
+        found = await self._calls.call("", lambda: self.engine.labelled(self._site.labels))
+        now = time.monotonic()
+        orphans = [seen for seen in found if self._is_orphan(seen, known)]
+        self._unknown = {seen.id: self._unknown.get(seen.id, now) for seen in orphans}
+        due = [seen for seen in orphans if now - self._unknown[seen.id] >= self._sweep_grace_s]
+        for seen in due if not dry_run else ():
+            async with self._calls.turn(seen.labels.get(UNIT, "")):
+                await self._calls.call("", partial(self.engine.remove, seen.id, True))
+            self._unknown.pop(seen.id, None)
+        return sorted(seen.name for seen in due)
+
+    def _is_orphan(self, seen: Seen, known: set[str]) -> bool:
+        unit = seen.labels.get(UNIT, "")
+        handle = self._open_handles().get(unit)
+        if handle is None:
+            return unit not in known
+        return seen.running and not handle.owns(seen)

@@ -1,0 +1,129 @@
+"""What a machine keeps of each unit's container: labels in the engine, and a file in the unit's folder."""
+
+from __future__ import annotations
+
+import os
+import signal
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from fleet.service import Exit
+from fleet.workloads import Ended
+
+from ..container_guard import RECORD_FILE, stop_signal_number
+from ..shim.facts import start_time
+from ..units.labels import DIRECTORY_VARIABLE, folder_name
+from .engine import Seen
+from .engine_calls import EngineCalls
+from .engine_log import LogStart
+from .fence import ContainerFence
+from .secrets import ContainerSecrets
+
+CLUSTER, MACHINE, UNIT = "argosy.cluster", "argosy.machine", "argosy.unit"
+GENERATION, FENCED = "argosy.generation", "argosy.fenced"
+#: The end of a container that somebody else removed.
+REMOVED = Exit(signal=signal.SIGKILL)
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """What all containers of a machine share."""
+
+    calls: EngineCalls
+    fence: ContainerFence
+    secrets: ContainerSecrets
+    base: Path  # the machine's directory
+    labels: dict[str, str]
+    prefix: str  # of names
+    boot_id: str
+
+    def folder(self, unit: str) -> Path:
+        """Where the record and the log of a unit are."""
+        return self.base / "units" / folder_name(unit)
+
+    @property
+    def marks(self) -> dict[str, str]:
+        """Variables by which processes are found when the machine is switched off."""
+        return {DIRECTORY_VARIABLE: str(self.base)}
+
+    def name_of(self, unit: str) -> str:
+        """The name of a unit's container, which has fewer letters to choose from than a unit's."""
+        stem = unit.removesuffix(".service").removesuffix(".container")
+        return self.prefix + stem.replace("@", ".at.").replace(":", ".colon.").replace("\\", ".x5c.")
+
+
+class Ran(msgspec.Struct, frozen=True):
+    """A container that was started, and its first process: enough for it while the engine is silent."""
+
+    id: str
+    pid: int
+    start: str  # the kernel's start time of the process; empty if it runs on another machine
+    boot_id: str
+    step: str
+    invocation: str
+    stop_signal: str
+    fenced: bool = True
+
+    @property
+    def lives(self) -> bool:
+        """Whether the process is seen to run."""
+        return bool(self.start) and start_time(self.pid) == self.start
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the process is known to have ended."""
+        return bool(self.start) and not self.lives
+
+    def kill(self, number: int) -> bool:
+        """Signal the process itself, as the engine would; whether that was possible."""
+        if number == signal.SIGTERM:
+            number = stop_signal_number(self.stop_signal)
+        try:
+            if self.lives:
+                os.kill(self.pid, number)
+                return True
+        except OSError:
+            pass
+        return False
+
+
+class ContainerRecord(msgspec.Struct):
+    """The file in a unit's folder: what the next host process must know, and the engine does not."""
+
+    notes: dict[str, Any] = msgspec.field(name="meta", default_factory=dict)
+    ends: dict[str, Ended] = {}
+    running: Ran | None = None
+    log: LogStart | None = None
+
+    @classmethod
+    def read(cls, folder: Path) -> ContainerRecord:
+        """The record of a unit; a damaged one is as good as none, for the labels are asked too."""
+        folder.mkdir(parents=True, exist_ok=True)
+        try:
+            return msgspec.json.decode((folder / RECORD_FILE).read_bytes(), type=cls)
+        except (OSError, ValueError):
+            return cls()
+
+    def save(self, folder: Path) -> None:
+        """Replace the file; a full disk or a folder that was removed does not stop the unit."""
+        new = folder / f"{RECORD_FILE}.new"
+        try:
+            new.write_bytes(msgspec.json.encode(self))
+            os.replace(new, folder / RECORD_FILE)
+        except OSError:
+            pass
+
+    @property
+    def invocation(self) -> str:
+        """The run of the unit."""
+        return str(self.notes.get("invocation", ""))
+
+    def note_end(self, container: Seen | Ran, end: Exit, fenced: bool) -> Ended:
+        """How the container of this run ended."""
+        event = Ended(container.step, True, end.code, end.signal, oom=end.oom, fenced=fenced)
+        self.ends["main"] = event
+        self.running = None
+        return event

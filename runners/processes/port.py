@@ -1,0 +1,154 @@
+"""The processes of one machine's units: see :class:`fleet.workloads.Processes`.
+
+Everything runs on the event loop; what may block runs in a thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import glob
+import os
+import stat
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from fleet import workloads
+from fleet.unitfile import environment
+from fleet.unitfile.spec import Condition
+from fleet.workloads import Event, Handle, Instance, LogPage, Probe, RunningProcess
+
+from ..machine.interfaces import unused_port
+from ..shim.facts import LEASE, boottime
+from ..units import logs
+from ..units.credentials import Credentials
+from ..units.labels import folder_name
+from ..units.probes import Prober
+from . import conditions, proc
+from .shim_handle import ShimHandle
+from .shims import Shims
+
+T = TypeVar("T")
+#: Bytes of an EnvironmentFile.
+ENVIRONMENT_BYTES_MAX = 1024 * 1024
+#: Seconds for which a free port is given out once.
+PORT_RESERVED_S = 60.0
+
+
+class Processes(workloads.Processes):
+    """See the module docstring.  ``base`` is the machine's directory."""
+
+    #: what runs them, as in the setting ``supervisor``
+    supervisor = "built-in"
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, base: Path) -> None:
+        self.credentials = Credentials(base)
+        self._loop = loop
+        self._base = base
+        self._shims = Shims(loop, base, self.credentials)
+        self.boot_id = self._shims.boot_id
+        self._prober = Prober(self._processes_of)
+        self._probes: set[asyncio.Task[None]] = set()
+        self._reserved: dict[int, float] = {}  # ports, and until when
+
+    def folder(self, unit: str) -> Path:
+        """The directory of a unit's shim."""
+        return self._shims.folder(unit)
+
+    def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> Handle:
+        return ShimHandle(self._shims, unit, fenced, on_event)
+
+    def existing(self) -> list[str]:
+        return self._shims.existing()
+
+    def forget(self, unit: str) -> None:
+        self.credentials.drop(unit)
+        self._prober.forget(unit)
+        self._shims.forget(unit)
+
+    def set_lease(self, stop_in: float, kill_in: float) -> None:
+        """Write the lease where the shims read it."""
+        now = boottime()
+        handle = os.open(self._base / "lease", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in), 0)
+        finally:
+            os.close(handle)
+
+    def free_port(self) -> int:
+        """A TCP port that is not in use, and that was not given out in the last minute."""
+        now = time.monotonic()
+        self._reserved = {port: until for port, until in self._reserved.items() if until > now}
+        while True:
+            port = unused_port()
+            if port not in self._reserved:
+                self._reserved[port] = now + PORT_RESERVED_S
+                return port
+
+    def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
+
+        async def run() -> None:
+            done(*await self._prober.run(probe))
+
+        task = self._loop.create_task(run())
+        self._probes.add(task)
+        task.add_done_callback(self._probes.discard)
+
+    def _processes_of(self, instance: Instance) -> list[int] | None:
+        return proc.processes_of(self.folder(instance.unit), instance.container, instance.pid)
+
+    def read_environment(self, pattern: str) -> dict[str, str]:
+        out: dict[str, str] = {}
+        paths = sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]
+        if not paths:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), pattern)
+        for path in paths:
+            out.update(environment.parse(_read_plain(path)))
+        return out
+
+    def variable(self, name: str) -> str | None:
+        return os.environ.get(name)
+
+    def unmet(self, wanted: list[Condition], host: tuple[str, ...], done: Callable[[Condition | None], None]) -> None:
+        self._in_thread(done, conditions.first_unmet, wanted, host)
+
+    def running(self, unit: str, container: str, pid: int, done: Callable[[list[RunningProcess]], None]) -> None:
+        self._in_thread(done, proc.tree_of, self.folder(unit), container, pid)
+
+    def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
+        """A part of a unit's log, also of one that left this machine."""
+
+        def read() -> LogPage:
+            try:
+                return self._log_page(unit, lines, after, since)
+            except OSError as error:
+                return LogPage(after, [], (f"the log cannot be read: {error}",))
+
+        self._in_thread(done, read)
+
+    def _log_page(self, unit: str, lines: int, after: str, since: float) -> LogPage:
+        folder, kept = self._log_folders(unit)
+        return logs.following(folder, after, since, kept) if after else logs.last(folder, lines, since, kept)
+
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        self._in_thread(done, lambda: [unit for unit in units if any(map(Path.is_dir, self._log_folders(unit)))])
+
+    def _log_folders(self, unit: str) -> tuple[Path, Path]:
+        """Where the log of a unit is while it is on this machine, and where that of its earlier stays is kept."""
+        return self.folder(unit), self._base / "logs" / folder_name(unit)
+
+    def _in_thread(self, done: Callable[[T], None], work: Callable[..., T], *arguments: Any) -> None:
+        future = self._loop.run_in_executor(None, work, *arguments)
+        future.add_done_callback(lambda ended: None if ended.cancelled() else done(ended.result()))
+
+
+def _read_plain(path: str) -> str:
+    """Read a regular file of a limited size; a pipe or a device of that name would block the whole host."""
+    handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    with os.fdopen(handle, "rb") as file:
+        about = os.fstat(handle)
+        if not stat.S_ISREG(about.st_mode) or about.st_size > ENVIRONMENT_BYTES_MAX:
+            raise OSError(errno.EINVAL, f"not a plain file of at most {ENVIRONMENT_BYTES_MAX} bytes", path)
+        return file.read(ENVIRONMENT_BYTES_MAX).decode("utf-8", "replace")

@@ -1,0 +1,101 @@
+"""Reads the process tree of a unit from /proc."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+from fleet.workloads import RunningProcess
+
+from ..shim.facts import descendants, start_time
+
+#: Processes of one unit that are shown, and characters of one command line.
+PROCESSES_MAX = 200
+COMMAND_CHARS_MAX = 300
+_TICKS = os.sysconf("SC_CLK_TCK")
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+def tree_of(folder: Path, container: str, pid: int) -> list[RunningProcess]:
+    """The processes of a unit, each after its parent.
+
+    ``folder``: the unit's own, which names its shim; ``container`` and ``pid``: its container
+    instead, and the first process of that.
+    """
+    children = _children()
+    if container:
+        return _rows([pid] if _is_in(pid, container) else [], children)  # an engine elsewhere has other processes
+    return _rows(children.get(_shim_of(folder), []), children)
+
+
+def tree_among(pids: list[int]) -> list[RunningProcess]:
+    """These processes, each after its parent."""
+    children = _children()
+    inner = {child for pid in pids for child in children.get(pid, ())}
+    return _rows([pid for pid in pids if pid not in inner], children)
+
+
+def _rows(first: list[int], children: dict[int, list[int]]) -> list[RunningProcess]:
+    rows: list[RunningProcess] = []
+    stack = [(pid, 0) for pid in sorted(first, reverse=True)]
+    while stack and len(rows) < PROCESSES_MAX:
+        pid, depth = stack.pop()
+        row = _row(pid, depth)
+        if row is not None:
+            rows.append(row)
+            stack += [(child, depth + 1) for child in sorted(children.get(pid, ()), reverse=True)]
+    return rows
+
+
+def processes_of(folder: Path, container: str, pid: int) -> list[int] | None:
+    """Ids of all processes of a unit, with the arguments of :func:`tree_of`; None if they are unknown."""
+    if container:
+        return [pid, *descendants(pid)] if _is_in(pid, container) else None
+    shim = _shim_of(folder)
+    return descendants(shim) if shim > 0 else None
+
+
+def _is_in(pid: int, container: str) -> bool:
+    try:
+        return container in Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return False
+
+
+def _shim_of(folder: Path) -> int:
+    """The process id of a unit's shim; -1 if there is none."""
+    try:
+        me = json.loads((folder / "state.json").read_text())["shim"]
+        return int(me["pid"]) if start_time(me["pid"]) == me["start"] else -1
+    except (OSError, ValueError, KeyError, TypeError):
+        return -1
+
+
+def _stat(pid: int) -> list[str]:
+    """The fields of /proc/PID/stat after the name: state, parent, ..."""
+    return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+
+
+def _children() -> dict[int, list[int]]:
+    found: dict[int, list[int]] = {}
+    for name in os.listdir("/proc"):
+        if name.isdigit():
+            try:
+                found.setdefault(int(_stat(int(name))[1]), []).append(int(name))
+            except (OSError, IndexError, ValueError):
+                continue
+    return found
+
+
+def _row(pid: int, depth: int) -> RunningProcess | None:
+    try:
+        fields = _stat(pid)
+        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        name = Path(f"/proc/{pid}/comm").read_text().strip()
+    except (OSError, IndexError):
+        return None
+    command = b" ".join(words).decode("utf-8", "replace").strip() or f"[{name}]"
+    memory = int(fields[21]) * _PAGE_BYTES
+    cpu_s = round((int(fields[11]) + int(fields[12])) / _TICKS, 2)
+    return RunningProcess(pid, depth, command[:COMMAND_CHARS_MAX], memory, cpu_s)

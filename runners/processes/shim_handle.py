@@ -1,0 +1,174 @@
+"""The connection to the shim of one unit: commands to it, and its events, as lines of JSON.
+
+The protocol must stay compatible with the shims of earlier versions: they live on while hosts are upgraded.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import signal
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+
+from fleet.container.arguments import ContainerRun
+from fleet.unitfile.native import needs_systemd
+from fleet.workloads import Event, Handle, Inside, Lost, Process, ShimEvent
+
+from ..machine import descriptors
+from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
+from ..units.sessions import ProcessSession
+from .shims import Connection, NotStarted, Shims
+
+logger = logging.getLogger("argosy.units")
+
+#: Bytes of a command with its environment: half of what a shim reads at once (``LINE_BYTES_MAX``).
+COMMAND_BYTES_MAX = 2 * 1024 * 1024
+#: Seconds between two attempts to reach a shim that is there.
+AGAIN_S = 0.2
+
+
+def read_event(line: bytes) -> ShimEvent:
+    """An event as a shim sends it; raises ``ValueError`` for anything else."""
+    return msgspec.convert(json.loads(line), ShimEvent, str_keys=True)  # type: ignore[no-any-return]
+
+
+class ShimHandle(Handle):
+    """See the module docstring."""
+
+    def __init__(self, shims: Shims, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
+        self._shims = shims
+        self._unit = unit
+        self._fenced = fenced
+        self._on_event = on_event
+        self._writer: asyncio.StreamWriter | None = None
+        self._closed = False
+        self._task = shims.loop.create_task(self._serve())
+
+    def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
+        assert isinstance(command, Process), "a shim runs no containers"
+        needed = needs_systemd(command.native.keys)
+        if needed:
+            raise ValueError(f"{needed}= needs systemd, which does not run the units of this machine")
+        marks = {DIRECTORY_VARIABLE: str(self._shims.base), UNIT_VARIABLE: self._unit}
+        line = self._line(
+            op="run",
+            step=step,
+            argv=list(command.argv),
+            env={**command.environment, **marks},
+            main=command.main,
+            **{**msgspec.to_builtins(command.setup), "limits": {"NOFILE": descriptors.GIVEN, **command.setup.limits}},
+        )
+        if len(line) > COMMAND_BYTES_MAX:
+            raise ValueError(f"command_bytes_max: a command and its environment have at most {COMMAND_BYTES_MAX} bytes")
+        self._write(line)
+
+    def enter(
+        self, name: str, command: Process | Inside, size: tuple[int, int] | None, on_news: Callable[[], None]
+    ) -> ProcessSession:
+        assert isinstance(command, Process)
+
+        def end(number: int) -> None:
+            self._send(op="kill", signal=int(number), whole=False, step=name)
+
+        session = ProcessSession(self._shims.loop, self._shims.folder(self._unit), name, size, on_news, end)
+        try:
+            self.run(name, replace(command, setup=session.attached(command.setup)))
+        except ValueError:
+            session.close()
+            raise
+        return session
+
+    def end_session(self, name: str) -> None:
+        self._send(op="kill", signal=int(signal.SIGKILL), whole=False, step=name)
+
+    def kill(self, number: int, whole: bool) -> None:
+        self._send(op="kill", signal=int(number), whole=whole)
+
+    def remember(self, notes: dict[str, Any]) -> None:
+        self._send(op="meta", meta=notes)
+
+    def find_main(self, pid_file: str, guess: bool) -> None:
+        self._send(op="find_main", pid_file=pid_file, guess=guess)
+
+    def tidy(self, directories: list[str], files: list[str]) -> None:
+        self._send(op="tidy", directories=directories, files=files)
+
+    def quit(self) -> None:
+        self._send(op="quit")
+
+    def close(self) -> None:
+        self._closed = True
+        self._task.cancel()
+        if self._writer is not None:
+            self._writer.close()
+
+    @staticmethod
+    def _line(**command: Any) -> bytes:
+        return json.dumps(command, ensure_ascii=False).encode("utf-8", "surrogatepass") + b"\n"
+
+    def _send(self, **command: Any) -> None:
+        self._write(self._line(**command))
+
+    def _write(self, line: bytes) -> None:
+        if self._writer is not None and not self._closed:
+            self._writer.write(line)
+
+    def _report(self, event: Event) -> None:
+        if not self._closed:
+            self._on_event(event)
+
+    async def _serve(self) -> None:
+        """Report the shim's events, over as many connections as it takes; ``Lost`` once it is gone."""
+        connection = await self._reach()
+        while connection is not None:
+            reader, self._writer = connection
+            try:
+                while line := await reader.readline():
+                    self._read(line)
+            except (OSError, ValueError):
+                pass  # it broke, or an event was too long: the next one begins with the whole state
+            self._writer.close()
+            self._writer = None
+            connection = await self._reach_again()
+
+    def _read(self, line: bytes) -> None:
+        try:
+            event = read_event(line)
+        except ValueError as error:
+            logger.warning("%s: an event of its shim is not understood: %s", self._unit, error)
+        else:
+            self._report(event)
+
+    async def _reach(self) -> Connection | None:
+        """Connect to the shim; start one if there is none."""
+        while True:
+            try:
+                connection = await self._shims.connect(self._unit)
+                connection = connection or await self._shims.start(self._unit, self._fenced)
+                if connection is not None:
+                    return connection
+            except NotStarted as error:
+                self._report(Lost(f"the shim could not be started: {error}"))
+                return None
+            except OSError:
+                pass  # the shim or this machine is busy: no reason for another shim
+            await asyncio.sleep(AGAIN_S)
+
+    async def _reach_again(self) -> Connection | None:
+        """The connection ended: the shim closed it because this host did not read, or the shim is gone."""
+        while True:
+            try:
+                connection = await self._shims.connect(self._unit)
+                if connection is None:
+                    await self._shims.end_leftovers(self._unit)
+                    break
+                return connection
+            except OSError:
+                await asyncio.sleep(AGAIN_S)
+        self._report(Lost("the shim ended"))
+        return None

@@ -1,0 +1,126 @@
+"""Starts the shims of units and connects to them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from ..machine import priority
+from ..shim.facts import BUSY
+from ..units import logs
+from ..units.credentials import Credentials
+from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE, folder_name, kill_marked, unit_name
+
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+#: Seconds a shim has to start, and to accept a connection.
+SHIM_START_S_MAX = 20.0
+CONNECT_S_MAX = 5.0
+#: Bytes of one event.
+EVENT_BYTES_MAX = 8 * 1024 * 1024
+#: Shims that are started at once: each takes a processor for some 30 ms.
+SHIMS_AT_ONCE = 4
+_SHIM = Path(__file__).parents[1] / "shim"
+
+
+class NotStarted(Exception):
+    """There is no shim, and none could be started."""
+
+
+class Shims:
+    """The shims of one machine.  ``base`` is the machine's directory."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, base: Path, credentials: Credentials) -> None:
+        self.loop = loop
+        self.base = base
+        self._credentials = credentials
+        self._units = base / "units"
+        self._units.mkdir(parents=True, exist_ok=True)
+        # threads that are no more urgent than the shims they start
+        self._threads = ThreadPoolExecutor(SHIMS_AT_ONCE, "shims", priority.calm)
+        self.boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip().replace("-", "")
+
+    def folder(self, unit: str) -> Path:
+        """The directory of a unit's shim."""
+        return self._units / folder_name(unit)
+
+    def existing(self) -> list[str]:
+        """Units that have a shim."""
+        return sorted(unit_name(path.parent.name) for path in self._units.glob("*/state.json"))
+
+    async def connect(self, unit: str) -> Connection | None:
+        """Connect to the shim of a unit; None if there is none.  Raises ``OSError`` if it is busy."""
+        try:
+            folder = os.open(self.folder(unit), os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        except FileNotFoundError:
+            return None
+        path = f"/proc/self/fd/{folder}/shim.sock"  # the path of a socket is limited to 107 bytes
+        try:
+            return await asyncio.wait_for(asyncio.open_unix_connection(path, limit=EVENT_BYTES_MAX), CONNECT_S_MAX)
+        except (FileNotFoundError, ConnectionRefusedError):
+            return None
+        finally:
+            os.close(folder)
+
+    async def start(self, unit: str, fenced: bool) -> Connection | None:
+        """Start a shim and connect to it; raises :class:`NotStarted`, and ``OSError`` if there is one that is busy."""
+        await self._in_thread(lambda: self._start(unit, fenced))
+        return await self.connect(unit)
+
+    async def end_leftovers(self, unit: str) -> None:
+        """A shim that died took its main process along: end what that one had started."""
+        await self._in_thread(lambda: self._end_leftovers(unit))
+
+    async def _in_thread(self, work: Callable[[], None]) -> None:
+        await self.loop.run_in_executor(self._threads, work)
+
+    def _start(self, unit: str, fenced: bool) -> None:
+        folder = self.folder(unit)
+        self._end_leftovers(unit)
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            done = subprocess.run(
+                [sys.executable, "-I", "-S", str(_SHIM), str(folder), str(self.base / "lease") if fenced else "-"],
+                env={"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self.base), UNIT_VARIABLE: unit},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.PIPE,
+                timeout=SHIM_START_S_MAX,
+                check=False,
+                start_new_session=True,
+            )
+        except subprocess.TimeoutExpired:
+            raise TimeoutError(f"no shim of {unit} after {SHIM_START_S_MAX:g} s") from None
+        except OSError as error:
+            raise NotStarted(str(error)) from None
+        if done.returncode == BUSY:
+            raise TimeoutError(f"{unit} has a shim that does not answer yet")
+        if done.returncode != 0:
+            text = done.stderr.decode("utf-8", "replace").strip().splitlines()
+            raise NotStarted(text[-1] if text else f"exit status {done.returncode}")
+
+    def _end_leftovers(self, unit: str) -> None:
+        self._credentials.drop(unit)
+        state = self.folder(unit) / "state.json"
+        if not self.folder(unit).exists():
+            return
+        try:
+            seen = json.loads(state.read_text())
+        except (OSError, ValueError):
+            seen = {}  # lost or damaged, which is no reason to believe that nothing runs
+        if seen.get("shim", {}).get("boot_id", self.boot_id).replace("-", "") == self.boot_id:
+            kill_marked(str(self.base), unit)
+        state.unlink(missing_ok=True)
+
+    def forget(self, unit: str) -> None:
+        """Remove the directory of a unit, but keep its log beside the others."""
+        folder = self.folder(unit)
+        logs.keep(folder, self.base / "logs" / folder_name(unit))
+        shutil.rmtree(folder, ignore_errors=True)
+        self.loop.run_in_executor(None, logs.prune, self.base / "logs")

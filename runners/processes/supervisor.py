@@ -1,0 +1,68 @@
+"""Chooses what runs the processes of units on this machine: systemd, or Argosy's own supervisor."""
+
+from __future__ import annotations
+
+import logging
+import os
+from itertools import takewhile
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..machine.facts import systemd_version
+
+if TYPE_CHECKING:  # the command line needs only the names
+    import asyncio
+
+    from .port import Processes
+
+logger = logging.getLogger("argosy.units")
+
+#: Values of the setting ``supervisor``.
+AUTO, SYSTEMD, BUILT_IN = "auto", "systemd", "built-in"
+SUPERVISORS = (AUTO, SYSTEMD, BUILT_IN)
+#: The name of the first process.  A container may see the directories of another systemd.
+_FIRST = Path("/proc/1/comm")
+_BUS = Path("/run/dbus/system_bus_socket")
+#: The first version of systemd that has all that is asked of it: ``LoadCredential=`` is the newest.
+_OLDEST = 247
+
+
+def missing() -> str:
+    """Why systemd cannot run units here; empty if it can."""
+    if _FIRST.read_text().strip() != "systemd":
+        return "systemd is not the init system of this machine"
+    if os.geteuid() != 0:
+        return "only root may give systemd units"
+    if not _BUS.is_socket():
+        return f"there is no system bus at {_BUS}"
+    version = systemd_version()
+    number = int("0" + "".join(takewhile(str.isdecimal, version)))
+    return "" if number >= _OLDEST else f"systemd {version or 'of unknown version'} is too old: {_OLDEST} or later can"
+
+
+def make_processes(choice: str, loop: asyncio.AbstractEventLoop, base: Path) -> Processes:
+    """The runner of processes; ``base`` is the machine's directory.  Raises ``ValueError`` if it cannot be had.
+
+    Units that systemd runs already stay with it, whatever is chosen.
+    """
+    from .port import Processes
+
+    reason = missing()
+    if choice == SYSTEMD and reason:
+        raise ValueError(reason)
+    has_units = any((base / "units").glob("*/systemd.json"))
+    if reason or (choice == BUILT_IN and not has_units):
+        if choice == AUTO:
+            logger.info("Argosy's own supervisor runs the units: %s", reason)
+        return Processes(loop, base)
+    from ..systemd.claim import claim
+    from ..systemd.processes import SystemdProcesses
+
+    try:
+        claimed = claim(base)
+    except ValueError as error:
+        if choice == SYSTEMD:
+            raise
+        logger.info("Argosy's own supervisor runs the units: %s", error)
+        return Processes(loop, base)
+    return SystemdProcesses(loop, base, claimed, takes_new=choice != BUILT_IN)

@@ -1,0 +1,1 @@
+"""The ports of units and volumes in the simulator."""

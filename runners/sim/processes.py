@@ -1,0 +1,466 @@
+"""The processes port in the simulator: shims and workloads that obey the same rules.
+
+A shim here outlives the host process, dies with the machine's power, and ends its workload
+when the machine's lease is not renewed, exactly as ``runners/shim`` does.  What runs
+where is in ``World``-wide books, so a test can see two copies the moment they exist.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import PurePath
+from typing import Any
+
+from fleet.container.arguments import ContainerRun, ImageSource
+from fleet.unitfile.secrets import Secret
+from fleet.unitfile.spec import Condition
+from fleet.workloads import (
+    Containers,
+    Credentials,
+    Empty,
+    Ended,
+    Event,
+    Handle,
+    Hello,
+    Inside,
+    Keeper,
+    KnownProcess,
+    LogPage,
+    Lost,
+    Probe,
+    Process,
+    Processes,
+    Runner,
+    RunningProcess,
+    Session,
+    ShimEvent,
+    Started,
+)
+from kernel.sim import SimMachine, SimTimer, World
+
+#: Virtual seconds until an image was fetched.
+IMAGE_S = 3.0
+
+
+class Books:
+    """Every main process of the simulated world."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.running: dict[str, dict[str, int]] = {}  # unit -> machine -> fence
+        self.violations: list[str] = []
+        self.starts = 0
+        self.highest_fence: dict[str, int] = {}
+        self.everywhere: set[str] = set()  # units that run on every machine
+        self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
+
+    def started(self, unit: str, machine: str, fence: int) -> None:
+        """A main process begins; a second one elsewhere is what must never be."""
+        self.starts += 1
+        where = self.running.setdefault(unit, {})
+        is_exclusive = unit not in self.everywhere | self.kept
+        others = sorted(m for m in where if m != machine) if is_exclusive else []
+        self.world.note(f"{unit} starts on {machine} (fence {fence})")
+        if others:
+            self.violations.append(
+                f"{self.world.now:.4f}: {unit} starts on {machine} while it runs on {', '.join(others)}"
+            )
+        if fence < self.highest_fence.get(unit, 0) and is_exclusive:
+            self.violations.append(f"{self.world.now:.4f}: the fence of {unit} went back to {fence}")
+        self.highest_fence[unit] = max(fence, self.highest_fence.get(unit, 0))
+        where[machine] = fence
+
+    def ended(self, unit: str, machine: str) -> None:
+        """A main process is gone."""
+        self.world.note(f"{unit} ends on {machine}")
+        self.running.get(unit, {}).pop(machine, None)
+
+
+class _Shim:
+    """One unit's shim on one machine; survives the host process."""
+
+    def __init__(self, place: Workloads, unit: str, fenced: bool, in_container: bool) -> None:
+        self.place = place
+        self.unit = unit
+        self.fenced = fenced
+        self.in_container = in_container
+        self.notes: dict[str, Any] = {}
+        self.main: KnownProcess | None = None
+        self.pid = 0
+        self.listener: SimHandle | None = None
+        self.pending: list[ShimEvent] = []
+        self.ends: dict[str, Ended] = {}
+        self.alive = True
+        self.was_fenced = False
+        self._fence_timer: SimTimer | None = None
+
+    def emit(self, event: ShimEvent) -> None:
+        if self.listener is not None and self.listener.report(event):
+            return
+        self.pending.append(event)
+
+    def start(self, step: str, main: bool, fence: int) -> None:
+        world = self.place.world
+        self.place.next_pid += 1
+        if not main:
+            world.note(f"{self.unit} runs {step} on {self.place.machine.name}")
+            self.emit(Started(step, False, self.place.next_pid))
+            world.call_later(0.01, lambda: self.emit(Ended(step)))
+            return
+        if self.fenced and world.now >= self.place.stop_at:
+            self.emit(Ended(step, True, signal=9, fenced=True))
+            return
+        self.pid = self.place.next_pid
+        self.main = KnownProcess(step, True, str(self.pid))
+        self.was_fenced = False
+        self.place.books.started(self.unit, self.place.machine.name, fence)
+        self.emit(Started(step, True, self.pid))
+        self.watch_lease()
+
+    def end(self, number: int) -> None:
+        """The main process ends by a signal (0: of itself, with status 1)."""
+        main, self.main = self.main, None
+        if main is not None:
+            self.place.books.ended(self.unit, self.place.machine.name)
+            event = Ended(main.step, True, 0 if number else 1, number, fenced=self.was_fenced)
+            self.ends["main"] = event
+            self.emit(event)
+        self.emit(Empty())
+
+    def watch_lease(self) -> None:
+        """Stop the workload when the lease ends: SIGTERM first, then SIGKILL."""
+        world, main = self.place.world, self.main
+        if not self.fenced or main is None or not self.alive:
+            return
+        if world.now >= self.place.kill_at:
+            self.was_fenced = True
+            self.end(9)
+            return
+        due = self.place.kill_at
+        if world.now < self.place.stop_at:
+            due = self.place.stop_at
+        elif not self.was_fenced:
+            self.was_fenced = True
+            world.call_later(world.random.random() * 2, lambda: self.end(15) if self.main is main else None)
+        world.call_later(due - world.now + 0.001, self.watch_lease)
+
+    def die(self) -> None:
+        """The shim is killed, and its workload with it."""
+        self.alive = False
+        self.place.shims.pop(self.unit, None)
+        if self.main is not None:
+            self.main = None
+            self.place.books.ended(self.unit, self.place.machine.name)
+        if self.listener is not None:
+            self.listener.report(Lost("the shim ended"))
+
+    def lose_link(self, seconds: float) -> None:
+        """Lose the connection for a while, then connect again."""
+        listener, self.listener = self.listener, None
+        if listener is not None:
+            listener.break_link(seconds)
+
+
+class Workloads:
+    """The shims of one machine: they live as long as its power does."""
+
+    def __init__(self, machine: SimMachine, books: Books) -> None:
+        self.machine = machine
+        self.world = machine.world
+        self.books = books
+        self.shims: dict[str, _Shim] = {}
+        self.stop_at = 0.0
+        self.kill_at = 0.0
+        self.next_pid = 100
+        self.boots = 0
+        #: who is logged in
+        self.users: list[str] = []
+
+    def power_off(self) -> None:
+        """Everything is gone at once."""
+        for shim in self.shims.values():
+            shim.alive = False
+            if shim.main is not None:
+                shim.main = None  # a signal that is still on its way finds nobody
+                self.books.ended(shim.unit, self.machine.name)
+        self.shims.clear()
+        self.stop_at = self.kill_at = 0.0
+        self.boots += 1
+
+
+class SimSession(Session):
+    """An operator's command: it prints its arguments, and ends."""
+
+    needs_shim = False
+
+    def __init__(self, argv: Sequence[str]) -> None:
+        self.code, self.error = 0, ""
+        self._output = [("stdout", f"{' '.join(argv[1:])}\n".encode())]
+
+    @property
+    def has_news(self) -> bool:
+        return True
+
+    def fetch(self) -> list[tuple[str, bytes]]:
+        out, self._output = self._output, []
+        return out
+
+    def write(self, data: bytes) -> None:
+        """It does not read."""
+
+    def end_input(self) -> None:
+        """It does not read."""
+
+    def resize(self, rows: int, columns: int) -> None:
+        """It does not care."""
+
+    def begun(self) -> None:
+        """It began at once."""
+
+    def ended(self, code: int, error: str = "") -> None:
+        """It ended at once."""
+
+    def hang_up(self) -> None:
+        """It has ended."""
+
+    def close(self) -> None:
+        """It has ended."""
+
+
+class SimHandle(Handle):
+    """What ``open`` returns; valid for one life of the host process."""
+
+    def __init__(self, owner: SimRunner, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
+        self._owner = owner
+        self._unit = unit
+        self._fenced = fenced
+        self._on_event = on_event
+        self._closed = False
+        self._shim: _Shim | None = None
+        owner.machine.later(0.02, self._reach)
+
+    def _reach(self) -> None:
+        if self._closed:
+            return
+        shims = self._owner.place.shims
+        shim = shims.get(self._unit)
+        if shim is None:
+            shim = shims[self._unit] = _Shim(self._owner.place, self._unit, self._fenced, self._owner.in_containers)
+        self._shim = shim
+        shim.listener = self
+        pending, shim.pending = shim.pending, []
+        processes = {shim.pid: shim.main} if shim.main is not None else {}
+        self.report(
+            Hello(
+                keeper=Keeper(),
+                notes=shim.notes,
+                processes=processes,
+                ends=shim.ends,
+                empty=shim.main is None,
+                pending=tuple(pending),
+                fenced=shim.fenced,
+            )
+        )
+
+    def break_link(self, seconds: float) -> None:
+        """As when the real handle's connection ends, and a new one says hello."""
+        self._shim = None
+
+        def again() -> None:
+            shim = self._owner.place.shims.get(self._unit)
+            if shim is None:
+                self.report(Lost("the shim ended"))
+            elif shim.listener is None:
+                shim.pending.clear()
+                self._reach()
+
+        self._owner.machine.later(seconds, again)
+
+    def report(self, event: Event) -> bool:
+        """Deliver, unless this host process is gone (then the shim keeps the event)."""
+        machine = self._owner.machine
+        if self._closed or not machine.alive or machine.life != self._owner.life:
+            return False
+        if machine.paused:
+            machine.held.append(lambda: self._on_event(event))
+        else:
+            self._on_event(event)
+        return True
+
+    def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
+        if self._shim is None or not self._shim.alive or self._closed:
+            return
+        if isinstance(command, ContainerRun):
+            self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))
+        elif isinstance(command, Process) and command.main:
+            self._shim.start(step, True, int(command.environment["ARGOSY_FENCE"]))
+        else:
+            self._shim.start(step, False, 0)
+
+    def kill(self, number: int, whole: bool) -> None:
+        """Signal; the workload takes a moment to end."""
+        del whole
+        shim = self._shim
+        if shim is None or self._closed:
+            return
+        delay = 0.001 if number == 9 else self._owner.machine.world.random.random() * 0.3
+        main = shim.main
+
+        def arrive() -> None:
+            if shim.alive and shim.main is main:  # a signal is for what ran when it was sent
+                shim.end(number)
+
+        self._owner.machine.world.call_later(delay, arrive)
+
+    def remember(self, notes: dict[str, Any]) -> None:
+        if self._shim is not None:
+            if notes.get("invocation") != self._shim.notes.get("invocation"):
+                self._shim.ends = {}
+            self._shim.notes = dict(notes)
+
+    def enter(
+        self, name: str, command: Process | Inside, size: tuple[int, int] | None, on_news: Callable[[], None]
+    ) -> SimSession:
+        self._owner.machine.later(0.01, on_news)
+        return SimSession(command.argv)
+
+    def end_session(self, name: str) -> None:
+        """It has ended."""
+
+    def find_main(self, pid_file: str, guess: bool) -> None:
+        """Simulated workloads do not fork."""
+
+    def tidy(self, directories: list[str], files: list[str]) -> None:
+        """Nothing is left behind."""
+
+    def quit(self) -> None:
+        shim = self._shim
+        if shim is None:
+            return
+        if shim.main is not None:
+            shim.end(9)
+        shim.alive = False
+        self._owner.place.shims.pop(self._unit, None)
+        self.report(Lost("the shim ended"))
+
+    def close(self) -> None:
+        self._closed = True
+        if self._shim is not None and self._shim.listener is self:
+            self._shim.listener = None
+
+
+class SimCredentials(Credentials):
+    """The simulator has no files."""
+
+    def folder(self, unit: str) -> PurePath:
+        """Where a unit would find its secrets."""
+        return PurePath("/run/credentials", unit)
+
+    def write(self, unit: str, user: str, group: str, files: list[tuple[Secret, bytes]]) -> None:
+        """Nothing is written."""
+
+    def drop(self, unit: str) -> None:
+        """Nothing was written."""
+
+
+class SimRunner(Runner):
+    """What runs on a machine, as one life of its host process sees it."""
+
+    in_containers = False
+
+    def __init__(self, machine: SimMachine, place: Workloads) -> None:
+        self.machine = machine
+        self.place = place
+        self.life = machine.life
+
+    def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> SimHandle:
+        return SimHandle(self, unit, fenced, on_event)
+
+    def existing(self) -> list[str]:
+        return sorted(unit for unit, shim in self.place.shims.items() if shim.in_container is self.in_containers)
+
+    def forget(self, unit: str) -> None:
+        self.place.shims.pop(unit, None)
+
+
+class SimProcesses(SimRunner, Processes):
+    """Processes print nothing, and need neither files nor an environment."""
+
+    def __init__(self, machine: SimMachine, place: Workloads) -> None:
+        super().__init__(machine, place)
+        self.boot_id = f"{machine.name}-{place.boots}"
+        self.credentials = SimCredentials()
+        self._next_port = 20_000
+
+    def set_lease(self, stop_in: float, kill_in: float) -> None:
+        """How long, in this machine's seconds, its lease is good."""
+        before = self.place.stop_at
+        self.place.stop_at = self.machine.world.now + stop_in / self.machine.rate
+        self.place.kill_at = self.machine.world.now + kill_in / self.machine.rate
+        if self.place.stop_at < before:  # after a planned restart: the shims wait for a later moment
+            for shim in list(self.place.shims.values()):
+                shim.watch_lease()
+
+    def free_port(self) -> int:
+        """The next one."""
+        self._next_port += 1
+        return self._next_port
+
+    def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
+        """Well as long as the unit's main process runs; a program succeeds unless it is called ``bad``, a query too."""
+        passed, detail = False, "simulated"
+        if probe.kind == "users":
+            detail = ", ".join(self.place.users)
+            passed = not detail
+        elif probe.kind in ("exec", "query"):
+            passed, detail = not probe.target.endswith("bad"), "exit status 1"
+        elif probe.instance is not None:
+            shim = self.place.shims.get(probe.instance.unit)
+            passed = shim is not None and shim.main is not None
+        self.machine.later(0.005, lambda: done(passed, detail))
+
+    def read_environment(self, path: str) -> dict[str, str]:
+        """No files here."""
+        raise OSError(path)
+
+    def variable(self, name: str) -> str | None:
+        return None
+
+    def unmet(self, wanted: list[Condition], host: tuple[str, ...], done: Callable[[Condition | None], None]) -> None:
+        """All conditions hold."""
+        del wanted, host
+        self.machine.later(0.001, lambda: done(None))
+
+    def running(self, unit: str, container: str, pid: int, done: Callable[[list[RunningProcess]], None]) -> None:
+        shim = self.place.shims.get(unit)
+        rows = [RunningProcess(shim.pid, 0, unit, 0, 0.0)] if shim is not None and shim.main is not None else []
+        self.machine.later(0.001, lambda: done(rows))
+
+    def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
+        """Simulated workloads print nothing."""
+        del unit, lines, after, since
+        self.machine.later(0.001, lambda: done(LogPage("", [])))
+
+    def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
+        """Simulated workloads leave no log behind."""
+        found = [unit for unit in units if unit in self.place.shims]
+        self.machine.later(0.001, lambda: done(found))
+
+
+class SimContainers(SimRunner, Containers):
+    """The same workloads, from images that take a while to fetch."""
+
+    in_containers = True
+
+    def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
+        """The registry lacks whatever has the tag ``missing``."""
+        del unit
+        why = f"image {source.image} could not be pulled: manifest unknown"
+        self.machine.later(IMAGE_S, lambda: done(why if source.image.endswith(":missing") else ""))
+
+    def find_version(self, done: Callable[[str], None]) -> None:
+        """The engine always answers."""
+        self.machine.later(0.001, lambda: done("28.0.0"))
+
+    def sweep_soon(self, known: set[str]) -> None:
+        """Nothing is left behind."""

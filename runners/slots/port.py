@@ -1,0 +1,64 @@
+"""The slots port of a real host: work on the disk happens in a thread, one piece after another."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TypeVar
+
+from .. import boot
+from .store import Slots
+
+T = TypeVar("T")
+
+
+class HostSlots(Slots):
+    """See :class:`kernel.ports.Slots`."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, home: Path, devices: Mapping[str, str], reboot: Callable[[], None]
+    ) -> None:
+        """``reboot`` ends this process, so that the launcher, or the machine, starts what the boot record names."""
+        super().__init__(home, devices)
+        self._loop = loop
+        self._reboot = reboot
+        self._thread = ThreadPoolExecutor(1, "slots")
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """Do something in the thread; ``done(value, error)`` follows on the loop's."""
+
+        def ended(future: asyncio.Future[T]) -> None:
+            if not future.cancelled():
+                error = future.exception()
+                done(None if error else future.result(), error)
+
+        self._loop.run_in_executor(self._thread, work).add_done_callback(ended)
+
+    def reboot(self) -> None:
+        """End this host, and start the slot that the boot record names."""
+        self._loop.call_soon_threadsafe(self._reboot)
+
+    @property
+    def running(self) -> str:
+        """The slot that this host was started from."""
+        return os.environ.get("ARGOSY_SLOT", "")
+
+    @property
+    def root(self) -> Path:
+        """Where the files of the running image are."""
+        return boot.root_of(self.folder, self.running, self.record())
+
+    def check_commands(self) -> list[str]:
+        """The programs ``checks/required.d/*`` of the running image."""
+        if self.running not in boot.SLOTS:
+            return []
+        folder = self.root / "checks" / "required.d"
+        return sorted(shlex.quote(str(path)) for path in folder.glob("*") if os.access(path, os.X_OK))
+
+    def close(self) -> None:
+        """Begin no more work."""
+        self._thread.shutdown(wait=False, cancel_futures=True)

@@ -1,0 +1,1 @@
+"""What units need whatever runs them: logs, credentials, health probes and sessions."""

@@ -1,0 +1,299 @@
+"""Reads the logs of units across rotated files, and keeps the logs of units that left this machine.
+
+A unit's folder has ``log`` and its older parts ``log.1`` and so on (see ``shim/log.py``), each line
+with its time in front; ``runs`` says from when on which invocation wrote.  When the unit leaves, they move to a folder
+of kept logs, after those of its earlier stays.  A position names the file by the time of its first line, so that a
+reader who follows loses nothing when the log is rotated or moved (an inode would not do: it is used again).
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO
+
+from fleet.workloads import LogLine, LogPage
+
+from ..shim.log import LOG_BYTES_MAX, LOG_FILES_KEPT, READ_BYTES, losses_of
+from ..shim.losses import FILE_NAME as LOSSES_FILE
+from ..shim.losses import utc
+
+#: The position before the first line of every log.
+START = "0:0"
+#: The time of a file may be so much (seconds) behind that of its last line: the kernel takes it from a coarser clock.
+FILE_TIME_S = 1.0
+#: Lines that one request returns at most, and bytes of their text: of the last ones, and of what follows.
+LINES_MAX = 100_000
+LAST_BYTES_MAX = 4 * 1024 * 1024
+BYTES_MAX = 1024 * 1024
+#: Bytes, and number, of the logs of units that left; the oldest are removed first.
+KEPT_BYTES_MAX = 256 * 1024 * 1024
+KEPT_MAX = 1000
+#: Files, and bytes, that are kept of all the stays of one unit; and rows of its ``runs``.
+KEPT_FILES_MAX = 32
+KEPT_UNIT_BYTES_MAX = (LOG_FILES_KEPT + 1) * LOG_BYTES_MAX
+KEPT_RUNS_MAX = 2000
+#: An empty file in the folder of a unit whose output goes to the journal; it is as old as the unit's first start here.
+JOURNAL_FILE = "journal"
+#: What a reader is told whose position is in a part of the log that is gone.
+OVERTAKEN = "lines were rotated away before they could be read"
+#: At the end of a position: the reader knows that lines are being dropped.
+_TOLD = ":told"
+
+
+def _path(folder: Path, number: int) -> Path:
+    return folder / (f"log.{number}" if number else "log")
+
+
+def parts(folder: Path) -> list[Path]:
+    """The files of a log, oldest first."""
+    return [path for number in reversed(range(KEPT_FILES_MAX)) if (path := _path(folder, number)).exists()]
+
+
+# -- reading --------------------------------------------------------------------------------------------
+
+
+def last(folder: Path, lines: int, since: float = 0.0, kept: Path | None = None) -> LogPage:
+    """The last ``lines`` since a Unix time, within :data:`LAST_BYTES_MAX`.
+
+    They come from the ``kept`` log only if the unit has none in its ``folder``.
+    """
+    own = kept if kept is not None and not (folder / "log").exists() else folder
+    runs, dropping = _Runs(folder, kept), _dropping(own)
+    with _opened(folder, kept) as files:
+        position = f"{files[-1].name}:{files[-1].end}" if files else START
+        recent = [part for part in files if part.folder == own and not part.is_before(since)]
+        parsed = (runs.line(raw) for part in reversed(recent) for raw in part.backwards())
+        found, notices = newest((line for line in parsed if line is not None and line.time >= since), lines)
+        if len(found) < lines and not notices and recent:
+            notices = _rotated(recent[0], since)
+    return LogPage(position + (_TOLD if dropping else ""), found, (*notices, *dropping))
+
+
+def newest(backwards: Iterable[LogLine], count: int) -> tuple[list[LogLine], tuple[str, ...]]:
+    """The last ``count`` lines in order, and a notice if fewer fit into one answer."""
+    found: list[LogLine] = []
+    size = 0
+    for line in backwards if count else ():
+        size += len(line.text.encode())
+        if size > LAST_BYTES_MAX or len(found) == LINES_MAX:
+            return found[::-1], (only_the_last(len(found)),)
+        found.append(line)
+        if len(found) == count:
+            break
+    return found[::-1], ()
+
+
+def only_the_last(count: int) -> str:
+    """The notice for more lines than fit into one answer."""
+    return f"only the last {count} lines fit into one answer; since version 0.3.0, --all prints every line"
+
+
+def following(folder: Path, position: str, since: float = 0.0, kept: Path | None = None) -> LogPage:
+    """Whole lines after a position and since a Unix time, out of :data:`BYTES_MAX` of the log.
+
+    The position stays the same at the end of the log, and only there.
+    """
+    was_told, position = position.endswith(_TOLD), position.removesuffix(_TOLD)
+    name, _, text = position.partition(":")
+    runs = _Runs(folder, kept)
+    lines: list[LogLine] = []
+    notices: list[str] = []
+    size = 0
+    with _opened(folder, kept) as files:
+        at = next((number for number, part in enumerate(files) if part.name == name), None)
+        is_overtaken = at is None and name not in ("", "0")
+        if is_overtaken:  # an earlier stay may be older than the file that is gone
+            files = [part for part in files if part.folder == folder or part.time > _number(name)]
+            if not files:
+                return LogPage(START, [], (OVERTAKEN,))
+        for number, part in enumerate(files[at or 0 :]):
+            is_resumed = at is not None and number == 0
+            if is_overtaken and number == 0:
+                notices.append(OVERTAKEN)
+            elif not is_resumed:
+                notices += _rotated(part, since)
+            offset = part.end if part.is_before(since) else int(_number(text)) if is_resumed else 0
+            data = part.read(offset, BYTES_MAX - size)
+            size += len(data)
+            lines += [line for line in map(runs.line, data.split(b"\n")[:-1]) if line and line.time >= since]
+            position = f"{part.name}:{offset + len(data)}"
+            if size >= BYTES_MAX:
+                return LogPage(position, lines, tuple(notices))
+    dropping = _dropping(kept if kept is not None and not (folder / "log").exists() else folder)
+    return LogPage(position + (_TOLD if dropping else ""), lines, (*notices, *(() if was_told else dropping)))
+
+
+def _number(text: str) -> float:
+    """A part of a position; 0 if it is none."""
+    return float(text) if text.isascii() and text.replace(".", "", 1).isdigit() and len(text) < 32 else 0.0
+
+
+def _rotated(part: _Part, since: float) -> tuple[str, ...]:
+    """A notice if lines that were asked for came before this file, and are gone."""
+    if part.is_oldest and since < part.time and losses_of(str(part.folder)).rotated:
+        return (f"lines before {utc(part.time)} were rotated away",)
+    return ()
+
+
+def _dropping(folder: Path) -> tuple[str, ...]:
+    """A notice of dropped lines whose marker is not in the log yet."""
+    losses = losses_of(str(folder))
+    return (losses.marker(),) if losses.dropped else ()
+
+
+@dataclass(slots=True)
+class _Part:
+    """An open file of a log, as it was when it was opened."""
+
+    file: BinaryIO
+    folder: Path
+    name: str  # the time of its first line
+    end: int  # of its last whole line
+    changed: float
+    is_oldest: bool = False  # in its folder
+
+    @property
+    def time(self) -> float:
+        """Of its first line."""
+        return _number(self.name)
+
+    def is_before(self, since: float) -> bool:
+        """Whether all its lines are older than a Unix time."""
+        return self.changed < since - FILE_TIME_S
+
+    def read(self, offset: int, size: int) -> bytes:
+        """So many bytes from an offset on, and the rest of their last line."""
+        self.file.seek(min(offset, self.end))
+        data = self.file.read(max(min(size, self.end - offset), 0))
+        return data + self.file.readline() if data and not data.endswith(b"\n") else data
+
+    def backwards(self) -> Iterator[bytes]:
+        """Its lines, the last one first."""
+        end, rest = self.end, b""
+        while end > 0:
+            start = max(end - READ_BYTES, 0)
+            rest, *whole = (os.pread(self.file.fileno(), end - start, start) + rest).split(b"\n")
+            yield from reversed(whole)
+            end = start
+        yield rest
+
+
+@contextmanager
+def _opened(folder: Path, kept: Path | None) -> Iterator[list[_Part]]:
+    """The files that have lines, oldest first.
+
+    They are opened in the order in which they move, so none is missed when the log is rotated or kept meanwhile.
+    """
+    found: dict[int, _Part] = {}  # by inode
+    with ExitStack() as stack:
+        for place, count in [(folder, LOG_FILES_KEPT + 1), *([(kept, KEPT_FILES_MAX)] if kept else [])]:
+            for number in range(count):
+                try:
+                    file = stack.enter_context(_path(place, number).open("rb"))
+                except FileNotFoundError:
+                    continue
+                about = os.fstat(file.fileno())
+                if end := _end_of_last_line(file, about.st_size):
+                    name = os.pread(file.fileno(), 32, 0).partition(b" ")[0].decode("ascii", "replace")
+                    found.setdefault(about.st_ino, _Part(file, place, name, end, about.st_mtime))
+        for oldest in {part.folder: part for part in found.values()}.values():
+            oldest.is_oldest = True
+        yield list(reversed(found.values()))
+
+
+def _end_of_last_line(file: BinaryIO, size: int) -> int:
+    for end in range(size, 0, -READ_BYTES):
+        start = max(end - READ_BYTES, 0)
+        if (at := os.pread(file.fileno(), end - start, start).rfind(b"\n")) >= 0:
+            return start + at + 1
+    return 0
+
+
+def _rows_of_runs(*folders: Path | None) -> list[str]:
+    rows: list[str] = []
+    for folder in filter(None, folders):
+        with suppress(OSError, ValueError):
+            rows += (folder / "runs").read_text().splitlines()
+    return rows
+
+
+class _Runs:
+    """Tells which invocation of the unit wrote a line."""
+
+    def __init__(self, folder: Path, kept: Path | None) -> None:
+        rows = [row.partition(" ") for row in _rows_of_runs(kept, folder)]
+        self._times = [_number(stamp) for stamp, _, _ in rows]
+        self._names = [name for _, _, name in rows]
+
+    def line(self, raw: bytes) -> LogLine | None:
+        """Parse a line; None if it has no time."""
+        stamp, _, text = raw.partition(b" ")
+        try:
+            time = float(stamp)
+        except ValueError:
+            return None
+        at = bisect_right(self._times, time)
+        return LogLine(time, text.decode("utf-8", "replace"), self._names[at - 1] if at else "")
+
+
+# -- keeping --------------------------------------------------------------------------------------------
+
+
+def keep(folder: Path, kept: Path) -> None:
+    """Move the log of a unit that leaves to ``kept``, after what is there, until :func:`prune` removes it."""
+    with suppress(OSError):  # a full disk loses the log, and readers are told that the machine has none
+        kept.mkdir(parents=True, exist_ok=True)
+        _keep(folder, kept)
+
+
+def _keep(folder: Path, kept: Path) -> None:
+    losses, earlier = losses_of(str(folder)), losses_of(str(kept))
+    new, old = ([path for path in parts(place) if path.stat().st_size] for place in (folder, kept))
+    staying = [] if losses.rotated else old  # what is kept has no gap
+    while staying and not _fits([*staying, *new]):
+        staying = staying[1:]
+    for path in set(parts(kept)) - set(staying):
+        path.unlink()
+    files = [*staying, *new]
+    for number, path in enumerate(files if new else [], 1):
+        os.replace(path, _path(kept, len(files) - number))
+    if not (kept / JOURNAL_FILE).exists() and (folder / JOURNAL_FILE).exists():
+        os.replace(folder / JOURNAL_FILE, kept / JOURNAL_FILE)
+    if losses.is_stored:  # it has its room on the disk
+        os.replace(losses.path, kept / LOSSES_FILE)
+    losses.path = earlier.path
+    losses.rotated |= earlier.rotated or staying != old
+    if earlier.dropped:
+        losses.drop(earlier.dropped, earlier.error, earlier.since)
+    if losses.is_stored or losses.rotated or len(files) > LOG_FILES_KEPT:
+        losses.save()
+    if _rows_of_runs(kept):
+        (folder / "runs").write_text("".join(f"{row}\n" for row in _rows_of_runs(kept, folder)[-KEPT_RUNS_MAX:]))
+    os.replace(folder / "runs", kept / "runs")
+
+
+def _fits(files: list[Path]) -> bool:
+    return len(files) <= KEPT_FILES_MAX and sum(path.stat().st_size for path in files) <= KEPT_UNIT_BYTES_MAX
+
+
+def prune(folder: Path) -> None:
+    """Remove the oldest kept logs until the rest is within its limits."""
+    found = []
+    for unit in folder.glob("*"):
+        try:
+            files = [path.stat() for path in unit.iterdir()] if unit.is_dir() else []
+        except OSError:
+            continue  # the unit came back or was pruned meanwhile
+        found.append((max((s.st_mtime for s in files), default=0.0), sum(s.st_size for s in files), unit))
+    total = sum(size for _, size, _ in found)
+    for done, (_, size, unit) in enumerate(sorted(found)):
+        if total <= KEPT_BYTES_MAX and len(found) - done <= KEPT_MAX:
+            return
+        shutil.rmtree(unit, ignore_errors=True)
+        total -= size

@@ -1,0 +1,346 @@
+"""Volumes of this machine: read as a stream, and made from the stream of another machine or from a backup.
+
+tar(1) carries owners, modes, links, extended attributes and holes.  No link inside a volume is followed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import IO, TypeVar
+from uuid import uuid4
+
+from fleet.scheduling.placement import size as readable
+from fleet.volumes import backups
+from fleet.volumes.backups import STAGING_PREFIX
+from fleet.volumes.usage import STATE_ROOT
+from kernel.backups import Repository, Snapshot
+from kernel.ports import Room, VolumeError
+
+from ..containers.engine import Engine, EngineAway, Refused
+from . import restic
+from .paths import NoVolume, Place, Places, path_of, remove_entry, size_of
+from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
+
+T = TypeVar("T")
+#: Bytes of one piece of a stream.
+PIECE_BYTES = 4 * 1024 * 1024
+#: Streams of a machine at a time, and seconds after which one that nobody uses is closed.
+STREAMS_MAX, ABANDONED_S = 8, 120.0
+#: The staging directory of copies that a client drives; each takes over what the one before has left.
+_BY_CLIENT = "client"
+_TAR = ("tar", "--numeric-owner", "--sparse", "--acls", "--xattrs", "--xattrs-include=user.*", "--file=-")
+
+
+@dataclass(slots=True)
+class _Stream:
+    """A volume that is read or written."""
+
+    volume: str
+    process: subprocess.Popen[bytes]
+    said: IO[bytes]
+    operation: str = ""  # only of one that is written,
+    part: str = ""  # to this entry of the staging directory
+    used: float = field(default_factory=time.monotonic)
+
+    def check(self, machine_does: str) -> None:
+        """Wait for its end; raises :class:`VolumeError` if that was not a good one."""
+        if self.process.wait():
+            self.said.seek(0)
+            text = self.said.read(500).decode(errors="replace").strip()
+            raise VolumeError(f"the volume could not be {machine_does}: {text or 'tar was ended'}")
+
+    def close(self) -> None:
+        """End what runs of it."""
+        self.process.kill()
+        self.process.wait()
+        for pipe in (self.process.stdin, self.process.stdout):
+            if pipe is not None:
+                with suppress(BrokenPipeError):
+                    pipe.close()
+        self.said.close()
+
+
+@dataclass(slots=True)
+class _Fetch:
+    """A backup that is being written."""
+
+    size: int = 0
+    is_interrupted: bool = False
+    measure_at: float = 0.0
+
+    def goes_on(self, folder: int) -> bool:
+        """Measure what has arrived, in a tenth of the time at most."""
+        began = time.monotonic()
+        if began >= self.measure_at:
+            self.size = size_of(folder)
+            self.measure_at = began + 10 * (time.monotonic() - began)
+        return not self.is_interrupted
+
+
+class MachineVolumes:
+    """The port of the same name; see ``kernel/ports.py``.  Its methods are for threads."""
+
+    def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
+        self._places = Places(engine, state_root)
+        self._loop = loop
+        self._streams: dict[str, _Stream] = {}
+        self._fetches: dict[str, _Fetch] = {}  # by volume
+        self._locks: dict[str, threading.RLock] = {}  # by volume
+        self._threads = ThreadPoolExecutor(2 * STREAMS_MAX, "volumes")
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """Do something in a thread; ``done(value, error)`` follows on the loop's thread."""
+
+        def ended(future: asyncio.Future[T]) -> None:
+            if not future.cancelled():
+                error = future.exception()
+                done(None if error else future.result(), error)
+
+        self._loop.run_in_executor(self._threads, work).add_done_callback(ended)
+
+    def close(self) -> None:
+        """Cancel copies in progress."""
+        self._threads.shutdown(wait=False, cancel_futures=True)
+        for volume in list(self._fetches):
+            self.interrupt(volume)
+        for session in list(self._streams):
+            self._end(session)
+
+    def path(self, volume: str) -> str:
+        with _reported(volume):
+            return self._places.path(volume)
+
+    # -- streams --------------------------------------------------------------------------------
+
+    def measure(self, volume: str) -> tuple[int, str]:
+        with self._open(volume) as place:
+            return size_of(place.folder), place.identity
+
+    def send(self, volume: str, session: str) -> tuple[int, str]:
+        self._make_room()
+        with self._open(volume) as place:
+            self._places.check_unused(volume)
+            size = size_of(place.folder)
+            arguments = ("--create", "--anchored", f"--exclude=./{STAGING_PREFIX}*", ".")
+            self._streams[session] = _Stream(volume, *_tar(place.folder, *arguments))
+            return size, place.identity
+
+    def read(self, session: str) -> bytes:
+        stream = self._stream(session)
+        assert stream.process.stdout is not None
+        piece = stream.process.stdout.read(PIECE_BYTES)
+        if not piece:
+            try:
+                stream.check("read")
+            finally:
+                self._end(session)
+        return piece
+
+    def receive(self, volume: str, session: str, source: str) -> bool:
+        with self._locked(volume):
+            with suppress(NoVolume, NotStaged), self._staging(volume, _BY_CLIENT) as staging:
+                staging.remove()
+            if not self.prepare(volume, _BY_CLIENT, Room(0, source)):
+                return False
+            self.stage(volume, _BY_CLIENT, session)
+        return True
+
+    def stage(self, volume: str, operation: str, session: str) -> None:
+        with self._staging(volume, operation) as staging:
+            self._end_streams(volume, operation)
+            self._make_room()
+            part = staging.begin(uuid4().hex)
+            with staging.entry(part) as folder:
+                process, said = _tar(folder, "--extract", "--preserve-permissions")
+            self._streams[session] = _Stream(volume, process, said, operation, part)
+
+    def write(self, session: str, piece: bytes) -> None:
+        stream = self._stream(session)
+        assert stream.process.stdin is not None
+        try:
+            stream.process.stdin.write(piece)
+        except BrokenPipeError:
+            try:
+                stream.check("written")
+            finally:
+                self._end(session)
+
+    def finish(self, session: str) -> None:
+        stream = self._stream(session)
+        try:
+            with self._staging(stream.volume, stream.operation) as staging:
+                stream.process.communicate()
+                stream.check("written")
+                staging.seal(stream.part)
+                if stream.operation == _BY_CLIENT:
+                    staging.switch(replaces=False)
+                    staging.remove()
+        except VolumeError:
+            if stream.operation == _BY_CLIENT:
+                self.discard(stream.volume, _BY_CLIENT)
+            raise
+        finally:
+            self._end(session)
+
+    def _end(self, session: str) -> None:
+        stream = self._streams.pop(session, None)
+        if stream is not None:
+            stream.close()
+
+    def _end_streams(self, volume: str, operation: str) -> None:
+        for session, stream in list(self._streams.items()):
+            if (stream.volume, stream.operation) == (volume, operation):
+                self._end(session)
+
+    def _stream(self, session: str) -> _Stream:
+        stream = self._streams.get(session)
+        if stream is None:
+            raise VolumeError("this copy was given up; begin it again")
+        stream.used = time.monotonic()
+        return stream
+
+    def _make_room(self) -> None:
+        for session, stream in list(self._streams.items()):
+            if time.monotonic() - stream.used > ABANDONED_S:
+                self._end(session)
+        if len(self._streams) >= STREAMS_MAX:
+            raise VolumeError(f"streams_max: {STREAMS_MAX} volumes are being copied already")
+
+    # -- backups --------------------------------------------------------------------------------
+
+    def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
+        return restic.snapshots(repository, create)
+
+    def snapshot_size(self, repository: Repository, snapshot: str) -> int:
+        return restic.size(repository, snapshot)
+
+    def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
+        fetch = self._fetches[volume] = _Fetch()
+        try:
+            with self._staging(volume, operation) as staging:
+                if staging.is_complete:
+                    return
+                backup = backups.choose(restic.snapshots(repository, create=False), volume, snapshot)
+                part = staging.begin(uuid4().hex)
+                with staging.entry(part) as folder:
+                    target = f"{path_of(staging.folder)}/{part}"
+                    restic.restore(repository, backup.id, target, lambda: fetch.goes_on(folder))
+                    _set_root(folder, backup.root, staging)
+                staging.seal(part)
+        finally:
+            if self._fetches.get(volume) is fetch:
+                del self._fetches[volume]
+
+    def fetched(self, volume: str) -> int:
+        return self._fetches.get(volume, _Fetch()).size
+
+    def interrupt(self, volume: str) -> None:
+        self._fetches.get(volume, _Fetch()).is_interrupted = True
+        for stream in list(self._streams.values()):
+            if stream.volume == volume:
+                stream.process.kill()
+                stream.used = -ABANDONED_S  # the next stream makes room
+
+    # -- the place of the data --------------------------------------------------------------------
+
+    def prepare(self, volume: str, operation: str, room: Room) -> bool:
+        with self._open(volume, create=True, is_private=room.is_private) as place:
+            if place.identity == room.source:
+                return False
+            if not room.replaces:
+                check_empty(place)
+            with Staging.open(place, operation, create=True) as staging:
+                free = shutil.disk_usage(path_of(staging.folder)).free
+            if free < room.size:
+                raise VolumeError(f"volume {volume} needs {readable(room.size)}, and {readable(free)} are free")
+        return True
+
+    def switch(self, volume: str, operation: str, replaces: bool) -> None:
+        with self._staging(volume, operation) as staging:
+            self._places.check_unused(volume)
+            staging.switch(replaces)
+
+    def undo(self, volume: str, operation: str) -> None:
+        with suppress(NoVolume, NotStaged), self._staging(volume, operation) as staging:
+            staging.undo()
+
+    def clean(self, volume: str, operation: str) -> None:
+        with suppress(NoVolume, NotStaged), self._staging(volume, operation) as staging:
+            staging.remove()
+
+    def discard(self, volume: str, operation: str) -> None:
+        with suppress(NoVolume, NotStaged), self._staging(volume, operation) as staging:
+            self._end_streams(volume, operation)
+            staging.undo()
+            is_ours = staging.has_created_volume
+            staging.remove()
+            if is_ours and not os.listdir(staging.place.folder):
+                self._places.remove(volume, staging.place)
+
+    def delete(self, volume: str) -> None:
+        with suppress(NoVolume), self._open(volume) as place:
+            self._places.check_unused(volume)
+            for name in os.listdir(place.folder):
+                remove_entry(name, place.folder)
+            self._places.remove(volume, place)
+
+    def _locked(self, volume: str) -> threading.RLock:
+        """One thread at a time works on a volume."""
+        return self._locks.setdefault(volume, threading.RLock())
+
+    @contextmanager
+    def _open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[Place]:
+        with self._locked(volume), _reported(volume), self._places.open(volume, create, is_private) as place:
+            yield place
+
+    @contextmanager
+    def _staging(self, volume: str, operation: str) -> Iterator[Staging]:
+        with self._open(volume) as place, Staging.open(place, operation) as staging:
+            yield staging
+
+
+@contextmanager
+def _reported(volume: str) -> Iterator[None]:
+    """Whatever goes wrong with a volume is a :class:`VolumeError` that names it."""
+    try:
+        yield
+    except OSError as error:
+        raise VolumeError(f"volume {volume}: {error.strerror or error}") from None
+    except (EngineAway, Refused, ValueError, subprocess.SubprocessError) as error:
+        raise VolumeError(f"volume {volume}: {error}") from None
+
+
+def _tar(folder: int, *arguments: str) -> tuple[subprocess.Popen[bytes], IO[bytes]]:
+    """tar(1) in a directory, and where its complaints are."""
+    said = tempfile.TemporaryFile()  # noqa: SIM115 - it is closed with the stream
+    pipe = subprocess.PIPE
+    return subprocess.Popen([*_TAR, *arguments], cwd=path_of(folder), stdin=pipe, stdout=pipe, stderr=said), said
+
+
+def _set_root(folder: int, root: str, staging: Staging) -> None:
+    """Give restored data the owner and mode of the volume's directory, which restic does not store.
+
+    If the backup has no tag for them, the present ones stay; a new volume belongs to whoever owns most of its entries.
+    """
+    copy_attributes(staging.place.folder, folder)
+    if found := re.fullmatch(r"(\d+):(\d+):([0-7]+)", root):
+        owner, mode = (int(found[1]), int(found[2])), int(found[3], 8)
+    elif staging.has_created_volume and (stats := [os.lstat(name, dir_fd=folder) for name in entries(folder)]):
+        owner, mode = Counter((one.st_uid, one.st_gid) for one in stats).most_common(1)[0][0], 0o750
+    else:
+        return
+    if os.geteuid() == 0:
+        os.fchown(folder, *owner)
+    os.fchmod(folder, mode)

@@ -1,0 +1,115 @@
+"""Runs restic(1) to list and read backups.
+
+Nothing here takes a lock in the repository, so that the lock of a backup whose machine was lost delays no restore.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Callable
+from datetime import datetime
+
+import msgspec
+
+from fleet.volumes.backups import INCOMPLETE_TAG, PASSWORD, ROOT_TAG, without_password
+from kernel.backups import Repository, Snapshot
+from kernel.ports import VolumeError
+
+#: Seconds in which a repository must open; restic itself tries for many minutes.
+OPEN_S = 40.0
+#: Seconds to add up the files of a backup.
+SIZE_S = 600.0
+#: Characters of restic's complaints that are passed on.
+_SAID_MAX = 400
+
+
+class _Snapshot(msgspec.Struct):
+    """An element of ``restic snapshots --json``."""
+
+    id: str
+    time: datetime
+    hostname: str = ""
+    tags: list[str] | None = None
+
+
+class _Stats(msgspec.Struct):
+    total_size: int
+
+
+def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
+    """The backups in a repository, the newest last; ``create``: initialize it if it does not exist."""
+    refusal = None
+    if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
+        try:
+            _run(repository, ["init"], OPEN_S)
+        except VolumeError as error:
+            refusal = None if re.search("already (exists|initialized)", str(error)) else error
+    try:
+        listed = _run(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
+    except VolumeError as error:
+        raise refusal or error from None
+    found = [
+        Snapshot(
+            one.id, one.hostname, one.time.timestamp(), _root(one.tags or []), INCOMPLETE_TAG not in (one.tags or [])
+        )
+        for one in msgspec.json.decode(listed, type=list[_Snapshot] | None) or []
+    ]
+    return sorted(found, key=lambda snapshot: snapshot.time)
+
+
+def size(repository: Repository, snapshot: str) -> int:
+    """The bytes of a backup's files."""
+    said = _run(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
+    return msgspec.json.decode(said.splitlines()[-1], type=_Stats).total_size
+
+
+def restore(repository: Repository, snapshot: str, folder: str, goes_on: Callable[[], bool]) -> None:
+    """Write a backup to a directory; ``goes_on`` is asked twice a second."""
+    _run(repository, ["restore", "--no-lock", "--quiet", "--target", folder, snapshot], None, goes_on)
+
+
+def _root(tags: list[str]) -> str:
+    return next((tag.removeprefix(ROOT_TAG) for tag in tags if tag.startswith(ROOT_TAG)), "")
+
+
+def _run(
+    repository: Repository, words: list[str], seconds: float | None, goes_on: Callable[[], bool] = lambda: True
+) -> bytes:
+    """The output of a command, which may take so long (None: any time)."""
+    if shutil.which("restic") is None:
+        raise VolumeError("restic is not installed (Debian: apt-get install restic)")
+    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    environment = {**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}
+    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *words]  # it ends with the host process
+    with tempfile.TemporaryFile() as said:
+        with subprocess.Popen(
+            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=said
+        ) as process:
+            output = _wait(process, seconds, goes_on)
+        if output is not None and not process.returncode:
+            return output
+        said.seek(max(0, said.tell() - 4 * _SAID_MAX))
+        complaint = " ".join(without_password(said.read().decode(errors="replace")).split())[-_SAID_MAX:]
+    if output is None:
+        ended = "was interrupted" if seconds is None else f"got no answer from the repository within {seconds:.0f} s"
+        raise VolumeError(f"restic {ended}" + (f": {complaint}" if complaint else ""))
+    remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in complaint else ""
+    raise VolumeError(f"restic: {complaint or f'exit status {process.returncode}'}{remedy}")
+
+
+def _wait(process: subprocess.Popen[bytes], seconds: float | None, goes_on: Callable[[], bool]) -> bytes | None:
+    """The output of a process; None if it had to be killed."""
+    try:
+        while goes_on():
+            try:
+                return process.communicate(timeout=seconds or 0.5)[0]
+            except subprocess.TimeoutExpired:
+                if seconds is not None:
+                    break
+        return None
+    finally:
+        process.kill()

@@ -1,0 +1,180 @@
+"""The staging directory of an operation: new data waits there until it is complete, and old data until it may go.
+
+It lies beside the volume, or else inside, so that files change places by rename(2).  The names of its entries record
+how far a switch has come, so each method can be repeated after a crash::
+
+    part-*            being written
+    ready             complete, and on the disk
+    ready, old        the volume's entries are on their way to ``old``
+    ready, replaced   they are all there; the entries of ``ready`` are on their way to the volume
+    done, replaced    the volume has the new data
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from fleet.volumes.backups import STAGING_PREFIX
+from kernel.ports import VolumeError
+
+from .paths import Place, open_folder, path_of, remove_entry
+
+_PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
+#: Marks a volume that was created for this operation.
+_CREATED = "created"
+
+
+class NotStaged(VolumeError):
+    """The operation has no staging directory here."""
+
+
+class Staging:
+    """The open staging directory of one operation on one volume."""
+
+    def __init__(self, place: Place, folder: int, parent: int, name: str) -> None:
+        self.place = place
+        self.folder = folder
+        self._parent = parent
+        self._name = name
+
+    @classmethod
+    @contextmanager
+    def open(cls, place: Place, operation: str, create: bool = False) -> Iterator[Staging]:
+        """Raises :class:`NotStaged`."""
+        if not operation.isalnum():
+            raise VolumeError(f"{operation!r} is not the id of an operation")
+        parent, name = (place.folder if place.is_fixed else place.parent), f"{STAGING_PREFIX}{operation}-{place.name}"
+        if name not in os.listdir(parent):
+            if not create:
+                raise NotStaged(f"the staging directory {name} is missing")
+            os.mkdir(name, 0o700, dir_fd=parent)
+        folder = open_folder(name, parent)
+        try:
+            if os.fstat(folder).st_uid != os.geteuid():
+                raise VolumeError(f"the staging directory {name} belongs to another user")
+            if place.is_new:
+                os.mkdir(_CREATED, dir_fd=folder)
+            yield cls(place, folder, parent, name)
+        finally:
+            os.close(folder)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all new data has arrived."""
+        return self._has(_READY) or self._has(_DONE)
+
+    @property
+    def has_created_volume(self) -> bool:
+        """Whether the machine had no such volume before."""
+        return self._has(_CREATED)
+
+    def begin(self, attempt: str) -> str:
+        """Delete what earlier attempts have written; returns the name of an empty directory for this one."""
+        for name in os.listdir(self.folder):
+            if name.startswith(_PART):
+                remove_entry(name, self.folder)
+        os.mkdir(_PART + attempt, 0o700, dir_fd=self.folder)
+        return _PART + attempt
+
+    def seal(self, part: str) -> None:
+        """An attempt has written everything."""
+        if not self.is_complete:
+            subprocess.run(["sync", "--file-system", path_of(self.folder)], check=True)
+            self._rename(part, _READY)
+
+    def switch(self, replaces: bool) -> None:
+        """Exchange the volume's entries, owner and mode for the staged ones."""
+        if self._has(_DONE):
+            return
+        if not self._has(_READY):
+            raise VolumeError("the staged data is missing")
+        if not self._has(_REPLACED):
+            if not self._has(_OLD):
+                if not replaces:
+                    check_empty(self.place)
+                part = self.begin(_OLD)
+                with self.entry(part) as old:
+                    copy_attributes(self.place.folder, old)
+                self._rename(part, _OLD)
+            with self.entry(_OLD) as old:
+                _move_entries(self.place.folder, old)
+            self._rename(_OLD, _REPLACED)
+        with self.entry(_READY) as ready:
+            _move_entries(ready, self.place.folder)
+            copy_attributes(ready, self.place.folder)
+        self._rename(_READY, _DONE)
+
+    def undo(self) -> None:
+        """Take back as much of :meth:`switch` as was done."""
+        if self._has(_DONE):
+            self._rename(_DONE, _READY)
+        if self._has(_REPLACED):
+            with self.entry(_READY) as ready:
+                _move_entries(self.place.folder, ready)
+            self._rename(_REPLACED, _OLD)
+        if self._has(_OLD):
+            with self.entry(_OLD) as old:
+                _move_entries(old, self.place.folder)
+                copy_attributes(old, self.place.folder)
+            os.rmdir(_OLD, dir_fd=self.folder)
+            os.fsync(self.folder)
+
+    def remove(self) -> None:
+        """Delete the directory with all that is in it."""
+        remove_entry(self._name, self._parent)
+
+    @contextmanager
+    def entry(self, name: str) -> Iterator[int]:
+        """An open directory in it."""
+        folder = open_folder(name, self.folder)
+        try:
+            yield folder
+        finally:
+            os.close(folder)
+
+    def _has(self, name: str) -> bool:
+        return name in os.listdir(self.folder)
+
+    def _rename(self, old: str, new: str) -> None:
+        os.rename(old, new, src_dir_fd=self.folder, dst_dir_fd=self.folder)
+        os.fsync(self.folder)
+
+
+def entries(folder: int) -> list[str]:
+    """The names in a volume that belong to its data."""
+    return [name for name in os.listdir(folder) if not name.startswith(STAGING_PREFIX)]
+
+
+def check_empty(place: Place) -> None:
+    """Raises :class:`VolumeError` if a volume has data; a new file system has none."""
+    if set(entries(place.folder)) - {"lost+found"}:
+        path = os.readlink(path_of(place.folder))
+        raise VolumeError(
+            f"there is other data in its place, {path}; move that away first, or restore with --overwrite"
+        )
+
+
+def copy_attributes(source: int, target: int) -> None:
+    """Give a directory the owner, mode and access control lists of another."""
+    about = os.fstat(source)
+    os.fchown(target, about.st_uid, about.st_gid)
+    shutil.copystat(path_of(source), path_of(target))
+    os.fsync(target)
+
+
+def _move_entries(source: int, target: int) -> None:
+    for name in entries(source):
+        mode = os.lstat(name, dir_fd=source).st_mode
+        is_closed = stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and os.geteuid() != 0
+        if is_closed:  # rename(2) has to change its entry ".."
+            os.chmod(name, mode | stat.S_IWUSR, dir_fd=source)
+        os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
+        if is_closed:
+            os.chmod(name, mode, dir_fd=target)
+    os.fsync(target)
+    os.fsync(source)

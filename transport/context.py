@@ -1,0 +1,72 @@
+"""The context file: the endpoints of a cluster, and the certificate and key of whoever uses it.
+
+Everything is in the one file, so a copy of it works on any machine.  Files of earlier versions
+name other files instead; they are read, and written in this form when something in them changes.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+from . import tls
+
+#: Keys of the file, in the order of the fields of ``tls.Identity``.
+IDENTITY_KEYS = ("ca", "certificate", "key")
+
+
+class ContextError(Exception):
+    """A context file cannot be used; the text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """What a context file says; ``identity`` is None for a cluster without TLS."""
+
+    path: Path
+    endpoints: tuple[str, ...]
+    identity: tls.Identity | None
+
+    @classmethod
+    def load(cls, path: Path) -> Context:
+        """Read a file; raises :class:`ContextError`."""
+        try:
+            values = tomllib.loads(path.read_text())
+        except OSError as error:
+            raise ContextError(str(error.strerror)) from None
+        except (ValueError, RecursionError) as error:  # not TOML, or not UTF-8
+            raise ContextError(str(error)) from None
+        endpoints = values.get("endpoints", [])
+        if not isinstance(endpoints, list) or not all(isinstance(endpoint, str) for endpoint in endpoints):
+            raise ContextError('endpoints: a list like ["10.0.0.1:7001"]')
+        parts = [_pem(name, str(values[name])) for name in IDENTITY_KEYS if name in values]
+        missing = [name for name in IDENTITY_KEYS if name not in values]
+        if parts and missing:
+            raise ContextError(f"{missing[0]} is missing")
+        return cls(path, tuple(endpoints), tls.Identity(*parts) if parts else None)
+
+    def save(self) -> None:
+        """Write the file, for its owner only.  Several commands may do so at once: each has a draft of its own."""
+        lines = [f"endpoints = {json.dumps(self.endpoints)}"]
+        if self.identity is not None:
+            parts = (self.identity.authority, self.identity.certificate, self.identity.key)
+            lines += [f'{name} = """\n{pem.decode()}"""' for name, pem in zip(IDENTITY_KEYS, parts, strict=True)]
+        target = self.path.resolve()  # a user's default context may be a link to a cluster's
+        draft = target.with_name(f"{target.name}.{os.getpid()}")
+        tls.write_private(draft, "\n".join([*lines, ""]).encode())
+        os.replace(draft, target)
+
+
+def _pem(name: str, value: str) -> bytes:
+    """A certificate or key: the value itself, or in a context of an earlier version the file that it names."""
+    if value.startswith("-----BEGIN"):
+        return value.encode()
+    try:
+        return Path(value).read_bytes()
+    except FileNotFoundError:
+        raise ContextError(f"{name} = {value} does not exist") from None
+    except (OSError, ValueError) as error:
+        raise ContextError(f"{name} = {value[:100]!r} cannot be read: {error}") from None
