@@ -6,7 +6,6 @@ import pytest
 
 from cli.commands import overview
 from cli.output import screen, show
-from host.self_check import CERTIFICATE_S, certificate_problem
 
 ROW = {"machine": "m1", "desired": "launched", "active": "active", "sub": "running", "health": "none", "restarts": 0}
 CONTAINER = "4f1c9a7be0d2" + "0" * 52
@@ -42,8 +41,3 @@ def test_the_machine_table_summarizes_problems_and_the_full_texts_have_a_limit()
     assert show.machine_problems(rows)[show.PROBLEMS_SHOWN :] == [
         "2 more problems; `argosy machine list --json` has all"
     ]
-
-
-def test_a_certificate_is_a_problem_only_when_it_ends_soon() -> None:
-    assert certificate_problem(0, 5) == certificate_problem(CERTIFICATE_S + 6, 5) == ""
-    assert certificate_problem(86400, 5).startswith("certificate not renewed: it ends 1970-01-02")

@@ -1,4 +1,4 @@
-"""The host's Unix socket: where it is, and when the command line uses it."""
+"""When the command line uses the Unix socket of a host."""
 
 from __future__ import annotations
 
@@ -8,30 +8,9 @@ import pytest
 
 from cli import session
 from cli.session import Session
-from host import listeners
-from host.config import HostConfig
 from transport import local
 from transport.client import Client, UnreachableError
 from transport.local import LocalClient
-
-
-def test_a_machines_own_host_has_a_socket_below_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Unless another host listens there already."""
-    machine = tmp_path / "argosy.sock"
-    monkeypatch.setattr(listeners, "MACHINE_SOCKET", machine)
-    own = Path("/var/lib/argosy/argosy.sock")
-    assert listeners.socket_paths(tmp_path) == (tmp_path / "argosy.sock",)
-    assert listeners.socket_paths(own.parent) == (machine, own)
-    with local.bind(machine) as left:
-        assert listeners.socket_paths(own.parent) == (machine, own), "one that a dead host left behind is replaced"
-        left.listen()
-        assert listeners.socket_paths(own.parent) == (own,)
-
-
-def test_names_of_a_host() -> None:
-    """All that its configuration calls it."""
-    config = HostConfig(name="Node1", client=["Web.example:4001"], grpc="rpc.example:2379", advertise="node1.example")
-    assert listeners.host_names(config) == {"node1", "web.example", "rpc.example", "node1.example"}
 
 
 def test_the_command_line_uses_the_socket_without_a_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

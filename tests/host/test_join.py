@@ -1,4 +1,4 @@
-"""Messages of a host that does not start: what is wrong, and the next command to type."""
+"""The errors of a host that cannot join: what is wrong, and which command to run."""
 
 from __future__ import annotations
 
@@ -8,13 +8,7 @@ import pytest
 
 from host.config import HostConfig
 from host.join import join_cluster
-from host.listeners import listen_addresses
 from host.membership import HostError
-
-
-def test_a_door_at_an_interface_that_is_not_there() -> None:
-    with pytest.raises(HostError, match=r"--client docker9:4061: this machine has no network interface docker9"):
-        listen_addresses(HostConfig(client=["docker9:4061"], insecure=True))
 
 
 @pytest.mark.parametrize(("token", "told"), [("", "--token is missing"), ("nonsense", "ID.SECRET.DIGEST")])

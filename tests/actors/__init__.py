@@ -1,0 +1,1 @@
+"""Tests of actors, each with simulated ports and without a cluster."""

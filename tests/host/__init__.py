@@ -1,0 +1,1 @@
+"""Tests of the host daemon, without a cluster."""
