@@ -34,6 +34,7 @@ OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess
 PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
 #: Modules of ``kernel`` that are the real world's side of a port.
 ADAPTERS = {
+    "kernel/atomic_file.py",
     "kernel/dispatch.py",
     "kernel/future.py",
     "kernel/inbox.py",

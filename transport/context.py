@@ -12,6 +12,8 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
+from kernel.atomic_file import write_atomically
+
 from . import tls
 
 #: Keys of the file, in the order of the fields of ``tls.Identity``.
@@ -56,8 +58,7 @@ class Context:
             lines += [f'{name} = """\n{pem.decode()}"""' for name, pem in zip(IDENTITY_KEYS, parts, strict=True)]
         target = self.path.resolve()  # a user's default context may be a link to a cluster's
         draft = target.with_name(f"{target.name}.{os.getpid()}")
-        tls.write_private(draft, "\n".join([*lines, ""]).encode())
-        os.replace(draft, target)
+        write_atomically(target, "\n".join([*lines, ""]).encode(), mode=0o600, sync=True, temporary=draft)
 
 
 def _pem(name: str, value: str) -> bytes:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -11,6 +10,7 @@ import click
 
 from fleet.cluster.user_data import Invitation, installation, user_data
 from host.config import JOINED_DATA_DIR, HostConfig
+from kernel.atomic_file import AtomicFile
 
 from ..output import show
 from ..output.show import Answer, Table
@@ -244,15 +244,14 @@ def snapshot_save(session: Session, file: Path) -> Answer:
     """Write the whole store, as it is now, to FILE."""
     made = session.ask("cluster.snapshot")
     temporary = file.with_name(file.name + ".part")
-    with open(temporary, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as out:
-        with show.progress("snapshot", made["bytes"]) as advance:
-            for number in range(made["chunks"]):
-                piece = session.ask("cluster.snapshot", token=made["token"], chunk=number)["data"]
-                out.write(piece)
-                advance(len(piece))
-        out.flush()
-        os.fsync(out.fileno())
-    os.replace(temporary, file)
+    with (
+        AtomicFile(file, mode=0o600, sync=True, temporary=temporary) as out,
+        show.progress("snapshot", made["bytes"]) as advance,
+    ):
+        for number in range(made["chunks"]):
+            piece = session.ask("cluster.snapshot", token=made["token"], chunk=number)["data"]
+            out.write(piece)
+            advance(len(piece))
     return Answer({"file": str(file), "bytes": made["bytes"]}, f"{file}: {made['bytes']} bytes")
 
 

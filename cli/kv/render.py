@@ -18,6 +18,8 @@ from pathlib import Path
 import jinja2
 import jinja2.sandbox
 
+from kernel.atomic_file import AtomicFile
+
 from ..session import FAILED, UNREACHABLE, USAGE, Session, die, warn
 from .keys import RETRY_S, Keys, SourceError, keys_of
 
@@ -105,20 +107,18 @@ class Renderer:
         Raises :class:`SourceError`, or :class:`RenderError` when the file stays as it is.
         """
         text = self.text()
-        temporary = self._out.with_name(self._out.name + ".new")
         try:
             if self._out.exists() and self._out.read_bytes() == text.encode():
                 return False
-            temporary.write_text(text)
-            if self._out.exists():
-                shutil.copymode(self._out, temporary)
-            if check and _run(check.replace("{}", shlex.quote(str(temporary)))) != 0:
-                raise RenderError(f"{self._out} is left as it is: the check failed")
-            os.replace(temporary, self._out)
+            with AtomicFile(self._out) as file:
+                file.write(text.encode())
+                file.close()  # the check may execute it, which fails while it is open for writing
+                if self._out.exists():
+                    shutil.copymode(self._out, file.name)
+                if check and _run(check.replace("{}", shlex.quote(file.name))) != 0:
+                    raise RenderError(f"{self._out} is left as it is: the check failed")
         except OSError as error:
             raise RenderError(f"{error.filename}: {error.strerror}") from None
-        finally:
-            temporary.unlink(missing_ok=True)
         if execute:
             _run(execute)
         return True

@@ -12,6 +12,7 @@ import msgspec
 
 from fleet.service import Exit
 from fleet.workloads import Ended
+from kernel.atomic_file import write_atomically
 
 from ..container_guard import RECORD_FILE, stop_signal_number
 from ..shim.facts import start_time
@@ -109,10 +110,8 @@ class ContainerRecord(msgspec.Struct):
 
     def save(self, folder: Path) -> None:
         """Replace the file; a full disk or a folder that was removed does not stop the unit."""
-        new = folder / f"{RECORD_FILE}.new"
         try:
-            new.write_bytes(msgspec.json.encode(self))
-            os.replace(new, folder / RECORD_FILE)
+            write_atomically(folder / RECORD_FILE, msgspec.json.encode(self))
         except OSError:
             pass
 

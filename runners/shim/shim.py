@@ -14,6 +14,8 @@ import socket
 import struct
 import time
 
+from kernel.atomic_file import write_atomically
+
 from . import child
 from .child import EXEC, HANDLED
 from .descriptors import Descriptors
@@ -176,10 +178,9 @@ class Shim:
 
     def leave_word(self) -> bool:
         """Save for the next shim how the last run ended; returns whether that worked."""
+        last_run = {"boot_id": self.boot_id, "meta": self.meta, "ends": self.ends, "said": self.notified}
         try:
-            with open("left.json.new", "w") as f:
-                json.dump({"boot_id": self.boot_id, "meta": self.meta, "ends": self.ends, "said": self.notified}, f)
-            os.replace("left.json.new", "left.json")
+            write_atomically("left.json", json.dumps(last_run).encode())
         except OSError:
             self.lonely_since = boottime()  # tried again after the same time
             return False
@@ -547,9 +548,7 @@ class Shim:
                 f.seek(0)
                 rows = f.readlines()
             if len(rows) > 2 * RUNS_MAX:
-                with open("runs.new", "w") as f:
-                    f.writelines(rows[-RUNS_MAX:])
-                os.replace("runs.new", "runs")
+                write_atomically("runs", "".join(rows[-RUNS_MAX:]).encode())
         except OSError:
             pass  # a full disk loses this, not the unit
 
@@ -577,9 +576,7 @@ class Shim:
             "processes": {str(p): k for p, k in self.processes.items()},
         }
         try:
-            with open("state.json.new", "w") as f:
-                json.dump(state, f)
-            os.replace("state.json.new", "state.json")
+            write_atomically("state.json", json.dumps(state).encode())
         except OSError:
             pass  # a full disk loses this, not the unit
 

@@ -6,6 +6,8 @@ import os
 from functools import cache
 from pathlib import Path
 
+from kernel.atomic_file import write_atomically
+
 from ..units.labels import folder_name
 
 #: Unit files that exist until the machine is switched off.
@@ -47,11 +49,8 @@ def pid_file(service: str) -> Path:
 
 def write(path: Path, text: str, mode: int) -> None:
     """Replace a file, so that nobody reads a half of it."""
-    new = path.with_name(f".{path.name}.new")
-    handle = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    with os.fdopen(handle, "wb") as file:
-        file.write(text.encode("utf-8", "surrogateescape"))
-    os.replace(new, path)
+    hidden = path.with_name(f".{path.name}.new")  # systemd ignores such names
+    write_atomically(path, text.encode("utf-8", "surrogateescape"), mode=mode, temporary=hidden)
 
 
 @cache
