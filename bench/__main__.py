@@ -17,13 +17,12 @@ from typing import NoReturn
 
 from rich.console import Console
 
-from . import (
+from bench import (
     actors,
     alone,
     containers,
     crowd,
     dicts,
-    doors,
     facts,
     failover,
     grpc_puts,
@@ -40,8 +39,10 @@ from . import (
     table,
     units,
     updates,
+    v2_api,
     watches,
 )
+
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
 
@@ -52,14 +53,14 @@ WORKS: dict[str, Work] = {
     "start": actors.start,
     "shim": shims.shim,
     "placement": placing.placing,
-    "put64": doors.put64,
-    "put256": doors.put256,
-    "put1": doors.put1,
-    "get64": doors.get64,
-    "quorum64": doors.quorum64,
+    "put64": v2_api.put64,
+    "put256": v2_api.put256,
+    "put1": v2_api.put1,
+    "get64": v2_api.get64,
+    "quorum64": v2_api.quorum64,
     "grpc": grpc_puts.puts,
     "store": stores.stores,
-    "ceiling": doors.ceiling,
+    "ceiling": v2_api.ceiling,
     "hostile": hostile.hostile,
     "watch": watches.watch,
     "pysyncobj": dicts.dicts,

@@ -32,7 +32,7 @@ class _Unit:
 
 
 class BareMachine(PacedMachine):
-    """See the module docstring."""
+    """A machine whose units have no supervisors, and start at once."""
 
     books: ClassVar[Books]
 

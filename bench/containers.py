@@ -69,7 +69,7 @@ class _Argosy:
         self._units = ""
 
     def start(self, count: int) -> None:
-        """Until so many containers run, by the engine's word and by ours."""
+        """Until so many containers run, according to both the engine and Argosy."""
         self._units = f"box@{{1..{count}}}"
         self._cluster.change("start", self._units, seconds=_PATIENCE_S)
         _await(self._client, count)

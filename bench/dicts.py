@@ -10,10 +10,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from bench.v2_api import compare
 from cli.provision import local_cluster
 
 from . import wrk
-from .doors import compare
 from .lab import Lab, MissingError, in_turns
 from .ports import free_offset, free_ports
 from .programs import ROOT, bound

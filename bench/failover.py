@@ -1,4 +1,4 @@
-"""The leader is killed: how long until a follower's door acknowledges a write again."""
+"""The leader is killed: how long until a follower acknowledges a write again."""
 
 from __future__ import annotations
 

@@ -7,7 +7,8 @@ import re
 import shutil
 import subprocess
 
-from .doors import PEER, leaders
+from bench.v2_api import PEER, leaders
+
 from .lab import Lab, in_turns, median
 from .table import Row
 

@@ -54,7 +54,7 @@ RENEWALS_PER_PROCESSOR = 500
 PATIENCE_S = 1800.0
 #: Seconds between two lines that say how many machines are ready.
 PROGRESS_S = 15.0
-#: Seconds during which an idle fleet is watched, and between two looks at what runs.
+#: Seconds during which an idle fleet is watched, and between two polls of what runs.
 IDLE_S, LOOK_S = 10.0, 0.1
 #: Of the machines, one in so many is lost.
 LOST_SHARE = 10
@@ -320,7 +320,7 @@ def measure(
 
 
 def _settle(fleet: HollowFleet) -> None:
-    """Until two looks at the log, a second apart, find the same."""
+    """Until the log has not grown for a second."""
 
     def quiet() -> bool:
         before = fleet.metric(0, "argosy_raft_commit_index")
@@ -371,7 +371,7 @@ def _start_units(
     during = fleet.use()
     _settle(fleet)
     after = fleet.use()
-    later = _idle(fleet)  # the first look may have seen work that was left over from the start of the machines
+    later = _idle(fleet)  # the first sample may have seen work that was left over from the start of the machines
     idle = list(map(min, idle[0], later[0])), list(map(min, idle[1], later[1]))
     seconds = after.at - before.at
     voters = _shares(before.voters_s, after.voters_s, seconds)

@@ -241,11 +241,11 @@ class Machines:
         ports = Ports(SlowClock(), rng, place_machine.disk, net, processes, volumes=volumes)
         environment = Environment(self._cluster, ports, self._dispatcher, self._pool, None, self._fatal)
         identity = Identity(machine, name, "127.0.0.1:1", "", "127.0.0.1", {}, AGENT, "hollow")
-        company = boot_agent(environment, identity, self._seeds)
-        net.on_link(company.router.link_changed)
-        self._running[number] = net, company, place
-        assert company.machine is not None
-        return company.machine
+        host_actors = boot_agent(environment, identity, self._seeds)
+        net.on_link(host_actors.router.link_changed)
+        self._running[number] = net, host_actors, place
+        assert host_actors.machine is not None
+        return host_actors.machine
 
     def _client_tls(self, machine: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -259,11 +259,11 @@ class Machines:
         print(f"a machine cannot go on: {error}", file=sys.stderr, flush=True)
 
     def power_off(self, number: int) -> None:
-        """The machine is gone without a word."""
-        net, company, place = self._running.pop(number)
+        """The machine loses power."""
+        net, host_actors, place = self._running.pop(number)
         if IS_BARE:
-            company.machine.actor_inbox.actor.power_off()
-        company.system.crash()
+            host_actors.machine.actor_inbox.actor.power_off()
+        host_actors.system.crash()
         place.machine.alive = False
         place.power_off()
         self._loop.create_task(net.close())

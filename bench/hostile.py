@@ -1,4 +1,4 @@
-"""A normal client with and without hostile ones at the same doors."""
+"""A normal client with and without hostile ones on the same ports."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from bench.v2_api import compare
 from cli.provision import local_cluster
 
 from . import wrk
-from .doors import compare
 from .lab import Lab
 from .programs import ROOT, bound
 from .table import Row
@@ -22,7 +22,7 @@ CONNECTIONS, TAIL_GOAL = 8, 3.0
 
 @contextmanager
 def _attacks(url: str) -> Iterator[None]:
-    """All of them at the doors of one host."""
+    """All of them against one host."""
     http = urlsplit(url).port
     assert http is not None
     command = [

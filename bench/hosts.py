@@ -49,7 +49,7 @@ class ArgosyCluster:
         self.await_whole()
 
     def url(self, machine: int) -> str:
-        """The HTTP door of a machine."""
+        """The HTTP address of a machine."""
         return f"http://127.0.0.1:{local_cluster.HTTP + 1 + machine + self.offset}"
 
     def session(self, machine: int | None = None) -> Session:

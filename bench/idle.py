@@ -56,7 +56,7 @@ def _committed(lab: Lab) -> int:
 
 
 def _settle(lab: Lab) -> None:
-    """Until two looks at the log, a second apart, find the same."""
+    """Until the log has not grown for a second."""
 
     def quiet() -> bool:
         before = _committed(lab)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 from contextlib import ExitStack
 
-from .doors import PEER, compare, take_turns
+from bench.v2_api import PEER, compare, take_turns
+
 from .hosts import ArgosyCluster
 from .lab import Lab
 from .peers import EtcdCluster

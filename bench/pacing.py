@@ -43,7 +43,7 @@ class Pacer:
 
 
 class PacedMachine(Machine):
-    """See the module docstring."""
+    """A machine that starts its units in turn with the others of its process."""
 
     pacer: ClassVar[Pacer]
 

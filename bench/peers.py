@@ -30,7 +30,7 @@ class EtcdCluster:
         self._processes: list[subprocess.Popen[bytes] | None] = [None] * MEMBERS
 
     def url(self, member: int) -> str:
-        """The client door of a member."""
+        """The client URL of a member."""
         return f"http://127.0.0.1:{self._ports[member]}"
 
     def _peer_url(self, member: int) -> str:

@@ -7,9 +7,9 @@ ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok"
 
 
 def main() -> None:
-    with socket.create_server(("127.0.0.1", int(os.environ["PORT"])), backlog=64) as door:
+    with socket.create_server(("127.0.0.1", int(os.environ["PORT"])), backlog=64) as listener:
         while True:
-            connection, _ = door.accept()
+            connection, _ = listener.accept()
             with connection:
                 connection.recv(4096)
                 connection.sendall(ANSWER)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from .doors import compare, take_turns
+from bench.v2_api import compare, take_turns
+
 from .hosts import ArgosyCluster
 from .lab import Lab, median
 from .losses import lose

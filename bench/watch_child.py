@@ -22,7 +22,7 @@ import uvloop
 
 from .lab import percentile
 
-#: Connections that write, distinct keys below each directory, and seconds between looks at the clock.
+#: Connections that write, distinct keys below each directory, and seconds between readings of the clock.
 _WRITERS, _KEYS, _TICK_S = 64, 16, 0.001
 #: Seconds for the streams to begin, and without any event after which no more will come.
 _PATIENCE_S, _QUIET_S = 20.0, 0.5

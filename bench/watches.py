@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from .doors import PEER, compare, leaders
+from bench.v2_api import PEER, compare, leaders
+
 from .lab import Lab, in_turns
 from .programs import run_module
 from .table import Row

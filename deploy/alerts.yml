@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "Host {{ $labels.instance }} refused {{ $value | humanize }} links in 10 minutes"
           description: >-
-            Somebody without this cluster's certificate, or of another cluster, tries its transport door.
+            Somebody without this cluster's certificate, or of another cluster, connects to its transport port.
 
       - alert: ArgosyCertificateEnds
         expr: argosy_certificate_remaining_seconds < 5184000

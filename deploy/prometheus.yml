@@ -15,8 +15,8 @@ scrape_configs:
         labels:
           cluster: local
 
-    # Real hosts: name the HTTP door of each (its 'client' address) instead of the above.
-    # The door has to be bound to an address that Prometheus reaches; on every other than a
+    # Real hosts: name the HTTP listener of each (its 'client' address) instead of the above.
+    # It must be bound to an address that Prometheus reaches; on any other than a
     # loopback or docker0 address it needs TLS in front of it, or 'insecure = true'.  /metrics
     # is served under any host name.
     #

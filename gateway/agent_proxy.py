@@ -29,7 +29,9 @@ _OF_CONNECTION = frozenset(
 
 
 class AgentProxy(ListeningActor):
-    """See the module docstring."""
+    """Answers what concerns this agent, and forwards other requests to a voter."""
+
+    reported_as = "AgentDoor"
 
     def __init__(
         self,

@@ -55,13 +55,15 @@ def handles(*types: type) -> Callable[[F], F]:
 
 
 class Actor(pykka.Actor):
-    """Base of every Argosy actor; see the module docstring for the rules."""
+    """Base of every Argosy actor: handles one message at a time, in turns that a shared dispatcher gives it."""
 
     #: ``loop`` (handlers never block), or ``pool`` (handlers may block).
     dispatch: ClassVar[str] = "loop"
     mailbox_messages_max: ClassVar[int] = MAILBOX_MESSAGES_MAX
     #: whether each actor of the class has counters of its own beside those of the class
     own_stats: ClassVar[bool] = False
+    #: The class's name in metrics and listings, if not its own: dashboards keep working when a class is renamed.
+    reported_as: ClassVar[str] = ""
     #: What a full mailbox does: ``reject`` the new message or ``drop_oldest``.
     mailbox_overflow: ClassVar[str] = "reject"
     _handlers: ClassVar[dict[type, Callable[[Any, Any], Any]]] = {}
@@ -204,12 +206,12 @@ class Actor(pykka.Actor):
 
     def outcome(self, begin: Callable[[Resume], None]) -> Wait[Any]:
         """Wait for work outside the actors: ``begin(done)``; any thread may call ``done(value, error)``, once."""
-        inbox, life = self.actor_inbox, self.actor_inbox.incarnation
+        inbox, incarnation = self.actor_inbox, self.actor_inbox.incarnation
 
         def start(resume: Resume) -> None:
             def done(value: Any, error: BaseException | None) -> None:
-                if inbox.incarnation == life and not inbox.closed:
-                    inbox.post(lambda: resume(value, error) if inbox.incarnation == life else None)
+                if inbox.incarnation == incarnation and not inbox.closed:
+                    inbox.post(lambda: resume(value, error) if inbox.incarnation == incarnation else None)
 
             try:
                 begin(done)
@@ -223,14 +225,14 @@ class Actor(pykka.Actor):
         return iter(())
 
     def in_turn(self, action: Callable[..., Any]) -> Callable[..., None]:
-        """A callback that any thread may call: ``action`` runs in this actor's turn, unless this life has ended."""
-        inbox, life = self.actor_inbox, self.actor_inbox.incarnation
+        """A callback for any thread: ``action`` runs in this actor's turn, unless it restarts or ends."""
+        inbox, incarnation = self.actor_inbox, self.actor_inbox.incarnation
 
         def run(arguments: tuple[Any, ...]) -> Any:
-            return action(*arguments) if inbox.incarnation == life else None
+            return action(*arguments) if inbox.incarnation == incarnation else None
 
         def callback(*arguments: Any) -> None:
-            if inbox.incarnation == life and not inbox.closed:
+            if inbox.incarnation == incarnation and not inbox.closed:
                 inbox.post(lambda: run(arguments))
 
         return callback
@@ -238,7 +240,7 @@ class Actor(pykka.Actor):
     def show(self, view: Any) -> None:
         """Let others on this actor's thread read ``view`` through ``ref.view``, until another is shown.
 
-        An actor that does so in its constructor always has a view, after a failure that of its last life.
+        An actor that does so in its constructor always has a view, after a failure that of its last incarnation.
         """
         self.actor_inbox.view = view
 
@@ -248,7 +250,7 @@ class Actor(pykka.Actor):
         """Ask, and call ``on_reply(value, error)`` in this actor's own turn, exactly once.
 
         ``timeout`` in seconds; ``error`` is then :class:`AskTimeout`.  Nothing is called
-        after this life of the actor has ended.
+        after this incarnation of the actor has ended.
         """
         Question(self.actor_inbox, ref, message, timeout).begin(on_reply)
 

@@ -46,7 +46,7 @@ def _is_stop(item: Any) -> bool:
 
 
 class Inbox:
-    """Holds what an actor has to handle; :class:`~kernel.mailbox.Mailbox` adds its life."""
+    """Holds what an actor has to handle; :class:`~kernel.mailbox.Mailbox` adds its life cycle."""
 
     __slots__ = (
         "__weakref__",

@@ -1,4 +1,4 @@
-"""The life of an actor: it handles messages, fails, is restarted, stops, and others are told of its end.
+"""The life cycle of an actor: it handles messages, fails, is restarted, stops, and others are told of its end.
 
 The mailbox is Pykka's actor inbox and outlives restarts of its actor.  One dispatcher thread
 at a time runs it, when the dispatcher decides.

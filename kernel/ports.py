@@ -23,7 +23,7 @@ Operations = list[tuple[Any, ...]]
 class DiskError(Exception):
     """A disk operation failed; the text names the file and the operating system's reason.
 
-    ``full``: there was no room for a batch that does not wait for any.
+    ``full``: there was no space for a batch that does not wait for it.
     """
 
     def __init__(self, text: str, full: bool = False) -> None:
@@ -58,10 +58,10 @@ class Disk(Protocol):
     ``("create", name, size)`` (filled with zeros), ``("write", name, offset, data)``,
     ``("rename", name, new_name)`` (atomically), ``("sync", name)``, ``("remove", name)``,
     ``("sync_dir",)``.  ``done(error)`` is called once; after an error later batches fail too.
-    ``full`` says that operations wait for room, and which; empty when they do not.
+    ``full`` says that operations wait for space, and which; empty when they do not.
     A batch that was submitted ``if_room`` does not wait: it ends with a ``DiskError`` whose
     ``full`` is set, some of it may be done, and later batches go on.  Files that such a batch
-    created may also go to make room for others, until one has said ``("keep", name)``.
+    created may also be deleted to free space for others, until a batch has ``("keep", name)``.
     """
 
     full: str
@@ -208,7 +208,7 @@ class Chunks(Protocol):
         """A chunk; None if this machine does not have it."""
 
     def put(self, name: str, data: bytes) -> None:
-        """Keep a chunk; raises ``ValueError`` if ``name`` is not its hash, ``OSError`` if there is no room."""
+        """Keep a chunk; raises ``ValueError`` if ``name`` is not its hash, ``OSError`` if the disk is full."""
 
 
 class Slots(Protocol):

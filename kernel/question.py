@@ -21,15 +21,15 @@ class AskTimeout(Exception):
 class Question(Asked):
     """What one actor asks another: queued there as it is, it takes the answer back to the turn of the asker.
 
-    ``then(value, error)`` is called once, unless the asker's life ends before.
+    ``then(value, error)`` is called once, unless the asker stops or restarts first.
     """
 
-    __slots__ = ("_asker", "_deadline", "_error", "_life", "_ref", "_then", "_timeout", "_value")
+    __slots__ = ("_asker", "_deadline", "_error", "_incarnation", "_ref", "_then", "_timeout", "_value")
 
     def __init__(self, asker: Mailbox, ref: Any, message: Any, timeout: float) -> None:
         self.message = message
         self._asker = asker
-        self._life = asker.incarnation
+        self._incarnation = asker.incarnation
         self._ref = ref
         self._timeout = timeout
         self._then: Resume | None = None
@@ -69,7 +69,7 @@ class Question(Asked):
     def _finish(self) -> None:
         """In a turn of the asker.  An answer that comes together with the time-out may be either."""
         then, self._then = self._then, None
-        if then is None or self._asker.incarnation != self._life:
+        if then is None or self._asker.incarnation != self._incarnation:
             return  # answered already, or for an asker that has failed meanwhile
         if self._deadline is not None:
             self._deadline.cancel()

@@ -43,7 +43,7 @@ class Faults:
     disk_s_max: float = 0.002
     disk_stall: float = 0.0
     disk_stall_s_max: float = 1.0
-    #: how often there is no room for a batch that does not wait for any
+    #: how often there is no space for a batch that does not wait for it
     disk_full: float = 0.0
     clock_rate_spread: float = 0.0
     clock_offset_s_max: float = 0.0
@@ -218,7 +218,7 @@ class World:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class SimMachine:
-    """One machine: a disk that outlives crashes, and a life that does not."""
+    """One machine: a disk that outlives crashes, and actors that do not."""
 
     def __init__(self, world: World, name: str, boot: Callable[[SimMachine], Any]) -> None:
         self.world = world
@@ -278,10 +278,10 @@ class SimMachine:
             return
         self.world.note(f"{self.name} pauses for {seconds:.1f} s")
         self.paused = True
-        life = self.life
+        incarnation = self.life
 
         def resume() -> None:
-            if self.life == life and self.paused:
+            if self.life == incarnation and self.paused:
                 self.paused = False
                 held, self.held = self.held, []
                 for action in held:
@@ -308,11 +308,11 @@ class SimMachine:
         return f"{self.world.random.getrandbits(128):032x}"
 
     def later(self, delay_s: float, action: Callable[[], None]) -> SimTimer:
-        """A timer of this life of the machine; it waits while the machine is paused."""
-        life = self.life
+        """A timer of this incarnation of the machine; it waits while the machine is paused."""
+        incarnation = self.life
 
         def due() -> None:
-            if self.life != life or not self.alive:
+            if self.life != incarnation or not self.alive:
                 return
             if self.paused:
                 self.held.append(fire)
@@ -328,19 +328,19 @@ class SimMachine:
 
 
 class SimDispatcher:
-    """Runs the mailboxes of one life of one machine."""
+    """Runs the mailboxes of one incarnation of one machine."""
 
     may_block = False
 
     def __init__(self, machine: SimMachine) -> None:
         self._machine = machine
-        self._life = machine.life
+        self._incarnation = machine.life
         self.clock = machine.monotonic
 
     def enqueue(self, mailbox: Mailbox) -> None:
-        """Ready, unless this life is over."""
+        """Ready, unless this incarnation is over."""
         machine = self._machine
-        if machine.life != self._life or not machine.alive:
+        if machine.life != self._incarnation or not machine.alive:
             return
         if machine.paused:
             machine.held.append(lambda: self.enqueue(mailbox))
@@ -348,7 +348,7 @@ class SimDispatcher:
             machine.world.enqueue(mailbox)
 
     def call_later(self, delay: float, action: Callable[[], None]) -> SimTimer:
-        """A timer of this life."""
+        """A timer of this incarnation."""
         return self._machine.later(delay, action)
 
     def spare(self, action: Callable[[], None]) -> None:
@@ -357,7 +357,7 @@ class SimDispatcher:
 
 
 class SimNet(Net):
-    """The net port of one life of one machine."""
+    """The net port of one incarnation of one machine."""
 
     def __init__(self, machine: SimMachine) -> None:
         self._machine = machine
@@ -438,7 +438,7 @@ class SimDisk(Disk):
         return bytes(self._files[name].cached)
 
     def submit(self, operations: Operations, done: Callable[[DiskError | None], None], if_room: bool = False) -> None:
-        """Queue a batch; it takes a drawn time.  Now and then there is no room."""
+        """Queue a batch; it takes a drawn time.  Now and then the disk is full."""
         world = self._machine.world
         if if_room and not world.healed and world.random.random() < world.faults.disk_full:
             operations, done = self._refused(operations, done)
@@ -449,7 +449,7 @@ class SimDisk(Disk):
     def _refused(
         self, operations: Operations, done: Callable[[DiskError | None], None]
     ) -> tuple[Operations, Callable[[DiskError | None], None]]:
-        """Half of the operations, and then the answer that there was no room."""
+        """Half of the operations, and then the answer that the disk is full."""
 
         def refuse(error: DiskError | None) -> None:
             done(error or DiskError(f"disk full: {self._machine.name}", full=True))
@@ -467,17 +467,17 @@ class SimDisk(Disk):
         if not world.healed and world.random.random() < world.faults.disk_stall:
             delay += world.random.random() * world.faults.disk_stall_s_max
         # the first writes reach the cache at some moment before the rest is done
-        life = self._machine.life
+        incarnation = self._machine.life
         rest = next((n for n, op in enumerate(operations) if op[0] not in ("write", "create")), len(operations))
 
         def begin() -> None:
-            if self._machine.life == life and self._machine.alive:
+            if self._machine.life == incarnation and self._machine.alive:
                 for operation in operations[:rest]:
                     self._execute(operation)
                 world.call_later(delay / 2, finish)
 
         def finish() -> None:
-            if self._machine.life != life or not self._machine.alive:
+            if self._machine.life != incarnation or not self._machine.alive:
                 return
             for operation in operations[rest:]:
                 self._execute(operation)
@@ -506,7 +506,7 @@ class SimDisk(Disk):
             file.cached[offset : offset + len(data)] = data
             file.unsynced.append((offset, data))
         elif verb == "keep":
-            pass  # nothing makes room here
+            pass  # nothing frees space here
         elif verb == "sync":
             file = self._files[name]
             file.durable = bytearray(file.cached)

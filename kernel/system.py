@@ -35,6 +35,12 @@ class Spawned(Protocol):
     actor_inbox: Mailbox
 
 
+def reported_name(cls: type) -> str:
+    """The name of a class of actors in metrics and listings."""
+    name: str = getattr(cls, "reported_as", "")
+    return name or cls.__name__
+
+
 class System:
     """Spawns, names, supervises and lists the actors of one machine."""
 
@@ -108,9 +114,10 @@ class System:
         return ref
 
     def _stats_of(self, cls: type[Spawned]) -> Stats:
-        stats = self.stats.get(cls.__name__)
+        name = reported_name(cls)
+        stats = self.stats.get(name)
         if stats is None:
-            stats = self.stats[cls.__name__] = Stats()
+            stats = self.stats[name] = Stats()
         stats.started += 1
         return Stats(stats) if cls.own_stats else stats
 
@@ -130,8 +137,9 @@ class System:
             yield Sample("argosy_machine_problem", has_problem, (source,))
         for mailbox in self.mailboxes():
             if mailbox.actor is not None:
-                yield Sample("argosy_actors", 1, (type(mailbox.actor).__name__,))
-                yield Sample("argosy_actor_mailbox_depth", len(mailbox.user), (type(mailbox.actor).__name__,))
+                name = reported_name(type(mailbox.actor))
+                yield Sample("argosy_actors", 1, (name,))
+                yield Sample("argosy_actor_mailbox_depth", len(mailbox.user), (name,))
                 yield from mailbox.actor.metrics()
         for name, stats in self.stats.items():
             yield Sample("argosy_actors", 0, (name,))
@@ -161,7 +169,7 @@ class System:
             mailbox.post(mailbox.stop_now)
 
     def crash(self) -> None:
-        """Forget every actor without a word, as a power cut would (simulator only)."""
+        """Forget every actor without stopping it, as a power cut would (simulator only)."""
         for mailbox in self.mailboxes():
             mailbox.shut()
             mailbox.user.clear()

@@ -11,7 +11,7 @@ An ``async`` handler reads from top to bottom where callbacks would nest::
 While it waits, the actor handles other messages: what it knew before an ``await`` may have
 changed after it.  There is no event loop in here.  The mailbox resumes the coroutine, so the
 simulator decides the order as it does for messages, and a coroutine that waits when its
-actor's life ends is closed.
+actor stops or restarts is closed.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Asked:
 
 
 class Owner(Protocol):
-    """A mailbox: the life of its actor ends its coroutines, and fails the answers that it owes."""
+    """A mailbox: when its actor stops or restarts, it closes the coroutines and fails the pending answers."""
 
     promises: dict[Promise, None] | None
     tasks: dict[Task, None] | None
@@ -76,7 +76,7 @@ class Promise:
         return self._outcome is not None
 
     def bind(self, future: Any, owner: Owner | None = None) -> None:
-        """Connect to the asker's future; ``owner`` is the mailbox whose life it depends on."""
+        """Connect to the asker's future; ``owner`` is the mailbox that owes the answer."""
         self._envelope_future = future
         if self._outcome is not None:
             self._settle()

@@ -14,7 +14,7 @@ def _nothing() -> None:
 
 
 class Timer:
-    """A pending callback of one actor; cancelled when the actor's life ends."""
+    """A pending callback of one actor; cancelled when the actor stops or restarts."""
 
     __slots__ = ("_action", "_handle", "_incarnation", "_mailbox", "_period")
 

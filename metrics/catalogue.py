@@ -55,7 +55,7 @@ CATALOGUE = {
             ("peer",),
         ),
         Metric("counter", "argosy_raft_log_bytes", "Bytes written to the log."),
-        Metric("gauge", "argosy_raft_disk_full", "1 while writes wait for room on the disk."),
+        Metric("gauge", "argosy_raft_disk_full", "1 while writes wait for space on the disk."),
         Metric(
             "gauge", "argosy_raft_quarantined", "1 while this voter's store differs from the others' and is not served."
         ),

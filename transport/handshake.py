@@ -91,8 +91,8 @@ class Handshake:
         if type(fields) is not list or len(fields) != 8 or fields[0] != "argosy":
             raise HandshakeError("the first frame is not an Argosy hello")
         _, low, high, cluster, machine, incarnation, role, lane = fields
-        texts = (cluster, machine, incarnation, role)
-        if not all(type(x) is str for x in texts) or not all(type(x) is int for x in (low, high, lane)):
+        strings = (cluster, machine, incarnation, role)
+        if not all(type(x) is str for x in strings) or not all(type(x) is int for x in (low, high, lane)):
             raise HandshakeError("the hello has fields of a wrong type")
         if low > PROTOCOL_MAX or high < PROTOCOL_MIN:
             raise HandshakeError(

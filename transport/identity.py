@@ -32,7 +32,7 @@ class CannotSignError(ArgosyError):
 
 
 class IdentityFolder:
-    """See the module docstring."""
+    """Reads and replaces the certificates and keys in a host's data directory."""
 
     def __init__(self, folder: Path, clock: Clock = ca.utc_now) -> None:
         self.folder = folder

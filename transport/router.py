@@ -32,7 +32,7 @@ from .handshake import AGENT, GUEST
 _TELL, _ASK, _REPLY = 0, 1, 2
 CONTROL, BULK = 0, 1
 _AGENT: Final = AGENT + "-"
-#: Actors that agents may reach: the desk, the relay of HTTP requests, and the source of releases.
+#: Actors that agents may reach: the agents' server, the relay of HTTP requests, and the source of releases.
 AGENTS_REACH: Final = frozenset({"desk", "relay", "control"})
 #: Asks of one host that may wait for answers.
 ASKS_MAX = 100_000

@@ -274,7 +274,7 @@ class _Peer:
 
 
 class TcpNet:
-    """Implements the net port; see the module docstring."""
+    """Implements the net port: connects to other hosts, and accepts hosts and clients."""
 
     def __init__(
         self,
@@ -307,7 +307,7 @@ class TcpNet:
         self._descriptors = int(resource.getrlimit(resource.RLIMIT_NOFILE)[0] * DESCRIPTORS_PART)
         self._strangers: OrderedDict[_Link, asyncio.Task[None]] = OrderedDict()
         self._guests: OrderedDict[_Link, None] = OrderedDict()
-        self._door: socket.socket | None = None
+        self._listener: socket.socket | None = None
         self._accepting: asyncio.Task[None] | None = None
 
     # -- the net port ---------------------------------------------------------------
@@ -378,20 +378,20 @@ class TcpNet:
     async def serve(self, host: str, port: int) -> None:
         """Listen; raises ``OSError`` if the address is in use."""
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        self._door = socket.create_server((host, port), family=family, backlog=BACKLOG_MAX)
-        self._door.setblocking(False)
-        self._accepting = self.loop.create_task(self._accept(self._door))
+        self._listener = socket.create_server((host, port), family=family, backlog=BACKLOG_MAX)
+        self._listener.setblocking(False)
+        self._accepting = self.loop.create_task(self._accept(self._listener))
 
     @property
     def port(self) -> int:
         """The port it listens on."""
-        assert self._door is not None
-        return int(self._door.getsockname()[1])
+        assert self._listener is not None
+        return int(self._listener.getsockname()[1])
 
-    async def _accept(self, door: socket.socket) -> None:
+    async def _accept(self, listener: socket.socket) -> None:
         while True:
             try:
-                connection, _ = await self.loop.sock_accept(door)
+                connection, _ = await self.loop.sock_accept(listener)
             except OSError as error:
                 logger.warning("no link can be accepted: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_AGAIN_S)
@@ -519,10 +519,10 @@ class TcpNet:
 
     async def close(self) -> None:
         """Close the listener and all links."""
-        if self._door is not None and self._accepting is not None:
+        if self._listener is not None and self._accepting is not None:
             self._accepting.cancel()
             await asyncio.wait([self._accepting])
-            self._door.close()
+            self._listener.close()
         for link, meeting in list(self._strangers.items()):
             meeting.cancel()
             link.close()

@@ -24,7 +24,7 @@ _PEM_END = "-----END CERTIFICATE-----"
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """PEM texts of one party: its certificate and key, and the authority it trusts."""
+    """One party, in PEM: its certificate and key, and the authority it trusts."""
 
     authority: bytes
     certificate: bytes

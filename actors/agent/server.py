@@ -52,7 +52,9 @@ def _name_in(record: bytes) -> str:
 
 
 class AgentServer(StoreClient):
-    """See the module docstring."""
+    """Serves the store to agents, within the rights of each."""
+
+    reported_as = "Desk"
 
     def __init__(self, raft_ref: Any, secret_keys: Any) -> None:
         super().__init__(raft_ref)

@@ -35,8 +35,9 @@ def size_of(items: dict[bytes, Item]) -> int:
 
 
 class VoterManager(LeaderActor):
-    """See the module docstring."""
+    """Promotes and demotes machines, so that the cluster keeps its number of voters."""
 
+    reported_as = "Electorate"
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES)
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:

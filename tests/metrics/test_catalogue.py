@@ -41,6 +41,7 @@ def test_hosts_measure_what_the_catalogue_says() -> None:
         'argosy_unit_active{unit="web.service"} 1.0',
         'argosy_units{sub="running"} 1.0',
         'argosy_actors{class="UnitManager"} 1.0',
+        'argosy_actors{class="Desk"} 1.0',  # the label of AgentServer in 0.2.0
         'argosy_scheduler_reschedules_total{reason="preempted"} 0.0',
         "argosy_agent_voters 3.0",
     ):

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct, field
 
 from kernel.errors import BadRequest, Missing
+from kernel.system import reported_name
 
 from ...lock_manager import LockStatus
 from ...replica.messages import Status, TransferLeadership
@@ -60,7 +61,7 @@ async def list_actors(call: Call, args: ListArguments) -> list[Any]:
     found: list[Any] = [
         ActorRow(
             path=box.path,
-            class_name=type(box.actor).__name__,
+            class_name=reported_name(type(box.actor)),
             machine=fleet.machine_name(here),
             mailbox=len(box.user),
             handled=box.handled,

@@ -1,4 +1,4 @@
-"""The etcd v2 door under load, turn by turn with etcd's own; and what Python allows at most."""
+"""The v2 API under load, alternating with etcd's; and the ceiling that Python sets."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from contextlib import contextmanager
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
-from . import wrk
-from .lab import Lab, in_turns, median
-from .ports import free_ports
-from .programs import ROOT, bound
-from .table import Row
-from .waiting import until
-from .wrk import Load
+from bench import wrk
+from bench.lab import Lab, in_turns, median
+from bench.ports import free_ports
+from bench.programs import ROOT, bound
+from bench.table import Row
+from bench.waiting import until
+from bench.wrk import Load
 
 PEER = "etcd"
 
 
 def leaders(lab: Lab) -> dict[str, str]:
-    """The doors of both leaders."""
+    """The client URLs of both leaders."""
     return {"argosy": lab.argosy.url(lab.argosy.leader()), PEER: lab.etcd.url(lab.etcd.leader())}
 
 
