@@ -13,7 +13,7 @@ from gateway.http.frames import PREFACE
 from gateway.v3.watch import CONNECTION_WATCHES_MAX
 from transport.frames import frame
 
-from .fuzz.doors import http2_frame, request_head
+from .fuzz.apis import http2_frame, request_head
 from .fuzz.inputs import strategy
 from .transport.nets import GUEST_HELLO, bare_context
 

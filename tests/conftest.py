@@ -7,7 +7,7 @@ import pytest
 from . import skips
 
 #: Directories whose tests start real processes.  They mostly wait, so they begin first.
-REAL = ("real", "judges", "deploy")
+REAL = ("real", "conformance", "deploy")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -23,8 +23,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         shares = _shares_a_fixture(item)
         if shares:
             item.add_marker(pytest.mark.xdist_group(item.path.name))
-        order[item.nodeid] = (item.path.parent.name not in REAL, not shares)
+        order[item.nodeid] = (not _starts_processes(item), not shares)
     items.sort(key=lambda item: order[item.nodeid])
+
+
+def _starts_processes(item: pytest.Item) -> bool:
+    return item.nodeid.startswith(tuple(f"tests/{folder}/" for folder in REAL))
 
 
 def _shares_a_fixture(item: pytest.Item) -> bool:

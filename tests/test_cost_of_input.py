@@ -12,7 +12,7 @@ import pytest
 from fleet.unitfile.names import NameError_, expand
 from transport.codec import encode
 
-from .fuzz import doors
+from .fuzz import apis
 from .fuzz.targets import TARGETS, Read
 
 #: Lines of Python that one input may take: about a tenth of a second.
@@ -52,10 +52,10 @@ def cost(read: Read, data: bytes) -> tuple[int, int]:
 
 
 def _v3(path: str, document: bytes) -> bytes:
-    return bytes([doors.V3_PATHS.index(path)]) + document
+    return bytes([apis.V3_PATHS.index(path)]) + document
 
 
-_TXN = bytes([doors.GRPC_METHODS.index("/etcdserverpb.KV/Txn")])
+_TXN = bytes([apis.GRPC_METHODS.index("/etcdserverpb.KV/Txn")])
 _ANNOUNCED = ["put", b"/services/web/u1", b"", 1]
 #: What is repeated, where something once took time for each pair of its parts, or too much for each of them.
 REPEATED: dict[str, tuple[str, bytes]] = {

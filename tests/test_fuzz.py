@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from .fuzz import doors
+from .fuzz import apis
 from .fuzz.inputs import run
 from .fuzz.targets import REGRESSIONS, TARGETS
 
@@ -27,5 +27,5 @@ def test_what_once_broke_something_is_read_or_refused(case: Path) -> None:
 
 def test_a_valid_call_of_the_grpc_target_reaches_the_store() -> None:
     """Otherwise its garbage would test nothing but the refusal of its headers."""
-    doors.grpc(bytes([doors.GRPC_METHODS.index("/etcdserverpb.KV/Put")]) + b"\x0a\x01a")
-    assert b"a" in doors._door().brain.store.live
+    apis.grpc(bytes([apis.GRPC_METHODS.index("/etcdserverpb.KV/Put")]) + b"\x0a\x01a")
+    assert b"a" in apis._door().brain.store.live

@@ -1,4 +1,4 @@
-"""The house rules that a machine can check: who imports whom, and which calls go where."""
+"""Rules of the code base that can be checked: which package imports which, and which calls are allowed where."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from cli.main import COMMANDS
 #: On one worker, which reads the files once.
 pytestmark = pytest.mark.xdist_group("tidy")
 ROOT = Path(__file__).resolve().parent.parent
-#: Each room may import the rooms listed for it; see docs/architecture.md.
-ROOMS: dict[str, set[str]] = {
+#: Each package may import the packages listed for it; see docs/architecture.md.
+PACKAGES: dict[str, set[str]] = {
     "metrics": set(),
     "kernel": {"metrics"},
     "brain": {"kernel"},
@@ -30,9 +30,9 @@ ROOMS: dict[str, set[str]] = {
     "cli": {"host", "gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
 }
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
-#: Rooms without a clock, a socket or a random source; time comes through ports.
+#: Packages without a clock, a socket or a random source; time comes through ports.
 PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
-#: Modules of ``kernel`` that are the real world's side of a port.
+#: Modules of ``kernel`` that are the real implementation of a port.
 ADAPTERS = {
     "kernel/atomic_file.py",
     "kernel/dispatch.py",
@@ -48,8 +48,8 @@ FUNCTION_LINES_MAX = 90
 
 
 @cache
-def modules(room: str) -> list[tuple[Path, ast.Module]]:
-    return [(path, ast.parse(path.read_text())) for path in sorted((ROOT / room).rglob("*.py"))]
+def modules(package: str) -> list[tuple[Path, ast.Module]]:
+    return [(path, ast.parse(path.read_text())) for path in sorted((ROOT / package).rglob("*.py"))]
 
 
 def imported(tree: ast.Module) -> Iterator[str]:
@@ -60,20 +60,20 @@ def imported(tree: ast.Module) -> Iterator[str]:
             yield node.module.split(".")[0]
 
 
-@pytest.mark.parametrize("room", sorted(ROOMS))
-def test_imports_go_one_way(room: str) -> None:
+@pytest.mark.parametrize("package", sorted(PACKAGES))
+def test_imports_go_one_way(package: str) -> None:
     """cli -> host -> gateway -> actors -> {brain, runners, transport} -> fleet -> kernel -> metrics."""
-    for path, tree in modules(room):
-        foreign = {name for name in imported(tree) if name in ROOMS and name != room}
-        assert foreign <= ROOMS[room], f"{path.relative_to(ROOT)} imports {foreign - ROOMS[room]}"
+    for path, tree in modules(package):
+        foreign = {name for name in imported(tree) if name in PACKAGES and name != package}
+        assert foreign <= PACKAGES[package], f"{path.relative_to(ROOT)} imports {foreign - PACKAGES[package]}"
 
 
 def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
     """The modules that a file may import, by full name, whenever that happens."""
-    package = path.relative_to(ROOT).with_suffix("").parts[:-1]
+    parent = path.relative_to(ROOT).with_suffix("").parts[:-1]
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
-            base = (".".join(package[: len(package) - node.level + 1]),) if node.level else ()
+            base = (".".join(parent[: len(parent) - node.level + 1]),) if node.level else ()
             module = ".".join((*base, *filter(None, [node.module])))
             yield module
             yield from (f"{module}.{alias.name}" for alias in node.names)
@@ -84,34 +84,36 @@ def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
 def test_no_modules_import_each_other() -> None:
     """Not even for type checks or inside functions: each module can be read before those that use it."""
     files = {
-        ".".join(path.relative_to(ROOT).with_suffix("").parts): (path, tree) for r in ROOMS for path, tree in modules(r)
+        ".".join(path.relative_to(ROOT).with_suffix("").parts): (path, tree)
+        for r in PACKAGES
+        for path, tree in modules(r)
     }
     graph = {name: set(imported_modules(*file)) & files.keys() - {name} for name, file in files.items()}
     while leaves := [name for name, used in graph.items() if not used & graph.keys()]:
         for name in leaves:
             del graph[name]
-    assert not graph, f"a circle of imports is among {sorted(graph)}"
+    assert not graph, f"an import cycle is among {sorted(graph)}"
 
 
-@pytest.mark.parametrize("room", ["brain", "fleet"])
-def test_pure_rooms_import_only_pure_modules_of_the_kernel(room: str) -> None:
+@pytest.mark.parametrize("package", ["brain", "fleet"])
+def test_pure_packages_import_only_pure_modules_of_the_kernel(package: str) -> None:
     """No actors in the pure core."""
-    for path, tree in modules(room):
+    for path, tree in modules(package):
         for node in ast.walk(tree):
             if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
                 modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
                 assert {name.removeprefix("kernel.") for name in modules_taken} <= PURE_KERNEL, path
 
 
-@pytest.mark.parametrize("room", sorted(PURE))
-def test_pure_rooms_know_nothing_of_the_outside(room: str) -> None:
-    """The store, the fleet and the actors get time, chance, disk and net from their ports."""
-    for path, tree in modules(room):
+@pytest.mark.parametrize("package", sorted(PURE))
+def test_pure_packages_do_no_io(package: str) -> None:
+    """The store, the fleet and the actors get time, randomness, disk and network from their ports."""
+    for path, tree in modules(package):
         outside = set(imported(tree)) & OUTSIDE
         assert not outside, f"{path.relative_to(ROOT)} imports {outside}"
 
 
-def test_the_kernel_touches_the_world_only_in_its_adapters() -> None:
+def test_the_kernel_does_io_only_in_its_adapters() -> None:
     """Everything else in the kernel runs the same in the simulator."""
     for path, tree in modules("kernel"):
         name = str(path.relative_to(ROOT))
@@ -125,10 +127,10 @@ def calls(tree: ast.Module) -> Iterator[tuple[int, str]]:
             yield node.lineno, ast.unparse(node.func)
 
 
-@pytest.mark.parametrize("room", sorted(ROOMS))
-def test_no_pickle_no_eval_no_shell(room: str) -> None:
-    """Law 4: nothing is executed that came in as data, and no shell reads a built string."""
-    for path, tree in modules(room):
+@pytest.mark.parametrize("package", sorted(PACKAGES))
+def test_no_pickle_no_eval_no_shell(package: str) -> None:
+    """Nothing is executed that came in as data, and no shell reads a built string."""
+    for path, tree in modules(package):
         assert not set(imported(tree)) & {"pickle", "marshal", "shelve"}, path
         for line, name in calls(tree):
             assert name not in ("eval", "exec", "os.system", "os.popen"), f"{path}:{line}"
@@ -136,10 +138,10 @@ def test_no_pickle_no_eval_no_shell(room: str) -> None:
         assert not re.search(r"shell\s*=\s*True", text), path
 
 
-@pytest.mark.parametrize("room", sorted(ROOMS))
-def test_files_and_functions_stay_readable(room: str) -> None:
-    """A long file is a question; beyond these lengths it is an answer."""
-    for path, tree in modules(room):
+@pytest.mark.parametrize("package", sorted(PACKAGES))
+def test_files_and_functions_stay_readable(package: str) -> None:
+    """Files and functions beyond these lengths must be split."""
+    for path, tree in modules(package):
         assert len(path.read_text().splitlines()) <= LINES_MAX, path
         for node in ast.walk(tree):
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
@@ -147,16 +149,16 @@ def test_files_and_functions_stay_readable(room: str) -> None:
                 assert length <= FUNCTION_LINES_MAX, f"{path}:{node.lineno} {node.name}: {length} lines"
 
 
-@pytest.mark.parametrize("room", sorted(ROOMS))
-def test_every_module_says_what_it_is_for(room: str) -> None:
+@pytest.mark.parametrize("package", sorted(PACKAGES))
+def test_every_module_says_what_it_is_for(package: str) -> None:
     """One paragraph at the top of each file."""
-    for path, tree in modules(room):
+    for path, tree in modules(package):
         assert ast.get_docstring(tree), path
 
 
 def test_no_file_is_unused() -> None:
-    """Each module is imported by another one, or is an entrance."""
-    entrances = {
+    """Each module is imported by another one, or is an entry point."""
+    entry_points = {
         "cli.main",
         "cli.etcd",
         "runners.shim.__main__",
@@ -167,22 +169,22 @@ def test_no_file_is_unused() -> None:
         "kernel.sim",
     }
     names: set[str] = {f"cli.{module}" for module, _ in COMMANDS.values()}
-    for room in ROOMS:
-        for path, tree in modules(room):
-            package = ".".join(path.relative_to(ROOT).with_suffix("").parts[:-1])
+    for package in PACKAGES:
+        for path, tree in modules(package):
+            parent = ".".join(path.relative_to(ROOT).with_suffix("").parts[:-1])
             for node in ast.walk(tree):
                 if isinstance(node, ast.ImportFrom):
-                    parts = package.split(".")
+                    parts = parent.split(".")
                     base = ".".join(parts[: len(parts) - node.level + 1]) if node.level else ""
                     module = ".".join(filter(None, [base, node.module]))
                     names.add(module)
                     names.update(f"{module}.{alias.name}" for alias in node.names)
                 elif isinstance(node, ast.Import):
                     names.update(alias.name for alias in node.names)
-    for room in ROOMS:
-        for path, _ in modules(room):
+    for package in PACKAGES:
+        for path, _ in modules(package):
             name = ".".join(path.relative_to(ROOT).with_suffix("").parts)
-            if path.name != "__init__.py" and name not in entrances:
+            if path.name != "__init__.py" and name not in entry_points:
                 assert name in names, f"nobody imports {name}"
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from .test_tidy import ROOMS
+from .test_tidy import PACKAGES
 from .wheels import build_wheel
 
 
@@ -23,7 +23,7 @@ def test_the_wheel_holds_the_rooms_and_no_tests(wheel: Path) -> None:
     """Top-level names are a given, so they are pinned here."""
     with zipfile.ZipFile(wheel) as archive:
         tops = {name.split("/")[0] for name in archive.namelist()}
-    assert {top for top in tops if not top.endswith(".dist-info")} == set(ROOMS)
+    assert {top for top in tops if not top.endswith(".dist-info")} == set(PACKAGES)
 
 
 def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> None:

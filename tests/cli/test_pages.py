@@ -1,4 +1,4 @@
-"""Commands that the pages name in a sentence exist, with their options; ``tests/real/test_docs.py`` runs the blocks."""
+"""Commands that the pages name in a sentence exist, with their options; ``tests/real/install/test_docs.py`` runs the blocks."""
 
 from __future__ import annotations
 

@@ -16,8 +16,8 @@ from gateway.v3.messages import MESSAGES
 from transport.codec import decode, encode
 from transport.frames import frame
 
-from . import doors, machines
-from .doors import http2_frame, request_head
+from . import apis, machines
+from .apis import http2_frame, request_head
 from .targets import TARGETS, records, stored, whole_snapshot
 
 _SCALARS = st.none() | st.booleans() | st.integers(-(2**63), 2**63 - 1) | st.binary(max_size=20) | st.text(max_size=20)
@@ -70,13 +70,13 @@ _WORDS = [
     *(b"3\r\n", b"abc", b"0\r\n", b":", b" ", b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: localhost\r\n\r\n"),
     b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n",
 ]
-_HEADS = st.sampled_from([request_head(path) for path in doors.GRPC_METHODS])
+_HEADS = st.sampled_from([request_head(path) for path in apis.GRPC_METHODS])
 _PAYLOADS = (
     st.binary(max_size=40)
     | _HEADS
     | st.binary(max_size=40).map(lambda message: b"\0" + len(message).to_bytes(4) + message)
     | st.builds(
-        lambda code, n: code.to_bytes(2) + n.to_bytes(4), st.sampled_from(doors.SETTINGS), st.integers(0, 2**32 - 1)
+        lambda code, n: code.to_bytes(2) + n.to_bytes(4), st.sampled_from(apis.SETTINGS), st.integers(0, 2**32 - 1)
     )
 )
 _STREAMS = st.sampled_from([0, 1, 1, 3, 5, 2, 2**31 - 1])

@@ -27,7 +27,7 @@ from transport.codec import FrameError, decode, encode, pack, unpack
 from transport.router import ClientIdentity, FromAgent, FromClient
 from transport.tls import IdentityError
 
-from .doors import NOW_MS, Brain
+from .apis import NOW_MS, Brain
 
 #: What no agent may read, wherever it is.
 HIDDEN = "password-of-two"

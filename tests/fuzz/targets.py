@@ -34,8 +34,8 @@ from transport.codec import FrameError, decode, encode, unpack
 from transport.frames import FrameReader, frame
 from transport.handshake import Handshake, Hello
 
-from . import doors, machines
-from .doors import http2_frame, request_head
+from . import apis, machines
+from .apis import http2_frame, request_head
 
 Read = Callable[[bytes], object]
 
@@ -85,7 +85,7 @@ def _v3() -> list[bytes]:
     txn = b'{"compare":[%b],"success":[{"request_put":%b}],"failure":[{"request_range":%b}]}' % (compare, put, get)
     watch = b'{"create_request":{"key":"YQ==","filters":["NOPUT"]}}{"cancel_request":{"watch_id":"1"}}'
     contents = {"/kv/put": put, "/kv/range": get, "/kv/txn": txn, "/watch": watch, "/lease/grant": b'{"TTL":"5"}'}
-    return _numbered(doors.V3_PATHS, contents)
+    return _numbered(apis.V3_PATHS, contents)
 
 
 def _grpc() -> list[bytes]:
@@ -94,7 +94,7 @@ def _grpc() -> list[bytes]:
         "Watch/Watch": b"\x0a\3\x0a\1a",
         "Lease/LeaseGrant": b"\x08\5",
     }
-    return _numbered(doors.GRPC_METHODS, {f"/etcdserverpb.{name}": data for name, data in contents.items()})
+    return _numbered(apis.GRPC_METHODS, {f"/etcdserverpb.{name}": data for name, data in contents.items()})
 
 
 def _fleet() -> list[bytes]:
@@ -268,12 +268,12 @@ _CONTAINER = (
 _TIMER = b"[Timer]\nOnCalendar=Mon..Fri *-*-1..7 10:00/15 Europe/Berlin\nOnUnitActiveSec=1h\nRandomizedDelaySec=5\n"
 
 TARGETS: dict[str, Target] = {
-    "http1": Target(doors.http1, _http1),
-    "http2": Target(doors.http2, _http2),
-    "grpc": Target(doors.grpc, _grpc),
-    "v2": Target(doors.v2, _v2),
-    "v3": Target(doors.v3, _v3),
-    "fleet": Target(doors.fleet, _fleet),
+    "http1": Target(apis.http1, _http1),
+    "http2": Target(apis.http2, _http2),
+    "grpc": Target(apis.grpc, _grpc),
+    "v2": Target(apis.v2, _v2),
+    "v3": Target(apis.v3, _v3),
+    "fleet": Target(apis.fleet, _fleet),
     "frames": Target(read_frames, _frames),
     "agents": Target(machines.agent, machines.agent_messages),
     "guests": Target(machines.guest, machines.guest_messages),

@@ -14,11 +14,11 @@ from importlib import import_module
 from inspect import Parameter
 from pathlib import Path
 
-from ..test_tidy import ROOMS, ROOT
+from ..test_tidy import PACKAGES, ROOT
 from .signatures import default_of, parameters_of, render
 
 #: Every module of these packages is public.
-PACKAGES = ("kernel", "metrics", "transport")
+PUBLIC_PACKAGES = ("kernel", "metrics", "transport")
 MODULES = ("actors.lock_manager", "actors.machine", "actors.raft_peer", "actors.unit_manager")
 #: Public names of other modules: the entry points, and what a client needs beside ``transport``.
 NAMES = (
@@ -35,7 +35,7 @@ _ABSENT = object()
 
 def collect(recorded: Iterable[str]) -> Iterator[str]:
     """``recorded``: lines of the inventory, whose names are looked up even if they are defined elsewhere by now."""
-    modules = {*MODULES, *(name for package in PACKAGES for name in module_names(ROOT, package))}
+    modules = {*MODULES, *(name for package in PUBLIC_PACKAGES for name in module_names(ROOT, package))}
     members: dict[str, set[str]] = {name: set() for name in NAMES}  # by MODULE:NAME
     for line in recorded:
         kind, path = line.split()[:2]
@@ -149,7 +149,7 @@ def _decorators(node: ast.FunctionDef | ast.AsyncFunctionDef) -> list[str]:
 def _definition(value: object) -> ast.AST | None:
     """Where one of Argosy's classes or functions is defined."""
     module, name = getattr(value, "__module__", None), getattr(value, "__name__", None)
-    if not isinstance(module, str) or module.partition(".")[0] not in ROOMS:
+    if not isinstance(module, str) or module.partition(".")[0] not in PACKAGES:
         return None
     return _definitions_of(module).get(name)
 

@@ -1,4 +1,4 @@
-"""The HTTP routes and gRPC methods of a host; ``tests/real/test_public_interface.py`` requests each route."""
+"""The HTTP routes and gRPC methods of a host; ``tests/real/api/test_public_interface.py`` requests each route."""
 
 from __future__ import annotations
 

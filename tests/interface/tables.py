@@ -14,7 +14,7 @@ from kernel.errors import OUTCOMES, Exit
 from metrics.catalogue import CATALOGUE
 from transport import context
 
-from ..test_tidy import ROOMS, ROOT
+from ..test_tidy import PACKAGES, ROOT
 
 #: Files that installed launchers and running units start by their path, or with ``python -m``.
 PROGRAMS = (
@@ -37,7 +37,7 @@ def configuration() -> Iterator[str]:
     for key, kind in config.KEYS.items():
         yield f"config {key} {kind.__name__} = {getattr(defaults, key.replace('-', '_'))!r}"
     yield from (f"context {key}" for key in ("endpoints", *context.IDENTITY_KEYS))
-    for source in sources(*ROOMS):
+    for source in sources(*PACKAGES):
         yield from (f"variable {name}" for name in re.findall(r'"(ARGOSY_[A-Z_]*[A-Z])["=]', source))
 
 

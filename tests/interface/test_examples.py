@@ -1,4 +1,4 @@
-"""The examples of docs/python.md; ``tests/real/test_public_interface.py`` runs those that need a cluster."""
+"""The examples of docs/python.md; ``tests/real/api/test_public_interface.py`` runs those that need a cluster."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ..test_tidy import ROOMS
+from ..test_tidy import PACKAGES
 from . import inventory
 from .examples import EXAMPLES, PAGE, Example
 
@@ -26,7 +26,7 @@ def test_examples_import_only_public_names() -> None:
         f"{node.module}:{alias.name}"
         for example in EXAMPLES
         for node in ast.walk(ast.parse(example.source))
-        if isinstance(node, ast.ImportFrom) and str(node.module).partition(".")[0] in ROOMS
+        if isinstance(node, ast.ImportFrom) and str(node.module).partition(".")[0] in PACKAGES
         for alias in node.names
     }
     assert imported - {line.split()[1] for line in inventory.read()} == set()

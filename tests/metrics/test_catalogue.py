@@ -9,14 +9,14 @@ from metrics.catalogue import CATALOGUE
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from tests.sim.stage import Stage
-from tests.test_tidy import ROOMS, modules
+from tests.test_tidy import PACKAGES, modules
 
 
 def test_every_metric_is_measured_and_nothing_else() -> None:
     measured = {
         node.args[0].value
-        for room in ROOMS
-        for _, tree in modules(room)
+        for package in PACKAGES
+        for _, tree in modules(package)
         for node in ast.walk(tree)
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "Sample" and isinstance(node.args[0], ast.Constant)
     }

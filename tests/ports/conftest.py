@@ -11,7 +11,7 @@ from ..real.booted import is_booted
 from ..real.engine import EngineHere, missing
 from .places import Place, Real, RealContainers, RealSystemd, Simulated, SimulatedContainers
 
-#: Runners of processes and of all kinds; on a machine that tests/real/test_systemd_units.py has booted, systemd.
+#: Runners of processes and of all kinds; on a machine that tests/real/systemd/test_systemd_units.py has booted, systemd.
 PROCESSES = ["systemd"] if is_booted() else ["processes", "simulated processes"]
 RUNNERS = PROCESSES if is_booted() else [*PROCESSES, "containers", "simulated containers"]
 

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ..judges.systemd import Systemd, missing
+from ..conformance.systemd import Systemd, missing
 
 __all__ = ["ROOT", "Booted", "is_booted", "missing"]
 

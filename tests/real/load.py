@@ -26,8 +26,8 @@ from typing import Any
 from urllib.parse import urlencode
 
 from ..answers import Answer
-from ..judges.environment import etcd_under_test
-from ..judges.servers import Server, plain_variables
+from ..conformance.environment import etcd_under_test
+from ..conformance.servers import Server, plain_variables
 from ..sim.linearizability import FOREVER, UNKNOWN, Operation, Verdict, check
 from ..waiting import PATIENCE_S, wait_until
 from .cluster import port_offset, signal_process

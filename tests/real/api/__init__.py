@@ -1,0 +1,1 @@
+"""The HTTP and gRPC APIs and the web page of real hosts."""

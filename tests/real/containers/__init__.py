@@ -1,0 +1,1 @@
+"""Containers in a real Docker engine."""

@@ -1,0 +1,71 @@
+"""The output of containers that print more than their engine keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from fleet.workloads import Ended
+
+from ...waiting import wait_until
+from ..engine import EngineHere
+from .test_containers import Host, Unit, all_containers, engine, make_host, pytestmark, shared_engine  # noqa: F401
+
+# ruff: noqa: F811 - the fixtures are arguments
+
+
+def assert_every_gap_has_a_marker(texts: list[str], count: int) -> None:
+    """Of the numbers from 1 to ``count``."""
+    expected, is_marked = 1, False
+    for text in texts:
+        if text.startswith("argosy: the last lines"):
+            return
+        if text.startswith("argosy: lines were dropped"):
+            is_marked = True
+            continue
+        assert int(text) > expected if is_marked else int(text) == expected, f"{int(text)} follows {expected - 1}"
+        expected, is_marked = int(text) + 1, False
+    assert expected == count + 1
+
+
+def flooding(host: Host, count: int, size: str) -> Unit:
+    """A container that has printed 1, and prints the other numbers and ends after :func:`release`."""
+    unit = host.unit()
+    script = f"echo 1; until test -e /tmp/go; do sleep 0.05; done; busybox seq 2 {count}"
+    script += "; until test -e /tmp/end; do sleep 0.05; done"
+    unit.start(f"LogOpt=max-size={size}", f"Exec=/bin/sh -c '{script}'")
+    wait_until("its first line", unit.log)
+    return unit
+
+
+def release(engine: EngineHere, count: int) -> None:
+    """It ends once the engine has stored its last line: a busy engine drops what is still in the pipe at the exit."""
+    with engine.client() as client:
+        container = all_containers(engine)[0]["Id"]
+        client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/go"]), detach=True)
+        wait_until("its last line", lambda: client.logs(container, tail=1) == b"%d\n" % count, look_s=0.5)
+        client.exec_start(client.exec_create(container, ["/bin/touch", "/tmp/end"]), detach=True)
+
+
+def test_lines_that_the_engine_rotated_away_while_the_host_was_down_leave_a_marker(
+    make_host: Callable[..., Host], engine: EngineHere
+) -> None:
+    old = make_host()
+    flooding(old, 3000, "20k")
+    old.end()
+    release(engine, 3000)
+    wait_until("it has ended", lambda: not all_containers(engine)[0]["State"]["Running"])
+    texts = make_host().unit().log()
+    assert len(texts) < 3000
+    assert_every_gap_has_a_marker(texts, 3000)
+
+
+@pytest.mark.thorough
+def test_a_container_that_prints_faster_than_it_is_read_loses_nothing_silently(
+    make_host: Callable[..., Host], engine: EngineHere
+) -> None:
+    unit = flooding(make_host(), 300_000, "1m")
+    release(engine, 300_000)
+    wait_until("its end", lambda: unit.seen(Ended), 180)
+    assert_every_gap_has_a_marker(unit.log(), 300_000)

@@ -1,0 +1,1 @@
+"""Clusters that keep their log in a real etcd."""

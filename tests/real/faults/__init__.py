@@ -1,0 +1,1 @@
+"""Real hosts that crash, restart, lose their network or run out of disk space."""

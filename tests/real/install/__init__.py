@@ -1,0 +1,1 @@
+"""What a new user does first: the Debian package, the demos and the commands of the manual."""

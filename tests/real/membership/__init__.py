@@ -1,0 +1,1 @@
+"""How real hosts form a cluster: joining, agents, networks and repair."""

@@ -1,0 +1,1 @@
+"""Authentication, authorization, secrets and hostile input on real hosts."""

@@ -1,0 +1,1 @@
+"""Units under a real systemd, in machines that the tests boot."""

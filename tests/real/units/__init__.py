@@ -1,0 +1,1 @@
+"""Units as real processes: supervision, health checks, logs, sessions and volumes."""

@@ -1,0 +1,221 @@
+"""Volumes between real hosts, each with a /var/lib of its own: moves, backups and restores."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from ...waiting import wait_until
+from .. import engine
+from ..cluster import argosy_command, environment
+from ..hosts import Hosts
+from ..s3 import KEY, SECRET, s3_server
+
+#: Start a host whose name is the fourth word in a mount namespace of its own.
+OWN_STATE = """mkdir -p "$STATES/$4" "$STATES/cache" && mount --bind "$STATES/$4" /var/lib &&
+mount --bind "$STATES/cache" /var/cache && exec "$@" """
+VOLUME = "/var/lib/shop"
+UNIT = """[Service]
+StateDirectory=shop
+ExecStart=/bin/sh -c 'echo started >> /var/lib/shop/rows; exec sleep 9999'
+[X-Argosy]
+LostAfter=1h
+OnPartition=keep
+"""
+CONTAINER = f"""[Container]
+Image={engine.IMAGE}
+Volume=data:/www
+User=1234
+Exec=sh -c 'echo started >> /www/rows; exec sleep 9999'
+StopTimeout=1
+[X-Argosy]
+LostAfter=1h
+OnPartition=keep
+"""
+
+
+def _missing() -> str:
+    if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
+        return "as root, with the right to mount: sudo make test-all"
+    return "" if shutil.which("restic") else "apt-get install restic"
+
+
+pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_missing()), reason=_missing())]
+
+
+class Shop(Hosts):
+    """A voter and an agent; one unit writes a row to its volume at each start."""
+
+    def submit(self, name: str, text: str) -> None:
+        (self.folder / name).write_text(text)
+        (self.folder / "password").write_text("hunter2\n")
+        self.ok("secret", "set", "restic-password", "--file", str(self.folder / "password"))
+        self.ok("unit", "submit", str(self.folder / name))
+        self.ok("machine", "drain", "h1")
+        self.ok("unit", "start", "shop")
+        self.ok("machine", "undrain", "h1")
+
+    def data(self, machine: str) -> Path:
+        return self.folder / "states" / machine / "shop"
+
+    def folders(self, machine: str) -> list[str]:
+        """The volume, and its staging directories."""
+        return [name for name in os.listdir(self.data(machine).parent) if name.endswith("shop")]
+
+    def row(self) -> dict:
+        [row] = self.json("volume", "list")
+        return row
+
+    def failure(self, *words: str) -> str:
+        done = self.argosy(*words)
+        assert done.returncode == 1, done
+        return done.stderr
+
+    def back_up(self, *words: str) -> None:
+        done = self.argosy("volume", "backup", *words)
+        assert done.returncode == 0, f"{done.stderr}{self.argosy('unit', 'logs', '*').stdout}"
+
+
+def wait_for_rows(data: Path, count: int) -> None:
+    wait_until(f"{count} starts in {data}", lambda: (data / "rows").read_text() == "started\n" * count)
+
+
+@pytest.fixture
+def bare(tmp_path: Path) -> Iterator[Shop]:
+    before = ("env", f"STATES={tmp_path / 'states'}", "unshare", "--mount", "sh", "-c", OWN_STATE, "sh")
+    with Shop.at_free_ports(tmp_path, 3, *before) as made:
+        yield made
+
+
+@pytest.fixture
+def shop(bare: Shop) -> Shop:
+    """The unit runs on the agent, h2."""
+    bare.found(voters=1, agents=1)
+    bare.submit("shop.service", UNIT)
+    wait_for_rows(bare.data("h2"), 1)
+    return bare
+
+
+def test_a_move_brings_the_data_and_the_unit_to_another_machine(shop: Shop) -> None:
+    """Both ways between a voter and an agent; the old copy is gone.  An occupied place stops nothing."""
+    shop.data("h1").mkdir()
+    (shop.data("h1") / "theirs").touch()
+    assert "on h1: there is other data in its place, /var/lib/shop" in shop.failure("volume", "move", VOLUME, "h1")
+    assert "move to h1 failed" in shop.ok("volume", "list")
+    (shop.data("h1") / "theirs").unlink()
+    for count, (source, target) in enumerate((("h2", "h1"), ("h1", "h2")), 2):
+        assert shop.ok("volume", "move", VOLUME, target) == f"{VOLUME} is on {target}\n"
+        wait_for_rows(shop.data(target), count)
+        assert (shop.folders(source), shop.folders(target)) == ([], ["shop"])
+        assert (shop.row()["machine"], shop.row()["operation"]) == (target, "")
+
+
+def test_a_move_outlives_its_client_and_the_leader(shop: Shop) -> None:
+    rows = os.urandom(100_000_000)
+    (shop.data("h2") / "large").write_bytes(rows)
+    command = [argosy_command(), "--context", str(shop.folder / "h1/context.toml"), "volume", "move", VOLUME, "h1"]
+    with subprocess.Popen(command, env=environment(shop.folder), stderr=subprocess.PIPE, text=True) as client:
+        assert client.stderr.readline() == f"{VOLUME}: checking\n"
+        shop.running[2].send_signal(signal.SIGSTOP)  # the move cannot end before the client does
+        client.send_signal(signal.SIGINT)
+        assert "the cluster goes on" in client.stderr.read() and client.wait() == 130
+        shop.running[2].send_signal(signal.SIGCONT)
+    wait_until("the first bytes", lambda: list(shop.data("h1").parent.rglob("large")))
+    shop.kill(1)
+    shop.start(1)
+    wait_for_rows(shop.data("h1"), 2)
+    assert (shop.data("h1") / "large").read_bytes() == rows
+    wait_until("the old copy to be gone", lambda: not shop.folders("h2"))
+
+
+def test_a_move_to_a_disk_that_fills_up_puts_things_back(shop: Shop) -> None:
+    """The volume's place is a mount point there, with too few inodes, which no check foresees."""
+    shop.data("h1").mkdir()
+    there = ("nsenter", "--mount", f"--target={shop.running[1].pid}")
+    subprocess.run([*there, "mount", "-t", "tmpfs", "-o", "nr_inodes=20", "tmpfs", VOLUME], check=True)
+    for number in range(30):
+        (shop.data("h2") / str(number)).touch()
+    assert "No space left on device" in shop.failure("volume", "move", VOLUME, "h1")
+    wait_for_rows(shop.data("h2"), 2)
+    assert subprocess.check_output([*there, "ls", "-A", VOLUME]) == b""
+    subprocess.run([*there, "mount", "-o", "remount,nr_inodes=100", VOLUME], check=True)
+    shop.ok("volume", "move", VOLUME, "h1")
+    assert len(subprocess.check_output([*there, "ls", "-A", VOLUME]).split()) == 31
+
+
+def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
+    """What was written after the backup is gone; a restore that cannot work stops nothing."""
+    data, repository = shop.data("h2"), str(shop.folder / "backups")
+    shop.back_up(VOLUME, repository, "--every", "daily")
+    (data / "later").touch()
+    shop.back_up(VOLUME, repository)
+    first, _ = shop.json("volume", "backups", VOLUME)
+    (data / "rows").write_text("damaged")
+    assert "Is there a repository" in shop.failure("volume", "restore", VOLUME, repository + "x")
+    assert "has no backup 0000000" in shop.failure("volume", "restore", VOLUME, "--snapshot", "0000000")
+    assert (data / "rows").read_text() == "damaged" and shop.units()["shop.service"]["active"] == "active"
+    assert (
+        shop.ok("volume", "restore", VOLUME, repository, "--snapshot", first["snapshot"]) == f"{VOLUME} is restored\n"
+    )
+    wait_for_rows(data, 2)
+    assert os.listdir(data) == ["rows"] and shop.folders("h2") == ["shop"]
+    assert len(shop.json("volume", "backups", VOLUME)) == 2
+    assert f"volume.restore snapshot {first['snapshot']}; volume {VOLUME}: done" in shop.ok("access", "log")
+
+
+def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
+    with s3_server(shop.folder / "s3") as address:
+        repository = f"s3:{address}/backups"
+        assert "argosy secret set s3-access-key-id" in shop.failure("volume", "backup", VOLUME, repository)
+        for name, value in (("s3-access-key-id", KEY), ("s3-secret-access-key", SECRET)):
+            (shop.folder / "value").write_text(value)
+            shop.ok("secret", "set", name, "--file", str(shop.folder / "value"))
+        shop.back_up(VOLUME, repository)
+        shop.kill(2)
+        wait_until("the loss", lambda: shop.row()["state"] == "lost")
+        assert len(shop.json("volume", "backups", VOLUME)) == 1
+        shop.ok("volume", "restore", VOLUME, "--machine", "h1")
+    wait_for_rows(shop.data("h1"), 2)
+    assert SECRET not in "".join(path.read_text() for path in shop.folder.glob("h?.log"))
+
+
+@pytest.mark.skipif(bool(engine.missing()), reason=engine.missing())
+def test_a_volume_of_the_engine_moves_with_its_backups(bare: Shop) -> None:
+    """The old engine forgets it, and backups go on although the engines keep their data at different paths."""
+    with ExitStack() as stack:
+        engines = {name: engine.EngineHere() for name in ("h1", "h2")}
+        for one in engines.values():
+            stack.callback(one.end)
+            one.start()
+            one.make_image()
+        stack.callback(bare.stop)
+        bare.found(1, 0, "--engine", engines["h1"].url)
+        bare.join(2, "agent", "--engine", engines["h2"].url)
+        wait_until("the agent", lambda: len(bare.ready()) == 2)
+        bare.submit("shop.container", CONTAINER)
+        data = {name: one.dir / "data/volumes/data/_data" for name, one in engines.items()}
+        wait_for_rows(data["h2"], 1)
+        bare.back_up("data", str(bare.folder / "backups"))
+        bare.ok("volume", "move", "data", "h1")
+        wait_for_rows(data["h1"], 2)
+        client = stack.enter_context(engines["h2"].client())
+        assert not client.volumes()["Volumes"], json.dumps(client.volumes())
+        bare.ok("unit", "restart", "backup-data")
+        bare.ok("volume", "restore", "data", "--machine", "h2")
+        wait_for_rows(data["h2"], 3)
+        assert data["h2"].stat().st_mode == data["h1"].stat().st_mode == 0o41777
+
+        with engines["h1"].client() as other:  # the operator has put the volume into a directory of their own
+            other.remove_volume("data")
+            (bare.folder / "srv").mkdir()
+            other.create_volume("data", driver_opts={"type": "none", "o": "bind", "device": str(bare.folder / "srv")})
+        bare.ok("volume", "move", "data", "h1")
+        wait_for_rows(bare.folder / "srv", 4)

@@ -1,0 +1,1 @@
+"""Releases, slots, the reboot lock and upgrades from the previous version, on real hosts."""

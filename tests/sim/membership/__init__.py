@@ -1,0 +1,1 @@
+"""Joining, agents and the choice of voters, in the simulator."""

@@ -1,0 +1,1 @@
+"""Placement and failover in the simulator."""

@@ -1,0 +1,69 @@
+"""The brake: when more than half of the machines are lost at once, no unit is moved."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from actors.local.lease import KEEP_ALIVE_S, LEASE_S
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+UNITS = [f"u@{number}" for number in range(1, 17)]
+
+
+@pytest.fixture(params=[1, 2])
+def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
+    """Three voters and five agents with two units each; the agents renew their leases one after the other."""
+    with World(request.param, Faults()) as world:
+        stage = Stage(world, request.param, agents=5)
+        stage.put(u_="")
+        for name in stage.fleet.agents:
+            stage.machine(name).crash()
+            stage.world.run(KEEP_ALIVE_S * 1.2)
+            stage.machine(name).start()
+        stage.world.run(LEASE_S)
+        stage.wait(lambda: len(stage.fleet.do("machine.list")) == 8)
+        stage.do("unit.start", *UNITS)
+        assert len(set(stage.homes().values())) == 8
+        yield stage
+
+
+def _kill(stage: Stage, *names: str) -> set[str]:
+    """Power off machines at the same moment; the units that run on."""
+    for name in names:
+        stage.machine(name).crash()
+    return stage.running()
+
+
+def test_nothing_moves_when_five_of_eight_are_lost_until_enough_are_back(stage: Stage) -> None:
+    """Their leases end one after the other."""
+    left = _kill(stage, "a1", "a2", "a3", "a4", "a5")
+    stage.world.run(5 * LEASE_S)
+    assert stage.running() == left
+    assert "5 of 8 machines are lost, so nothing is moved" in stage.why(min(set(UNITS) - left))
+    stage.machine("a1").start()
+    stage.until(*UNITS)
+    assert "a1" in stage.homes().values()
+
+
+def test_machines_that_were_removed_do_not_count(stage: Stage) -> None:
+    """Their units are placed on the others at once."""
+    gone = ("a1", "a2", "a3", "a4", "a5")
+    left = _kill(stage, *gone)
+    stage.world.run(3 * LEASE_S)
+    assert stage.running() == left
+    for name in gone:
+        stage.fleet.do("machine.remove", machine=name)
+    stage.until(*UNITS)
+
+
+def test_machines_that_were_lost_before_do_not_count(stage: Stage) -> None:
+    """Two are off for long, their units have moved; three more are no reason to stop."""
+    _kill(stage, "a1", "a2")
+    stage.until(*UNITS)
+    stage.world.run(40)
+    _kill(stage, "a3", "a4", "m3")
+    stage.until(*UNITS)

@@ -1,0 +1,136 @@
+"""Work that is batched or split because a large fleet has much of it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from actors import store_client
+from actors.leader import scheduler
+from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
+from actors.local.store import StoreAccess
+from actors.machine import Machine
+from actors.replica.expiry import REVOKE_KEYS
+from actors.replica.messages import Propose, TransferLeadership
+from actors.store_client import StoreClient
+from brain.locks import SEMAPHORES
+from brain.store import Item, prefix_end
+from fleet.records import PLACES
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+
+@pytest.mark.parametrize(("is_refused", "expected"), [(False, [5]), (True, [5, 1, 1, 1, 1, 1])])
+def test_units_are_claimed_together_and_alone_after_a_refusal(
+    monkeypatch: pytest.MonkeyPatch, is_refused: bool, expected: list[int]
+) -> None:
+    write, claims = StoreAccess.write, []
+
+    async def counted(store: StoreAccess, steps: list[Any], conditions: Any = None) -> int:
+        if any(condition[1] == "create" for condition in conditions or ()):
+            claims.append(len(steps))
+            if is_refused and len(steps) > 1:
+                return 0
+        return await write(store, steps, conditions)
+
+    monkeypatch.setattr(StoreAccess, "write", counted)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web_="[X-Fleet]\nMachineID=m2")
+        stage.do("unit.start", "web@{1..5}")
+    assert claims == expected
+
+
+@pytest.mark.parametrize("host", [1, 3], ids=["voter", "agent"])
+def test_a_mirror_that_is_read_in_pages_shows_one_revision(monkeypatch: pytest.MonkeyPatch, host: int) -> None:
+    keys = [SEMAPHORES + b"test/%02d" % n for n in range(20)]
+    copies: list[dict[bytes, Item]] = []
+
+    class Reader(StoreClient):
+        def on_start(self) -> None:
+            self.mirror(keys[0][:-2], lambda items: copies.append(dict(items)))
+
+    class Writer(StoreClient):
+        def on_start(self) -> None:
+            self.start_task(self.write())
+
+        async def write(self) -> None:
+            while not copies:
+                await self.change(["txn", [], [["put", key, b""] for key in keys], []])
+
+    with World(1, Faults()) as world:
+        hosts = [machine.host for machine in Stage(world, 1, agents=1).fleet.machines]
+        monkeypatch.setattr(store_client, "PAGE_KEYS", 2)
+        hosts[0].system.spawn(Writer, hosts[0].raft, name="writer")
+        world.run(0.2)
+        hosts[host].system.spawn(Reader, hosts[host].raft, name="reader")
+        assert world.run_until(lambda: bool(copies), 10)
+    assert list(copies[0]) == keys and len({item.mod for item in copies[0].values()}) == 1
+
+
+def test_a_new_leader_places_new_units_before_it_checks_old_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web_="")
+        stage.do("unit.start", "web@{1..100}")
+        monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 1)
+        monkeypatch.setattr(scheduler, "DEBOUNCE_S", 0.5)
+        follower = next(machine for machine in stage.fleet.machines if not machine.host.raft.view.leads)
+        leader = next(machine for machine in stage.fleet.machines if machine.host.raft.view.leads)
+        leader.host.raft.ask(TransferLeadership(follower.host.raft.view.machine), block=False)
+        assert world.run_until(lambda: follower.host.raft.view.leads, 5)
+        world.run(2)
+        stage.do("unit.start", "web@new", no_block=True)
+        assert world.run_until(lambda: bool(stage.where("web@new")), 5)
+
+
+def test_leases_with_many_keys_end_in_several_entries() -> None:
+    with World(1, Faults()) as world:
+        raft = Stage(world, 1).fleet.machines[0].host.raft
+        leases = range(1, 51)
+        for lease in leases:
+            raft.ask(Propose(["lease_grant", lease, 2_000]), block=False)
+        for lease in leases:
+            puts = [["put", b"/%d/%d" % (lease, n), b"", lease] for n in range(100)]
+            raft.ask(Propose(["txn", [], puts, []]), block=False)
+        world.run(4)
+        store = raft.view.store
+        assert store.leases.keys().isdisjoint(leases)
+        assert max(len(event.changes) for event in store.events) == REVOKE_KEYS
+
+
+def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    may_claim, looks = UnitStates._may_claim, []
+
+    def counted(states: UnitStates, *claim: Any) -> bool:
+        states._revisions_known = len(looks) > 10
+        looks.append(world.now)
+        return may_claim(states, *claim)
+
+    monkeypatch.setattr(UnitStates, "_may_claim", counted)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web="")
+        stage.do("unit.start", "web")
+    assert looks[10] - looks[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
+
+
+def test_the_scheduler_waits_for_machines_that_are_behind_but_not_for_good(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 2)
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 4)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web_="")
+        store = stage.fleet.machines[0].host.raft.view.store
+        began = world.now
+        stage.do("unit.start", "web@{1..12}")
+        assert world.now - began < scheduler.UNCONFIRMED_S
+
+        monkeypatch.setattr(Machine, "_supervise", lambda machine, unit: None)
+        stage.do("unit.start", "web@{13..24}", no_block=True)
+        world.run(scheduler.UNCONFIRMED_S / 2)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 12 + 4
+        world.run(3 * scheduler.UNCONFIRMED_S)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 24

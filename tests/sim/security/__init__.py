@@ -1,0 +1,1 @@
+"""Roles, the audit log and secrets, in the simulator."""

@@ -1,0 +1,1 @@
+"""The replicated store in the simulator, and the checkers that verify it."""

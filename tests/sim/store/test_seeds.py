@@ -1,0 +1,44 @@
+"""A fixed set of seeds of the store, and the proof that a seed is one run."""
+
+from __future__ import annotations
+
+import pytest
+
+from ..cluster import run_seed
+from ..seeds import few_of
+
+
+@pytest.mark.parametrize("seed", few_of(range(40), 10))
+def test_three_peers(seed: int) -> None:
+    """Crashes, partitions, slow and torn disks: every promise is kept, and the cluster heals."""
+    run_seed(seed, 3)
+
+
+@pytest.mark.parametrize("seed", few_of(range(20), 5))
+def test_five_peers(seed: int) -> None:
+    """The same with five."""
+    run_seed(seed, 5)
+
+
+@pytest.mark.parametrize("seed", few_of(range(30), 4))
+def test_an_external_store_has_the_only_vote(seed: int) -> None:
+    """The same, with the log in etcd: requests to it are late, and get lost."""
+    run_seed(seed, 3, external=True)
+
+
+@pytest.mark.parametrize("seed", [310, 348, 445])
+def test_members_that_came_while_a_peer_was_off(seed: int) -> None:
+    """Their addresses are in no configuration that it has: it could hear a leader and not answer."""
+    run_seed(seed, 5)
+
+
+@pytest.mark.parametrize("seed", [192, 324])
+def test_a_snapshot_is_made_and_another_received_at_the_same_index(seed: int) -> None:
+    """Neither writes into the other's file, nor removes it."""
+    run_seed(seed, 3)
+
+
+@pytest.mark.parametrize(("seed", "size"), [(2, 3), (3, 5)])
+def test_a_seed_is_one_run(seed: int, size: int) -> None:
+    """Twice the same trace, step for step, and the same outcome."""
+    assert run_seed(seed, size) == run_seed(seed, size)

@@ -1,0 +1,1 @@
+"""Units and the commands that operate them, in the simulator."""

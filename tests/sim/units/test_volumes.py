@@ -1,0 +1,157 @@
+"""Units and their data, with every actor of a host, in the simulator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+VOLUME, DATA = "/var/lib/db", "StateDirectory=db\n"
+
+
+@pytest.fixture(params=[1, 2])
+def world(request: pytest.FixtureRequest) -> Iterator[World]:
+    with World(request.param, Faults()) as world:
+        yield world
+
+
+def test_a_drained_database_does_not_begin_anew_elsewhere(world: World) -> None:
+    """It stays until the deadline, waits for its machine, and goes on there."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    home = stage.where("db")
+    said = stage.refusal("machine.drain", machine=home, deadline_s=20, within=1)
+    assert f"'argosy volume move {VOLUME} MACHINE' takes both to another machine" in said
+    world.run(10)
+    assert stage.where("db") == home
+    stage.wait(lambda: stage.state(home) == "drained")
+    world.run(5)
+    assert not stage.running()
+    stage.fleet.do("machine.undrain", machine=home)
+    stage.until("db")
+    assert stage.where("db") == home
+
+
+def test_a_unit_waits_for_its_lost_machine(world: World) -> None:
+    """Through changes of the leader, and after it was destroyed and submitted again."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA, web="")
+    stage.fleet.do("unit.start", units=["db", "web"])
+    home = stage.where("db")
+    stage.machine(home).crash(power=True)
+    stage.wait(lambda: f"its volume /var/lib/db is on {home}, which is lost" in stage.why("db"))
+    world.run(10)
+    assert stage.running() == {"web"}
+    assert "argosy volume forget /var/lib/db" in stage.why("db")
+    stage.machine(home).start()
+    stage.until("db", "web")
+    assert stage.where("db") == home
+    stage.do("unit.destroy", "db")
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    assert stage.where("db") == home
+
+
+def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None:
+    """Only where it cannot be used any more; the machine that comes back does not get the unit."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    home = stage.where("db")
+    [row] = stage.fleet.do("volume.list")
+    assert row.pop("operation") == ""
+    assert row == {"volume": VOLUME, "machine": home, "state": "ready", "moving_to": "", "units": ["db.service"]}
+    assert "db.service uses it on m" in stage.refusal("volume.forget", volume=VOLUME)
+    stage.machine(home).crash(power=True)
+    stage.wait(lambda: stage.state(home) == "lost" and not stage.running())
+    assert stage.fleet.do("volume.list")[0]["state"] == "lost"
+    stage.fleet.do("volume.forget", volume=VOLUME, machine=home)
+    stage.until("db")
+    other = stage.where("db")
+    assert other != home
+    stage.machine(home).start()
+    world.run(10)
+    assert stage.homes() == {"db": other}
+
+
+def test_a_volume_moves_with_its_unit(world: World) -> None:
+    """Driven by a client of version 0.2.0.  The unit is stopped meanwhile, starts beside its data, and nothing is left on the old machine."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    home = stage.where("db")
+    target = next(machine.name for machine in stage.fleet.machines if machine.name != home)
+    stage.fleet.data[home][VOLUME] = b"rows"
+    ends = {"source": home, "target": target}
+    stage.fleet.do("volume.move", volume=VOLUME, machine=target)
+    assert not stage.running()
+    world.run(5)
+    assert not stage.running() and f"is being moved to {target}" in str(stage.fleet.do("unit.why", unit="db"))
+    session = stage.fleet.do("volume.begin", volume=VOLUME, **ends)["session"]
+    assert [stage.fleet.do("volume.copy", session=session, **ends) for _ in range(2)] == [4, 0]
+    stage.fleet.do("volume.finish", volume=VOLUME, session=session, **ends)
+    stage.until("db")
+    assert stage.where("db") == target
+    assert (stage.fleet.data[home], stage.fleet.data[target]) == ({}, {VOLUME: b"rows"})
+
+
+def test_a_move_back_to_its_machine_leaves_a_volume_there(world: World) -> None:
+    """What to do when a copy was broken off."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    home = stage.where("db")
+    target = next(machine.name for machine in stage.fleet.machines if machine.name != home)
+    stage.fleet.do("volume.move", volume=VOLUME, machine=target)
+    stage.fleet.do("volume.move", volume=VOLUME, machine=home)
+    stage.until("db")
+    assert stage.where("db") == home
+
+
+def test_volumes_are_noted_when_all_voters_are_upgraded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Of units that run already, without anything happening to them."""
+    monkeypatch.setattr("actors.leader.scheduler.KEEPS_VOLUMES", "999.0.0")
+    stage = Stage(world, 1)
+    stage.put(db=DATA)
+    stage.fleet.do("unit.start", units=["db"])
+    world.run(5)
+    assert stage.fleet.do("volume.list") == []
+    monkeypatch.undo()
+    stage.wait(lambda: [row["machine"] for row in stage.fleet.do("volume.list")] == [stage.where("db")])
+
+
+def test_a_job_runs_where_the_volume_of_another_unit_is(world: World) -> None:
+    """As a backup does, whatever else runs there."""
+    stage = Stage(world, 1)
+    stage.put(db=DATA, job=f"[X-Argosy]\nWithVolumes={VOLUME}", **{f"web{n}": "" for n in range(3)})
+    stage.fleet.do("unit.start", units=["db"])
+    home = stage.where("db")
+    stage.fleet.do("unit.start", units=["web0", "web1", "web2"])
+    stage.fleet.do("unit.start", units=["job"])
+    assert stage.where("job") == home
+
+
+def test_units_that_start_together_leave_room_for_one_that_uses_both_their_volumes(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(db=DATA, uploads="StateDirectory=uploads\n", zip="StateDirectory=db uploads\n")
+    stage.fleet.do("unit.start", units=["db", "uploads"])
+    stage.fleet.do("unit.start", units=["zip"])
+    assert len(set(stage.homes().values())) == 1
+
+
+def test_a_unit_whose_volumes_are_on_two_machines_is_told_how_to_join_them(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(db=DATA, uploads="StateDirectory=uploads\n")
+    stage.fleet.do("unit.start", units=["db", "uploads"])
+    home, other = stage.where("db"), stage.where("uploads")
+    stage.fleet.data[other]["/var/lib/uploads"] = b"pictures"
+    stage.put(zip="StateDirectory=db uploads\n")
+    stage.fleet.do("unit.start", units=["zip"], no_block=True)
+    assert stage.why("zip").endswith(f"argosy volume move /var/lib/uploads {home}")
+    stage.fleet.do("volume.start-move", volume="/var/lib/uploads", machine=home)
+    stage.wait(lambda: stage.homes() == dict.fromkeys(("db", "uploads", "zip"), home))

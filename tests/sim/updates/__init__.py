@@ -1,0 +1,1 @@
+"""Updates of machines and the reboot lock, in the simulator."""
