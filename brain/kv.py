@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
+from .commands import Options as Options  # noqa: PLC0414 - part of this module's interface
 from .keyspace import HISTORY_REVISIONS_MIN, OWN_PREFIX, Item, Keyspace, Lease, StoreError, prefix_end
 
 #: Operations, or comparisons, in one level of a transaction.
@@ -27,22 +28,6 @@ OWN_END: Final = prefix_end(OWN_PREFIX)
 SORT_TARGETS: Final = ("key", "version", "create", "mod", "value")
 
 Pair = tuple[bytes, Item]
-
-
-class Options(NamedTuple):
-    """What a range asks for; the default is everything, as of now, in order of keys."""
-
-    revision: int = 0
-    limit: int = 0
-    order: str = ""  # "", "ascend" or "descend"
-    target: str = "key"
-    count_only: bool = False
-    min_mod: int = 0
-    max_mod: int = 0
-    min_create: int = 0
-    max_create: int = 0
-    #: asked through an open door: Argosy's own keys are not there
-    outer: bool = False
 
 
 class Found(NamedTuple):
