@@ -11,6 +11,7 @@ import logging
 from dataclasses import dataclass, field
 from typing import Any
 
+from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
 from fleet.records import CURRENT_KEY, MACHINES, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, key_of, name_in
@@ -157,8 +158,8 @@ class SecretKeys(StoreClient):
             text = f"only {len(holders)} of {len(voters)} voters could take the new key of the secrets"
             raise Failed(f"{text}; more than half must have it, and nothing was changed")
         self._learn(spare)
-        is_unchanged = [CURRENT_KEY, "mod", "=", revision]
-        result = await self.change(["txn", [is_unchanged], [["put", CURRENT_KEY, CurrentKey(key).dump()]], []])
+        is_unchanged = commands.modified_at(CURRENT_KEY, revision)
+        result = await self.change(commands.txn([is_unchanged], [commands.put(CURRENT_KEY, CurrentKey(key).dump())]))
         self._spare = None
         return key if result["succeeded"] else await self._current_key()
 
@@ -189,7 +190,9 @@ class SecretKeys(StoreClient):
                     unreadable.append(name)
                     continue
                 key, stored = key_of(SECRETS, name), self._keyring.encrypt(current, name, value, self._nonce())
-                result = await self.change(["txn", [[key, "mod", "=", item.mod]], [["put", key, stored]], []])
+                result = await self.change(
+                    commands.txn([commands.modified_at(key, item.mod)], [commands.put(key, stored)])
+                )
                 count += result["succeeded"]
         return Rotated(current, count, unreadable)
 

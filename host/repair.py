@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from actors.replica.messages import ForwardedChange
-from brain import snapshot
+from brain import commands, snapshot
 from brain.journal import Journal
 from brain.protocol import EXTERNAL, Config
 from brain.restore import refound, replay
@@ -204,8 +204,8 @@ def restore(file: Path, config: HostConfig, recovery_key: Path | None = None) ->
     lock = lock_directory(folder)
     membership = found_cluster(config, folder)
     tls.PrivateFile(folder / "identity" / "keyring").write(keyring.text().encode())
-    store.apply(store.log_time_ms, ["delete", TOKENS, prefix_end(TOKENS)])  # who knows one could join again
-    store.apply(store.log_time_ms, ["delete", ACCESS, prefix_end(ACCESS)])  # it has another authority
+    store.apply(store.log_time_ms, commands.delete_range(TOKENS, prefix_end(TOKENS)))  # who knows one could join again
+    store.apply(store.log_time_ms, commands.delete_range(ACCESS, prefix_end(ACCESS)))  # it has another authority
     _forget_machines(store, membership.machine)
     name, data = refound(store, membership.machine, config.member)
     tls.write_private(folder / "raft" / name, data)
@@ -227,14 +227,14 @@ def _forget_machines(store: Store, but: str) -> None:
     for machine, name in names.items():
         if machine != but:
             for group in groups:
-                store.apply(now_ms, ["lock", group, "forget", {"machine": name}])
+                store.apply(now_ms, commands.lock_forget(group, name))
     leases = {item.lease for key, item in store.range(ALIVE, prefix_end(ALIVE)) if key != key_of(ALIVE, but)}
-    store.apply(now_ms, ["lease_revoke", sorted(leases - {0})])  # with states, and announcements of services
+    store.apply(now_ms, commands.lease_revoke(sorted(leases - {0})))  # with states, and announcements of services
     for prefix in (MACHINES, ALIVE, AGENTS, ORDERS, UPDATES, PLACES, STATES):
         for key, _ in store.range(prefix, prefix_end(prefix)):
             if key[len(prefix) :].decode().partition("/")[0] != but:
-                store.apply(now_ms, ["delete", key])
-    store.apply(now_ms, ["delete", REBALANCE])
+                store.apply(now_ms, commands.delete(key))
+    store.apply(now_ms, commands.delete(REBALANCE))
 
 
 def _locked(store: Store, keyring: Keyring) -> dict[str, list[str]]:

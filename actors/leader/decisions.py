@@ -9,8 +9,10 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Literal
+from typing import Literal
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import ALIVE, PLACES, STATES, key_of
@@ -31,7 +33,7 @@ class Steps:
         self._groups: list[Transaction] = []
         self._are_independent = True
 
-    def add(self, conditions: list[Any], changes: list[Any], is_independent: bool = False) -> None:
+    def add(self, conditions: list[Compare], changes: list[Operation], is_independent: bool = False) -> None:
         """Make these changes together, if all conditions hold.
 
         ``is_independent``: they are right even if other independent changes are not made.
@@ -47,21 +49,22 @@ class Steps:
 
     def batches(self) -> Iterator[Transaction]:
         """Conditions and changes of one transaction after the other."""
-        compares: dict[tuple[Any, ...], Any] = {}  # each once
-        changes: list[Any] = []
+        compares: dict[tuple[object, ...], Compare] = {}  # each once
+        changes: list[Operation] = []
         written: set[bytes] = set()  # a transaction writes a key once: later changes go into the next
         for conditions, steps in self._groups:
             if max(len(conditions), len(steps)) > TXN_OPERATIONS_MAX:
                 logger.error(
-                    "a decision of more than %d steps cannot be written; it begins with %s",
+                    "a decision of more than %d steps cannot be written; it begins with %s %r",
                     TXN_OPERATIONS_MAX,
-                    steps[0][:2],
+                    commands.name_of(steps[0]),
+                    commands.key_of(steps[0]),
                 )
                 continue
             own = {tuple(condition): condition for condition in conditions}
             fresh = [condition for condition in own if condition not in compares]
             most = max(len(compares) + len(fresh), len(changes) + len(steps))
-            keys = {step[1] for step in steps}
+            keys = {commands.key_of(step) for step in steps}
             if changes and (most > TXN_OPERATIONS_MAX or keys & written):
                 yield list(compares.values()), changes
                 compares, changes, written = {}, [], set()
@@ -103,31 +106,31 @@ class Pass:
         self.remove(unit, machine, *self.view.moved(unit, machine, "", why))
         self.moved[reason] += 1
 
-    def remove(self, unit: str, machine: str, *more: list[Any]) -> None:
+    def remove(self, unit: str, machine: str, *more: Operation) -> None:
         """Delete a unit's place; ``more`` is to change with it."""
         self.delete_place(unit, machine, *more)
         self.view.unplace(unit, machine)
 
-    def delete_place(self, unit: str, machine: str, *more: list[Any]) -> None:
+    def delete_place(self, unit: str, machine: str, *more: Operation) -> None:
         """Delete a unit's place on a lost machine, where the view does not count it."""
         key = key_of(PLACES, machine, unit)
-        self.steps.add([[key, "mod", "=", self.view.places[machine, unit].mod]], [["delete", key], *more])
+        self.steps.add([commands.modified_at(key, self.view.places[machine, unit].mod)], [commands.delete(key), *more])
 
     def place(self, unit: str, machine: str, instead_of: list[str] | None = None) -> None:
         """Place a unit; ``instead_of``: lost machines, on which it must have no state any more."""
         view, key = self.view, key_of(PLACES, machine, unit)
         conditions = [
-            [key, "version", "=", 0],
+            commands.absent(key),
             view.stored.guard(unit),
-            [key_of(ALIVE, machine), "create", "=", view.alive[machine].create],
+            commands.created_at(key_of(ALIVE, machine), view.alive[machine].create),
             *view.data_guards(unit, machine),
         ]
-        changes: list[Any] = [["put", key, place_value(view, unit, machine)]]
+        changes: list[Operation] = [commands.put(key, place_value(view, unit, machine))]
         for lost in instead_of or ():
             old = key_of(PLACES, lost, unit)
-            conditions.append([old, "mod", "=", view.places[lost, unit].mod])
-            conditions.append([key_of(STATES, lost, unit), "version", "=", 0])
-            changes += [["delete", old], *view.moved(unit, lost, machine, LOST)]
+            conditions.append(commands.modified_at(old, view.places[lost, unit].mod))
+            conditions.append(commands.absent(key_of(STATES, lost, unit)))
+            changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST)]
         self.steps.add(conditions, changes, is_independent=unit not in view.followers and unit not in view.involved)
         view.assume(unit, machine)
         self.placed += 1
@@ -137,4 +140,4 @@ class Pass:
         value = place_value(self.view, unit, machine, item)
         if item.value != value:
             key = key_of(PLACES, machine, unit)
-            self.steps.add([[key, "mod", "=", item.mod]], [["put", key, value]])
+            self.steps.add([commands.modified_at(key, item.mod)], [commands.put(key, value)])

@@ -9,6 +9,8 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import Any, ClassVar
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.store import Item
 from kernel.actor import handles
 
@@ -19,7 +21,7 @@ from ..store_client import Mirror, StoreClient
 #: Seconds to wait for a transaction.
 WRITE_S = 5.0
 #: Conditions, and the changes to make if they hold.
-Transaction = tuple[list[Any], list[Any]]
+Transaction = tuple[list[Compare], list[Operation]]
 
 
 class NotWritten(Exception):
@@ -85,7 +87,7 @@ class LeaderActor(StoreClient):
         """The stored items below a prefix."""
         return self._pictures[prefix].items if prefix in self._pictures else {}
 
-    async def decide(self, compares: list[Any], changes: list[Any]) -> bool:
+    async def decide(self, compares: list[Compare], changes: list[Operation]) -> bool:
         """Write a transaction; False if its conditions did not hold.  Raises :class:`NotWritten`."""
         return await self.decide_all([(compares, changes)])
 
@@ -93,7 +95,7 @@ class LeaderActor(StoreClient):
         """The same for transactions that do not depend on each other: they share a round trip to the quorum."""
         self._writing = True
         term = self.term
-        proposals = [Propose(["txn", compares, changes, []], WRITE_S, term) for compares, changes in transactions]
+        proposals = [Propose(commands.txn(compares, changes), WRITE_S, term) for compares, changes in transactions]
         results = await self.ask_all([(self.raft_ref, proposal) for proposal in proposals], WRITE_S + 1.0)
         await self.events_taken()  # the next decision must see these changes
         if term != self.term:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from brain import commands
 from brain.store import Item
 from fleet.records import REBALANCE, Desired, RebalancePlan
 from fleet.scheduling import placement
@@ -92,8 +93,8 @@ def rebalance(turn: Pass, item: Item | None) -> None:
             break
         del left[0]
     following = replace(plan, moves=tuple(left), next=round(view.now + 60.0 / plan.per_minute, 3))
-    change = ["put", REBALANCE, following.dump()] if left else ["delete", REBALANCE]
-    turn.steps.add([[REBALANCE, "mod", "=", item.mod]], [change])
+    change = commands.put(REBALANCE, following.dump()) if left else commands.delete(REBALANCE)
+    turn.steps.add([commands.modified_at(REBALANCE, item.mod)], [change])
 
 
 def leave_failed(turn: Pass) -> None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
-from typing import Any
 
 import msgspec
 
+from brain import commands
+from brain.commands import Compare, Operation
 from fleet.records import DONE, REACTED, UNITS, Desired, End, JobEnd, key_of, load_ends
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Phase
@@ -44,8 +45,8 @@ def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
     item = view.kept(REACTED, unit)
     seen = load_ends(item.value) if item is not None else {}
     ends = {m: end for m, end in seen.items() if m in view.states(unit)}
-    compares: list[Any] = [[key, "mod", "=", item.mod if item is not None else 0]]
-    changes: dict[bytes, Any] = {}
+    compares: list[Compare] = [commands.modified_at(key, item.mod if item is not None else 0)]
+    changes: dict[bytes, Operation] = {}
     is_news = False
     for machine, state in sorted(view.states(unit).items()):
         end = End(state.fence, state.run, state.since)
@@ -58,9 +59,9 @@ def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
             guards, steps = start(view.stored, target, view.is_over)
             compares += guards
             for step in steps:
-                changes.setdefault(step[1], step)
+                changes.setdefault(commands.key_of(step), step)
     if is_news:
-        turn.steps.add(compares, [["put", key, msgspec.json.encode(ends, order="sorted")], *changes.values()])
+        turn.steps.add(compares, [commands.put(key, msgspec.json.encode(ends, order="sorted")), *changes.values()])
 
 
 def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
@@ -89,12 +90,12 @@ def finish_jobs(turn: Pass) -> None:
             if ended:
                 machine, state = ended[0]
                 key, known = key_of(DONE, unit), view.kept(DONE, unit)
-                guard = [key, "mod", "=", known.mod if known is not None else 0]
+                guard = commands.modified_at(key, known.mod if known is not None else 0)
                 value = JobEnd(wanted.run_id, state.since, machine).dump()
-                turn.steps.add([guard, view.stored.guard(unit)], [["put", key, value]])
+                turn.steps.add([guard, view.stored.guard(unit)], [commands.put(key, value)])
         elif view.now >= end.at + spec.remove_after:
             logger.info("%s has done its work and is destroyed (RemoveAfter=)", unit)
-            turn.steps.add([view.stored.guard(unit)], [["delete", key_of(UNITS, unit)]])
+            turn.steps.add([view.stored.guard(unit)], [commands.delete(key_of(UNITS, unit))])
         elif spec.remove_after != syntax.INFINITY:
             turn.waiting.add(unit)
 
@@ -106,4 +107,4 @@ def forget_destroyed(turn: Pass) -> None:
             item = turn.view.kept(prefix, unit)
             if item is not None:
                 key = key_of(prefix, unit)
-                turn.steps.add([[key, "mod", "=", item.mod]], [["delete", key]])
+                turn.steps.add([commands.modified_at(key, item.mod)], [commands.delete(key)])

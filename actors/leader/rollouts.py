@@ -14,6 +14,8 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.deploy import rollout
@@ -149,7 +151,9 @@ class Rollouts(LeaderActor):
                 beside = [key_of(UNITS, unit) for unit in surge_names(name, RolloutRecord.load(item.value))]
                 left = [unit for unit in beside if unit in units]
                 if left:
-                    return [[unit, "mod", "=", units[unit].mod] for unit in left], [["delete", unit] for unit in left]
+                    return [commands.modified_at(unit, units[unit].mod) for unit in left], [
+                        commands.delete(unit) for unit in left
+                    ]
         gone = [
             (key_of(UNITS, name_in(prefix, key)), key, item.mod)
             for prefix in (ROLLOUTS, VERSIONS)
@@ -158,8 +162,10 @@ class Rollouts(LeaderActor):
         ][:CHANGES_MAX]
         if not gone:
             return None
-        guards = [[unit, "version", "=", 0] for unit, _, _ in gone] + [[key, "mod", "=", mod] for _, key, mod in gone]
-        return guards, [["delete", key] for _, key, _ in gone]
+        guards = [commands.absent(unit) for unit, _, _ in gone] + [
+            commands.modified_at(key, mod) for _, key, mod in gone
+        ]
+        return guards, [commands.delete(key) for _, key, _ in gone]
 
     # -- one rollout -------------------------------------------------------------------------
 
@@ -189,7 +195,7 @@ class Rollouts(LeaderActor):
             return None
         if step.record.phase is not record.phase:
             logger.info("rollout of %s: %s: %s", name, step.record.phase, step.record.reason)
-        return [[key, "mod", "=", item.mod], *guards], [["put", key, value], *edits]
+        return [commands.modified_at(key, item.mod), *guards], [commands.put(key, value), *edits]
 
     def _states(self) -> dict[str, dict[str, Item]]:
         """The stored states by unit and machine."""
@@ -266,17 +272,17 @@ class Rollouts(LeaderActor):
                 changed[unit] = None
             elif unit not in stored:
                 changed[unit] = replace(new_record(contents[record.new], now), desired=Desired.LAUNCHED)
-        guards: list[Any] = []
-        edits: list[Any] = []
+        guards: list[Compare] = []
+        edits: list[Operation] = []
         for unit, value in changed.items():
             if value != (stored[unit].record if unit in stored else None):
                 guards.append(stored.guard(unit))
                 key = key_of(UNITS, unit)
-                edits.append(["put", key, value.dump()] if value is not None else ["delete", key])
+                edits.append(commands.put(key, value.dump()) if value is not None else commands.delete(key))
         if record.phase.is_over:
             verdict = "good" if record.phase is RolloutPhase.DONE and not record.failed else "bad"
             versions = [replace(v, verdict=verdict) if v.hash == record.new else v for v in self._versions(name)]
-            edits.append(["put", key_of(VERSIONS, name), dump_list(versions)])
+            edits.append(commands.put(key_of(VERSIONS, name), dump_list(versions)))
         return guards, edits
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
@@ -158,12 +160,12 @@ class StoredUnits(Mapping[str, StoredUnit]):
         """The revision that created a unit."""
         return self._items[unit].create
 
-    def guard(self, unit: str) -> list[Any]:
+    def guard(self, unit: str) -> Compare:
         """The condition that a unit has not changed since it was read."""
         item = self._items.get(unit)
-        return [key_of(UNITS, unit), "mod", "=", item.mod if item is not None else 0]
+        return commands.modified_at(key_of(UNITS, unit), item.mod if item is not None else 0)
 
-    def change(self, unit: str, desired: str, again: bool) -> list[Any] | None:
+    def change(self, unit: str, desired: str, again: bool) -> Operation | None:
         """The step that sets a unit's desired state, or None if it is set.  ``again``: as another run.
 
         Raises ``KeyError`` if neither the unit nor its template is stored.
@@ -178,14 +180,14 @@ class StoredUnits(Mapping[str, StoredUnit]):
                 parser.load_shared(unit, template.content)
             record = new_record(template.content, template)
         changed = replace(record, desired=Desired(desired), run=record.run + again)
-        return ["put", key_of(UNITS, unit), changed.dump()] if changed != stored else None
+        return commands.put(key_of(UNITS, unit), changed.dump()) if changed != stored else None
 
     def launched(self, units: list[str]) -> list[str]:
         """Those of these units whose desired state is launched."""
         return [unit for unit in units if unit in self and self[unit].record.desired is Desired.LAUNCHED]
 
 
-def start(known: StoredUnits, unit: str, is_over: Callable[[str], bool]) -> tuple[list[Any], list[Any]]:
+def start(known: StoredUnits, unit: str, is_over: Callable[[str], bool]) -> tuple[list[Compare], list[Operation]]:
     """Conditions and steps that start a unit as ``unit start`` would, with what it requires and excludes.
 
     ``is_over``: whether a unit ran and has ended, so that its start is another run.  Both lists are

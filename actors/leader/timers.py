@@ -12,6 +12,8 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerRecord, UnitRecord, key_of, name_in
 from fleet.unitfile import parser, timer
@@ -98,7 +100,7 @@ class Timers(LeaderActor):
                 wait = min(wait, elapse - now)
         for key, item in self.items(TIMERS).items():
             if name_in(TIMERS, key) not in wanted:  # it begins anew when it is started again
-                await self._write([[key, "mod", "=", item.mod]], [["delete", key]])
+                await self._write([commands.modified_at(key, item.mod)], [commands.delete(key)])
                 return
         if self.items(TIMERS):
             self._arm(wait)
@@ -133,7 +135,7 @@ class Timers(LeaderActor):
         ended = [s.since for s in states if s.active in ("inactive", "failed") and s.last_exit]
         return Target(max(active, default=0.0), max(ended, default=0.0))
 
-    def _start(self, name: str, unit: str) -> tuple[list[Any], list[Any]]:
+    def _start(self, name: str, unit: str) -> tuple[list[Compare], list[Operation]]:
         """Conditions and steps that start a service as another run; none while it runs."""
         if any(state.is_busy for state in self._states(unit)):
             logger.info("%s elapsed while %s runs still: nothing is started", name, unit)
@@ -143,14 +145,14 @@ class Timers(LeaderActor):
             logger.warning("%s elapsed, but no unit is called %s", name, unit)
         return start(stored, unit, lambda other: other == unit or any(state.is_over for state in self._states(other)))
 
-    async def _store(self, name: str, record: TimerRecord, compares: list[Any], changes: list[Any]) -> None:
+    async def _store(self, name: str, record: TimerRecord, compares: list[Compare], changes: list[Operation]) -> None:
         key = key_of(TIMERS, name)
         item = self.items(TIMERS).get(key)
-        guard = [key, "mod", "=", item.mod if item is not None else 0]
+        guard = commands.modified_at(key, item.mod if item is not None else 0)
         self.fired += bool(changes)
-        await self._write([guard, *compares], [["put", key, record.dump()], *changes])
+        await self._write([guard, *compares], [commands.put(key, record.dump()), *changes])
 
-    async def _write(self, compares: list[Any], changes: list[Any]) -> None:
+    async def _write(self, compares: list[Compare], changes: list[Operation]) -> None:
         try:
             is_written = await self.decide(compares, changes)
         except NotWritten:

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.records import (
     ALIVE,
@@ -83,7 +84,7 @@ class View:
         self.by_machine: Members = {}
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
         self._index_places(items)
-        self._moves: dict[str, tuple[list[Move], list[Any]]] = {}  # of this pass, with the steps that store them
+        self._moves: dict[str, tuple[list[Move], Operation]] = {}  # of this pass, with the steps that store them
         #: (machine, unit) of places and states that changed, or were assumed to, since they were last taken over
         self._stale: dict[tuple[str, str], None] = {}
         self._assumed_data: dict[tuple[str, str], VolumeCopy] = {}  # by machine and volume
@@ -319,17 +320,17 @@ class View:
             keep(self.holders, unit, machine, True)
             keep(self.placements.leaving, machine, unit, True)
 
-    def moved(self, unit: str, machine: str, target: str, why: str) -> list[list[Any]]:
+    def moved(self, unit: str, machine: str, target: str, why: str) -> list[Operation]:
         """The step that stores a unit's move.
 
         A transaction writes a key once, so later moves in the same pass extend the step of the first.
         """
         is_first = unit not in self._moves
         if is_first:
-            self._moves[unit] = (moves_of(self.kept(MOVES, unit)), ["put", key_of(MOVES, unit), b""])
+            self._moves[unit] = (moves_of(self.kept(MOVES, unit)), commands.put(key_of(MOVES, unit), b""))
         moves, step = self._moves[unit]
         moves.append(Move(round(self.now, 3), machine, target, why))
-        step[2] = dump_list(moves[-MOVES_KEPT:])
+        step[:] = commands.put(commands.key_of(step), dump_list(moves[-MOVES_KEPT:]))
         return [step] if is_first else []
 
     def keep_data(self, unit: str, machine: str) -> None:
@@ -342,20 +343,20 @@ class View:
                 self.placements.volumes.set(volume, machine, copy)
                 self._assumed_data[machine, volume] = copy
 
-    def data_steps(self) -> Iterator[tuple[list[Any], list[Any]]]:
+    def data_steps(self) -> Iterator[tuple[Compare, Operation]]:
         """A condition and a step for each volume that this pass bound to a machine."""
         for (machine, volume), copy in self._assumed_data.items():
-            yield self._volume_guard(machine, volume), ["put", key_of(VOLUMES, machine, volume), copy.dump()]
+            yield self._volume_guard(machine, volume), commands.put(key_of(VOLUMES, machine, volume), copy.dump())
 
-    def data_guards(self, unit: str, machine: str) -> list[list[Any]]:
+    def data_guards(self, unit: str, machine: str) -> list[Compare]:
         """Conditions that nobody has begun to move a unit's volumes from a machine."""
         spec = self.specs[unit]
         return [self._volume_guard(machine, volume) for volume in (spec.volumes if spec is not None else ())]
 
-    def _volume_guard(self, machine: str, volume: str) -> list[Any]:
+    def _volume_guard(self, machine: str, volume: str) -> Compare:
         key = key_of(VOLUMES, machine, volume)
         item = self._items(VOLUMES).get(key)
-        return [key, "mod", "=", item.mod if item is not None else 0]
+        return commands.modified_at(key, item.mod if item is not None else 0)
 
     # -- machines and places ------------------------------------------------------------------------
 

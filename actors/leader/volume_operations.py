@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
+from brain import commands
 from brain.store import Item
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
 from fleet.volumes import operations
@@ -80,7 +81,7 @@ class VolumeOperations(LeaderActor):
             self._runs.pop(operation.id, None)
             is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
             if is_old and not (is_awaited(operation) and newest[operation.volume].id == operation.id):
-                self.propose(["delete", key_of(VOLUME_OPERATIONS, operation.id)], term=self.term)
+                self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """An operation may have begun or ended."""
@@ -193,7 +194,9 @@ class _Run:
 
     async def _write(self, stored: Stored, update: Update) -> None:
         try:
-            result: dict[str, Any] = await self._actor.change(["txn", *stored.transaction(update), []], term=self._term)
+            result: dict[str, Any] = await self._actor.change(
+                commands.txn(*stored.transaction(update)), term=self._term
+            )
         except Exception as error:
             raise NotWritten(str(error)) from None
         if not result["succeeded"]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.records import (
     ALIVE,
@@ -41,13 +42,13 @@ class Stored:
 
     def transaction(self, update: Update) -> Transaction:
         """Store an update, unless any of these keys has changed."""
-        guards = [[key, "mod", "=", item.mod if item is not None else 0] for key, item in self.items.items()]
-        changes = [["put", key_of(VOLUME_OPERATIONS, self.operation.id), update.operation.dump()]]
+        guards = [commands.modified_at(key, item.mod if item is not None else 0) for key, item in self.items.items()]
+        changes = [commands.put(key_of(VOLUME_OPERATIONS, self.operation.id), update.operation.dump())]
         for (machine, volume), copy in update.copies.items():
             key = key_of(VOLUMES, machine, volume)
-            changes.append(["put", key, copy.dump()] if copy is not None else ["delete", key])
+            changes.append(commands.put(key, copy.dump()) if copy is not None else commands.delete(key))
         if update.operation.phase is VolumePhase.DONE and not self.operation.phase.is_over:
-            changes += [["put", key, record.dump()] for key, record in self._relocated_backups().items()]
+            changes += [commands.put(key, record.dump()) for key, record in self._relocated_backups().items()]
         return guards, changes
 
     def _relocated_backups(self) -> dict[bytes, UnitRecord]:

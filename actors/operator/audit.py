@@ -11,6 +11,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Store, prefix_end
 from fleet.records import AUDIT, AuditEntry, key_of
@@ -65,16 +67,17 @@ class Logged:
         self.is_stored = False
 
     @property
-    def step(self) -> list[Any]:
+    def step(self) -> Operation:
         """The store command that writes the entry."""
-        return ["put", self.key, self.entry.dump()]
+        return commands.put(self.key, self.entry.dump())
 
-    def joined(self, command: list[Any]) -> list[Any] | None:
+    def joined(self, command: list[Any]) -> Operation | None:
         """A transaction that makes a change and writes the entry; None if the change does not fit into one."""
-        if command[0] == "put":
-            return ["txn", [], [command, self.step], []]
-        if command[0] == "txn" and len(command[2]) < TXN_OPERATIONS_MAX:
-            return ["txn", command[1], [*command[2], self.step], *command[3:]]
+        name = commands.name_of(command)
+        if name == commands.PUT:
+            return commands.txn([], [Operation(commands.Command(command)), self.step])
+        if name == commands.TXN and len((txn := commands.TxnView(command)).success) < TXN_OPERATIONS_MAX:
+            return commands.txn(txn.compares, [*txn.success, self.step], txn.failure)
         return None
 
 
@@ -132,7 +135,7 @@ class AuditLog:
         try:
             end = await self._actor.ask(self._actor.raft_ref, Query(first_kept), 6.0)
             if end is not None:
-                await self._actor.ask(self._actor.raft_ref, Propose(["delete", AUDIT, end]), 6.0)
+                await self._actor.ask(self._actor.raft_ref, Propose(commands.delete_range(AUDIT, end)), 6.0)
         except Exception as error:
             logger.info("the audit log is trimmed later: %s", error)
 

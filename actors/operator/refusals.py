@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Store, prefix_end
 from fleet.records import REFUSALS, AuditEntry, key_of, names_in
@@ -75,10 +76,10 @@ class RefusalLog:
 
         stored = await self._actor.ask(self._actor.raft_ref, Query(read), 6.0)
         evicted = surplus([*stored, *entries])
-        steps = [["delete", key] for key in stored if key in evicted]
-        steps += [["put", key, entry.dump()] for key, entry in entries.items() if key not in evicted]
+        steps = [commands.delete(key) for key in stored if key in evicted]
+        steps += [commands.put(key, entry.dump()) for key, entry in entries.items() if key not in evicted]
         for first in range(0, len(steps), TXN_OPERATIONS_MAX):
-            transaction = ["txn", [], steps[first : first + TXN_OPERATIONS_MAX], []]
+            transaction = commands.txn([], steps[first : first + TXN_OPERATIONS_MAX])
             await self._actor.ask(self._actor.raft_ref, Propose(transaction), 6.0)
 
 

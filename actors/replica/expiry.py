@@ -8,6 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
+from brain import commands
+from brain.commands import Command
 from brain.leases import LeaseKeeper
 from brain.store import StoreError
 
@@ -60,7 +62,7 @@ class Expiry:
     async def _end_leases(self, due: list[int]) -> None:
         self._is_revoking, term = True, self._replica.raft.term
         for part in self._parts(due):
-            await self._propose(["lease_revoke", part])
+            await self._propose(commands.lease_revoke(part))
             if self._replica.raft.term != term:  # leases have their whole time again
                 return
             self._leases.settled(part, self._replica.store.leases)
@@ -81,16 +83,16 @@ class Expiry:
 
     async def _end_keys(self) -> None:
         self._is_expiring = True
-        await self._propose(["expire"])
+        await self._propose(commands.expire())
         self._is_expiring = False
 
     async def _compact(self) -> None:
         """Drop history when the store is over its quota only because of that."""
         self._is_compacting = True
-        await self._propose(["compact", self._replica.store.revision, True])
+        await self._propose(commands.compact(self._replica.store.revision, inclusive=True))
         self._is_compacting = False
 
-    async def _propose(self, command: list[Any]) -> None:
+    async def _propose(self, command: Command) -> None:
         """Commit an entry of the leader's own; a later tick tries again if that fails."""
         try:
             await self._proposals.propose(Propose(command, OWN_S, self._replica.raft.term))
@@ -117,7 +119,7 @@ class Expiry:
     def extend(self, leases: list[int], ttl_ms: int) -> None:
         """Raise the TTL of leases, from their next renewal on.  Leader only."""
         if leases:
-            self._runtime.start_task(self._propose(["lease_extend", leases, ttl_ms]))
+            self._runtime.start_task(self._propose(commands.lease_extend(leases, ttl_ms)))
 
     async def keep_alive(self, leases: list[int]) -> dict[str, int]:
         """Renew leases; their TTLs in milliseconds, 0 for one that has ended.  Leader only.

@@ -14,7 +14,8 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace as changed
 
-from brain import locks
+from brain import commands, locks
+from brain.commands import Compare
 from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResult, UpdateStatus, key_of
 from fleet.updates import states, waves
 from fleet.updates.release import Statement
@@ -320,7 +321,10 @@ class Updater(StoreClient):
             self.after(NO_QUORUM_S, self._forget_quorum)
             return
         since = answer["revision"] + 1
-        guards = [[key, "mod", "<", since] for key in (key_of(LOCKS, self._group), locks.semaphore_key(self._group))]
+        guards = [
+            commands.compare(key, "mod", "<", since)
+            for key in (key_of(LOCKS, self._group), locks.semaphore_key(self._group))
+        ]
         await self._change_orders({"rebooting": facts.target}, guards)
         try:
             await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
@@ -356,12 +360,12 @@ class Updater(StoreClient):
             await self._release(facts.token)
         await self._change_record(BootRecord.end_update)
 
-    async def _change_orders(self, changes: dict[str, Any], guards: list[Any] | None = None) -> None:
+    async def _change_orders(self, changes: dict[str, Any], guards: list[Compare] | None = None) -> None:
         """Change fields of this machine's orders, unless they, or what ``guards`` compares, have changed meanwhile."""
         orders, revision = self._stored.orders()
         key = key_of(ORDERS, self.identity.id)
-        unchanged = [[key, "mod", "=", revision], *(guards or [])]
-        result = await self.change(["txn", unchanged, [["put", key, changed(orders, **changes).dump()]], []])
+        unchanged = [commands.modified_at(key, revision), *(guards or [])]
+        result = await self.change(commands.txn(unchanged, [commands.put(key, changed(orders, **changes).dump())]))
         if not result["succeeded"]:
             raise ReplicaError("failed", "an operator is changing this machine's orders, or its lock")
 
@@ -395,7 +399,7 @@ class Updater(StoreClient):
         )
         if status != known and not self._publishing:
             self._publishing = True
-            self.propose(["put", key_of(UPDATES, self.identity.id), status.dump()], self._published)
+            self.propose(commands.put(key_of(UPDATES, self.identity.id), status.dump()), self._published)
 
     def _published(self, *_: object) -> None:
         self._publishing = False
