@@ -7,7 +7,8 @@ import sys
 import time
 from dataclasses import replace
 
-from actors.operator.command import Command
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import identity as identity_verbs
 from transport import tls
 from transport.client import Client, ClientTimeout, UnreachableError
 from transport.context import Context
@@ -39,7 +40,7 @@ def _voters(client: Client, known: tuple[str, ...]) -> tuple[str, ...]:
     they stay.
     """
     try:
-        status = client.ask(Command("raft.status", {}), VOTERS_S)
+        status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S)
     except (RemoteError, ClientTimeout, UnreachableError):
         return known
     voters = [status["info"][voter][1] for voter in status["voters"] if voter in status["info"]]
@@ -62,7 +63,7 @@ def _renew(client: Client, context: Context) -> Context:
             os.utime(context.path)
             return context
         request, _ = ca.make_request(identity.key)
-        question = Command("certificate.renew", {"certificate": identity.certificate, "request": request})
+        question = identity_verbs.RENEW(certificate=identity.certificate, request=request)
         answer = client.ask(question, SIGN_S)
         authorities = ca.merge(identity.authority, answer["authorities"], now)
         renewed = replace(context, identity=tls.Identity(authorities, answer["certificate"], identity.key))

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from actors.operator.command import Command
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import TICK_S, PeerSettings
 from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_MIN
 from brain.kv import HISTORY_AGE_MS_MIN
@@ -175,7 +175,7 @@ def _founders(flags: argparse.Namespace, own: str) -> dict[str, str]:
 def _known_by(address: str) -> dict[str, Any] | None:
     try:
         client = Client([address], Credentials())
-        answer = client.ask(Command("cluster.status", {}), ASK_S)
+        answer = client.ask(cluster_verbs.STATUS(), ASK_S)
         client.close()
     except (ClientTimeout, UnreachableError, RemoteError):
         return None

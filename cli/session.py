@@ -94,8 +94,16 @@ class Session:
         """Whether the endpoint is an HTTP door (inside a unit): keys only."""
         return self.endpoint.startswith(("http://", "https://"))
 
+    def call(self, command: Command, timeout: float | None = None) -> Any:
+        """Execute a command that a verb of ``actors.operator.verbs`` made; on an error, print it and exit."""
+        return self.ask(command.verb, timeout, **command.args)
+
+    def try_call(self, command: Command, timeout: float | None = None) -> Any:
+        """Like :meth:`call`, but raises the error."""
+        return self.try_ask(command.verb, timeout, **command.args)
+
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
-        """Carry out a verb, or end with a sentence and the right status."""
+        """Like :meth:`call`, for scripts that name the verb by a string."""
         if self.is_http:
             die(f"{self.endpoint} is an HTTP door, which serves keys only; give a transport endpoint", USAGE)
         wait = timeout if timeout is not None else self.timeout
@@ -125,13 +133,15 @@ class Session:
 
     def _lacks_leader(self, seconds: float) -> bool:
         """Whether the host that did not answer in time says that it knows no leader."""
+        from actors.operator.verbs import cluster as cluster_verbs
+
         try:
-            return not self.client().ask(Command("raft.status", {}), seconds)["leader"]
+            return not self.client().ask(cluster_verbs.RAFT_STATUS(), seconds)["leader"]
         except (RemoteError, ClientTimeout, UnreachableError):
             return False
 
     def try_ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
-        """Carry out a verb; raises what went wrong."""
+        """Like :meth:`ask`, but raises the error."""
         wait = timeout if timeout is not None else self.timeout
         deadline = time.monotonic() + min(wait, 10.0)
         while True:

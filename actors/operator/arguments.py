@@ -1,4 +1,4 @@
-"""Arguments that several commands share; a command with others declares them beside its function."""
+"""Arguments that several commands share; the others are declared beside their verbs, in ``verbs/``."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class DropIn(Struct, frozen=True):
     content: str
 
 
-class UnitFile(Struct, frozen=True):
+class UnitFile(Struct, frozen=True, omit_defaults=True):
     """A unit file as an operator sends it."""
 
     name: str

@@ -140,13 +140,13 @@ class Call:
         """Ask an actor; raises what it refuses, or ``AskTimeout``."""
         return self.actor.ask(ref, message, timeout)
 
-    def on(self, machine: str, verb: str, arguments: Arguments, timeout: float = 6.0) -> Wait[Any]:
+    def on(self, machine: str, command: Command, timeout: float = 6.0) -> Wait[Any]:
         """Have a machine, by its id, carry out a command; answers plain data."""
-        return self.ask(self._control(machine), Command(verb, plain(arguments)), timeout)
+        return self.ask(self._control(machine), command, timeout)
 
-    def on_all(self, commands: Sequence[tuple[str, str, Arguments]], timeout: float = 6.0) -> Wait[list[Any]]:
-        """The same for several (machine, verb, arguments) at once; an exception stands for a missing answer."""
-        questions = [(self._control(machine), Command(verb, plain(args))) for machine, verb, args in commands]
+    def on_all(self, commands: Sequence[tuple[str, Command]], timeout: float = 6.0) -> Wait[list[Any]]:
+        """The same for several (machine, command) at once; an exception stands for a missing answer."""
+        questions = [(self._control(machine), command) for machine, command in commands]
         return self.actor.ask_all(questions, timeout)
 
     def _control(self, machine: str) -> Any:

@@ -16,8 +16,8 @@ from kernel.problems import PROBLEM_CHARS_MAX
 
 from ..replica.messages import ReplicaStatus
 from ..replica.problems import damaged_store
-from .arguments import Arguments
 from .call import Call
+from .verbs import cluster as cluster_verbs
 
 #: Seconds that a member has to answer; then its record counts.
 ASK_S = 1.0
@@ -47,7 +47,7 @@ def of_status(status: ReplicaStatus) -> Condition:
 async def conditions(call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]) -> dict[str, Condition]:
     """By id, those of these machines; ``members`` are asked.  Of a lost machine: what it reported last."""
     asked = sorted(members)
-    answers = await call.on_all([(member, "raft.status", Arguments()) for member in asked], ASK_S)
+    answers = await call.on_all([(member, cluster_verbs.RAFT_STATUS()) for member in asked], ASK_S)
     found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}
     for member, answer in zip(asked, answers, strict=True):
         if not isinstance(answer, Exception):

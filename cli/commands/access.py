@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from actors.operator.verbs import access as access_verbs
 from fleet.records import Role
 from fleet.unitfile import syntax
 from transport.context import Context
@@ -57,9 +58,8 @@ def access_grant(
         ttl_s = int(syntax.duration(ttl))
     except (ValueError, OverflowError) as error:
         die(f"--ttl {ttl}: {error}", USAGE)
-    asked: dict[str, Any] = {"name": name, "role": role, "units": list(units), "ttl_s": ttl_s}
     if wants_token:
-        answer = session.ask("access.grant", **asked)
+        answer = session.call(access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s))
         return Answer(answer, answer["token"])
     from transport import ca, tls
 
@@ -67,7 +67,7 @@ def access_grant(
     if file.exists():
         die(f"--out {file}: exists already; remove it, or name another file", USAGE)
     request, key = ca.make_request()
-    answer = session.ask("access.grant", request=request, **asked)
+    answer = session.call(access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, request=request))
     try:
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
         Context(file, tuple(answer["endpoints"]), identity).save()
@@ -84,7 +84,7 @@ def access_grant(
 @pass_session
 def access_revoke(session: Session, name: str) -> None:
     """End somebody's access at once, on all hosts."""
-    session.ask("access.revoke", name=name)
+    session.call(access_verbs.REVOKE(name=name))
     click.echo(f"{name}: access revoked")
 
 
@@ -93,7 +93,7 @@ def access_revoke(session: Session, name: str) -> None:
 @pass_session
 def access_list(session: Session) -> Answer:
     """List who has access, in which role, and until when."""
-    rows = session.ask("access.list")
+    rows = session.call(access_verbs.LIST())
     return Answer(rows, Table(rows, _COLUMNS))
 
 
@@ -108,7 +108,7 @@ def access_log(session: Session, following: bool, lines: int, as_json: bool, no_
 
     Each line says when, who, from where, what, and the result.  With --follow and --json, one object a line.
     """
-    answer = session.ask("access.log", lines=lines, refused=not no_refused)
+    answer = session.call(access_verbs.LOG(lines=lines, refused=not no_refused))
     if as_json and not following:
         print_json(answer["rows"])
         return
@@ -119,7 +119,7 @@ def access_log(session: Session, following: bool, lines: int, as_json: bool, no_
             return
         sys.stdout.flush()
         time.sleep(LOOK_S)
-        answer = session.ask("access.log", since=answer["revision"], refused=not no_refused)
+        answer = session.call(access_verbs.LOG(since=answer["revision"], refused=not no_refused))
 
 
 def _line(row: dict[str, Any]) -> str:

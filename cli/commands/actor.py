@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from actors.operator.verbs import actor as actor_verbs
+
 from ..output.show import Answer, Table
 from ..session import USAGE, Session, die, print_json
 from .options import lists, pass_session
@@ -31,7 +33,7 @@ def actor() -> None:
 @pass_session
 def actor_list(session: Session) -> Answer:
     """List the actors of all hosts, with their mailboxes and restarts."""
-    rows = session.ask("actor.list")
+    rows = session.call(actor_verbs.LIST())
     return Answer(rows, Table(rows, _COLUMNS))
 
 
@@ -48,7 +50,7 @@ def _message(text: str) -> Any:
 @pass_session
 def actor_tell(session: Session, path: str, message: str) -> None:
     """Send {"type": NAME, ...} to an actor."""
-    session.ask("actor.tell", path=path, message=_message(message))
+    session.call(actor_verbs.TELL(path=path, message=_message(message)))
 
 
 @actor.command("ask")
@@ -57,7 +59,7 @@ def actor_tell(session: Session, path: str, message: str) -> None:
 @pass_session
 def actor_ask(session: Session, path: str, message: str) -> None:
     """Send {"type": NAME, ...} to an actor and print its answer."""
-    print_json(session.ask("actor.ask", path=path, message=_message(message)))
+    print_json(session.call(actor_verbs.ASK(path=path, message=_message(message))))
 
 
 @actor.command("kill")
@@ -65,4 +67,4 @@ def actor_ask(session: Session, path: str, message: str) -> None:
 @pass_session
 def actor_kill(session: Session, path: str) -> None:
     """Crash an actor; its supervisor restarts it."""
-    session.ask("actor.kill", path=path)
+    session.call(actor_verbs.KILL(path=path))

@@ -8,6 +8,8 @@ from typing import Any
 
 import click
 
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import identity as identity_verbs
 from fleet.cluster.user_data import Invitation, installation, user_data
 from host.config import JOINED_DATA_DIR, HostConfig
 from kernel.atomic_file import AtomicFile
@@ -66,7 +68,7 @@ def quorum(status: dict[str, Any]) -> str:
 @pass_session
 def cluster_status(session: Session) -> Answer:
     """Show the members, the leader, how many may fail, and problems."""
-    status = session.ask("cluster.status")
+    status = session.call(cluster_verbs.STATUS())
     head = (
         f"cluster {status['name'][:8]}  leader {status['leader'] or '-'}  term {status['term']}  "
         f"commit {status['commit_index']}  revision {status['revision']}  {quorum(status)}"
@@ -109,7 +111,7 @@ def cluster_add(session: Session, role: str, ttl: int) -> Answer:
 @pass_session
 def cluster_token(session: Session, role: str, ttl: int) -> Answer:
     """Print a token with which one host may join."""
-    answer = session.ask("cluster.token", role=role, ttl_s=ttl)
+    answer = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))
     return Answer(answer, answer["token"])
 
 
@@ -175,7 +177,7 @@ def cluster_voters(session: Session, size: int | None) -> Answer:
 
     SIZE is 1, 3, 5, 7 or 9.  Machines beyond it stand by, and replace voters that are lost.
     """
-    answer = session.ask("cluster.voters", size=size)
+    answer = session.call(cluster_verbs.VOTERS(size=size))
     return Answer(
         answer,
         f"at most {answer['size']} vote: {', '.join(answer['voters'])}",
@@ -192,7 +194,7 @@ def cluster_move_store(session: Session, store: str) -> Answer:
 
     Every host must know the etcd before (argosy start --store).
     """
-    answer = session.ask("cluster.move-store", 90.0, to=store)
+    answer = session.call(cluster_verbs.MOVE_STORE(to=store), 90.0)
     return Answer(answer, f"the log is kept by {'etcd' if store == 'etcd' else 'the hosts themselves'}")
 
 
@@ -203,7 +205,7 @@ def cluster_move_store(session: Session, store: str) -> Answer:
 @pass_session
 def cluster_rebalance(session: Session, apply_: bool, per_minute: int) -> Answer:
     """Show which units would move to even out machines, or move them."""
-    answer = session.ask("cluster.rebalance", apply=apply_, per_minute=per_minute)
+    answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute))
     if not answer["moves"]:
         return Answer([], "the machines are even: nothing would move")
     result = f"moving, {per_minute} a minute" if answer["applied"] else "nothing was moved; --apply does it"
@@ -220,7 +222,7 @@ def cluster_history(session: Session, revisions: int | None, age: int | None) ->
 
     Watches and reads may begin at any of them.
     """
-    answer = session.ask("cluster.history", revisions=revisions, age_s=age)
+    answer = session.call(cluster_verbs.HISTORY(revisions=revisions or 0, age_s=age or 0))
     return Answer(
         answer,
         f"{answer['kept']} revisions kept, of at most {answer['revisions']} and none older than "
@@ -242,14 +244,14 @@ def snapshot() -> None:
 @pass_session
 def snapshot_save(session: Session, file: Path) -> Answer:
     """Write the whole store, as it is now, to FILE."""
-    made = session.ask("cluster.snapshot")
+    made = session.call(cluster_verbs.SNAPSHOT())
     temporary = file.with_name(file.name + ".part")
     with (
         AtomicFile(file, mode=0o600, sync=True, temporary=temporary) as out,
         show.progress("snapshot", made["bytes"]) as advance,
     ):
         for number in range(made["chunks"]):
-            piece = session.ask("cluster.snapshot", token=made["token"], chunk=number)["data"]
+            piece = session.call(cluster_verbs.SNAPSHOT(token=made["token"], chunk=number))["data"]
             out.write(piece)
             advance(len(piece))
     return Answer({"file": str(file), "bytes": made["bytes"]}, f"{file}: {made['bytes']} bytes")

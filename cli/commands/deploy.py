@@ -9,8 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import click
-from msgspec import to_builtins
 
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import deploy as deploy_verbs
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.deploy import PlanArguments
 from fleet.deploy.pruning import set_name
 from fleet.unitfile import names
 
@@ -47,9 +50,9 @@ def unit_scale(session: Session, template: str, count: int, no_block: bool) -> A
 
     They are numbered from 1; those with higher numbers are destroyed.
     """
-    answer = session.ask("unit.scale", unit=template, count=count)
+    answer = session.call(deploy_verbs.SCALE(unit=template, count=count))
     if answer["running"] and not no_block:
-        session.ask("unit.start", session.timeout + 5, units=answer["running"], within=session.timeout)
+        session.call(unit_verbs.START(units=answer["running"], within=session.timeout), session.timeout + 5)
     gone = f"; destroyed: {', '.join(answer['destroyed'])}" if answer["destroyed"] else ""
     return Answer(answer, f"{answer['template']}: {count} instances{gone}")
 
@@ -66,7 +69,7 @@ def unit_update(session: Session, files: tuple[str, ...], policy: str, no_block:
     Instances that do not become healthy return to their old file.  Exits with 1 when an update was rolled
     back, paused or failed.
     """
-    answer = session.ask("unit.update", files=[read_file(f) for f in files], policy=policy)
+    answer = session.call(deploy_verbs.UPDATE(files=[read_file(f) for f in files], policy=policy))
     rows = [
         _watch(session, row["unit"], no_block, as_json) if row["change"] in ("rollout", "under way") else row
         for row in answer["units"]
@@ -85,7 +88,7 @@ def unit_rollback(session: Session, name: str, to: str, no_block: bool, as_json:
 
     During a rollout that is the version before it.
     """
-    row = session.ask("unit.rollback", unit=name, to=to)
+    row = session.call(deploy_verbs.ROLLBACK(unit=name, to=to))
     if row["change"] == "rollout":
         row = _watch(session, row["unit"], no_block, as_json)
     is_return = row.get("phase") in ("rolled-back", "rolling-back")
@@ -102,7 +105,7 @@ def unit_rollout(session: Session, name: str, action: str) -> Answer:
 
     `promote` ends the wait of an update that watches its canaries.
     """
-    row = session.ask("unit.rollout", unit=name, action=action)
+    row = session.call(deploy_verbs.ROLLOUT(unit=name, action=action))
     return Answer(row, Table([row], show.ROLLOUT_COLUMNS))
 
 
@@ -112,7 +115,7 @@ def unit_rollout(session: Session, name: str, action: str) -> Answer:
 @pass_session
 def unit_versions(session: Session, name: str) -> Answer:
     """List the versions of a unit's file, and whether they worked."""
-    rows = session.ask("unit.versions", unit=name)
+    rows = session.call(deploy_verbs.VERSIONS(unit=name))
     return Answer(rows, Table(rows, _VERSION_COLUMNS))
 
 
@@ -135,7 +138,7 @@ def _watch(session: Session, name: str, no_block: bool, is_quiet: bool) -> dict[
     with Progress(*columns, console=console, transient=True, disable=not has_bar) as bar:
         task = bar.add_task(name, detail="")
         while True:
-            row: dict[str, Any] = session.ask("unit.rollout", unit=name)
+            row: dict[str, Any] = session.call(deploy_verbs.ROLLOUT(unit=name))
             if row["phase"] in _SETTLED or no_block:
                 return row
             detail = f"{row['phase']}: {row['reason']}"
@@ -176,9 +179,9 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return command
 
 
-def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> dict[str, Any]:
+def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments:
     """What hosts take for a plan: unit files, those in directories too, the name of the set, and its origin."""
-    found: list[dict[str, Any]] = []
+    found: list[UnitFile] = []
     for path in map(Path, paths):
         inside = sorted(file for pattern in _PATTERNS for file in path.glob(pattern)) if path.is_dir() else [path]
         if not inside:
@@ -186,20 +189,20 @@ def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> dict[str, Any
         found += [read_file(str(file)) for file in inside]
     folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
     origin = origin_of([Path(path) for path in paths], named=bool(group))
-    return {"files": found, "set": group or set_name(folder), "prune": prune, "origin": to_builtins(origin)}
+    return PlanArguments(found, set=group or set_name(folder), prune=prune, origin=origin)
 
 
-def _plan(session: Session, arguments: dict[str, Any], needs_origin: bool) -> dict[str, Any]:
+def _plan(session: Session, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
     """Ask for a plan.  ``needs_origin``: it prunes without ``--set``, which hosts before 0.3.0 do by name alone."""
-    plan: dict[str, Any] = session.ask("unit.plan", **arguments)
+    plan: dict[str, Any] = session.call(deploy_verbs.PLAN.of(arguments))
     if needs_origin and "application" not in plan:
-        given = {names.parse(file["name"]).full for file in arguments["files"]}
+        given = {names.parse(file.name).full for file in arguments.files}
         destroyed = [row["unit"] for row in plan["rows"] if row["change"] == "destroy"]
         if pruned := [unit for unit in destroyed if names.parse(unit).template not in given]:
             die(
                 f"--prune: nothing was changed, because this host's version cannot tell whether {', '.join(pruned)} "
                 "belong to another application. If they do, give each application its own set with --set NAME; "
-                f"if not, '--set {arguments['set']}' destroys them",
+                f"if not, '--set {arguments.set}' destroys them",
                 USAGE,
             )
     return plan
@@ -281,12 +284,14 @@ def unit_apply(
         token = plan["token"]
     elif needs_origin and "application" not in (plan := _plan(session, arguments, needs_origin)):
         token = token or plan["token"]  # an older host makes only the changes that were checked here
-    answer = session.ask("unit.apply", **arguments, plan=token)
+    answer = session.call(
+        deploy_verbs.APPLY(arguments.files, arguments.set, arguments.prune, arguments.origin, plan=token)
+    )
     for warning in () if asks else answer["warnings"]:
         warn(warning)
     new = [row["unit"] for row in answer["rows"] if row["change"] in ("create", "start") and row["machine"]]
     if new and not no_block:
-        session.ask("unit.start", session.timeout + 5, units=new, within=session.timeout)
+        session.call(unit_verbs.START(units=new, within=session.timeout), session.timeout + 5)
     rollouts = [_watch(session, name, no_block, as_json) for name in answer["rollouts"]]
     changed = _changed(answer["rows"])
     Answer(answer, Table(changed, _PLAN_COLUMNS) if changed else "nothing to change").print(as_json)

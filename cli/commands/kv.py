@@ -9,6 +9,8 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import kv as kv_verbs
+
 from ..output.show import Answer, Table
 from ..session import FAILED, UNREACHABLE, USAGE, Session, die
 from .options import answers, as_json_option, lists, pass_session
@@ -33,7 +35,7 @@ def kv_get(session: Session, key: str, stale: bool) -> Answer:
     if session.is_http:
         value = _http_get(session, key)
         return Answer({"key": key, "value": value}, value)
-    item = session.ask("kv.get", key=key, local=stale)
+    item = session.call(kv_verbs.GET(key=key, local=stale))
     if item is None:
         die(f"no key {key}", FAILED)
     return Answer(item, item["value"])
@@ -59,7 +61,7 @@ def _http_get(session: Session, key: str) -> str:
 @pass_session
 def kv_put(session: Session, key: str, value: str, ttl: float | None) -> Answer:
     """Write a key."""
-    return Answer(session.ask("kv.put", key=key, value=value, ttl=ttl))
+    return Answer(session.call(kv_verbs.PUT(key=key, value=value, ttl=ttl)))
 
 
 @kv.command("del")
@@ -72,7 +74,7 @@ def kv_del(session: Session, key: str, prefix: bool) -> Answer:
 
     Exits with 1 if there was none.
     """
-    answer = session.ask("kv.del", key=key, prefix=prefix)
+    answer = session.call(kv_verbs.DELETE(key=key, prefix=prefix))
     return Answer(answer, str(answer["deleted"]), status=0 if answer["deleted"] else FAILED)
 
 
@@ -82,7 +84,7 @@ def kv_del(session: Session, key: str, prefix: bool) -> Answer:
 @pass_session
 def kv_ls(session: Session, prefix: str) -> Answer:
     """List keys that start with PREFIX, and their values."""
-    items = session.ask("kv.ls", key=prefix)["items"]
+    items = session.call(kv_verbs.LIST(key=prefix))["items"]
     return Answer(items, Table(items, _COLUMNS))
 
 
@@ -97,7 +99,7 @@ def kv_watch(session: Session, key: str, prefix: bool, revision: int, count: int
     """Print changes of keys as they happen."""
     seen = 0
     while True:
-        answer = session.ask("kv.watch", 30.0, key=key, prefix=prefix, revision=revision, wait=20.0)
+        answer = session.call(kv_verbs.WATCH(key=key, prefix=prefix, revision=revision, wait=20.0), 30.0)
         revision = answer["revision"] + 1
         for event in answer["events"]:
             if as_json:

@@ -8,6 +8,8 @@ from typing import Any
 
 import click
 
+from actors.operator.verbs import lock as lock_verbs
+
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, Session, die
@@ -44,7 +46,7 @@ def lock() -> None:
 @pass_session
 def lock_status(session: Session, group: str) -> Answer:
     """Show which machines hold the lock, and which wait."""
-    rows = session.ask("lock.status", group=group)
+    rows = session.call(lock_verbs.STATUS(group=group))
     warnings = ["no leader: this is what the host that was asked knew last"] if rows[0].get("stale") else []
     return Answer(rows, *(line for row in rows for line in _group_lines(row)), warnings=warnings)
 
@@ -73,7 +75,7 @@ def lock_acquire(session: Session, machine: str, group: str, reason: str, wait: 
     Exits with 1 if it is not free.
     """
     who = machine or socket.gethostname()
-    answer = session.ask("lock.acquire", wait + 10, group=group, machine=who, reason=reason, wait=wait)
+    answer = session.call(lock_verbs.ACQUIRE(group=group, machine=who, reason=reason, wait=wait), wait + 10)
     if answer["granted"]:
         return Answer(answer, f"granted, token {answer['token']}")
     held = ", ".join(answer.get("holders", []))
@@ -94,7 +96,7 @@ def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
     """
     until = time.monotonic() + wait
     while True:
-        (row,) = session.ask("lock.status", group=group or "default")
+        (row,) = session.call(lock_verbs.STATUS(group=group or "default"))
         is_held = machine in {holder["machine"] for holder in row["holders"]} if machine else row["available"] <= 0
         if not is_held and not row["stale"]:
             return
@@ -114,7 +116,7 @@ def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
 def lock_release(session: Session, machine: str, group: str, token: int, force: bool) -> Answer:
     """Release the lock of a machine, by default this one."""
     who = machine or socket.gethostname()
-    answer = session.ask("lock.release", group=group, machine=who, token=token, force=force)
+    answer = session.call(lock_verbs.RELEASE(group=group, machine=who, token=token, force=force))
     return Answer(answer, "released" if answer["released"] else "was not held")
 
 
@@ -125,7 +127,7 @@ def lock_release(session: Session, machine: str, group: str, token: int, force: 
 @pass_session
 def lock_set_max(session: Session, count: int, group: str) -> Answer:
     """Set how many machines may hold the lock at once; 0 for none."""
-    answer = session.ask("lock.set-max", group=group, max=count)
+    answer = session.call(lock_verbs.SET_MAX(group=group, max=count))
     return Answer(answer, f"Old-Max: {answer['old_max']}\nMax: {answer['max']}")
 
 
@@ -137,7 +139,7 @@ def lock_queue(session: Session, group: str) -> Answer:
     """List the machines that wait, in their order."""
     rows = [
         {"group": row["group"], "position": position, **entry}
-        for row in session.ask("lock.status", group=group)
+        for row in session.call(lock_verbs.STATUS(group=group))
         for position, entry in enumerate(row["waiting"], 1)
     ]
     return Answer(rows, Table(rows, _QUEUE_COLUMNS))
@@ -151,7 +153,7 @@ def lock_history(session: Session, group: str) -> Answer:
     """List the last fifty grants, releases and changes of a group."""
     rows = [
         {"group": row["group"], "time": entry["at_ms"] / 1000, **{k: v for k, v in entry.items() if k != "at_ms"}}
-        for row in session.ask("lock.status", group=group)
+        for row in session.call(lock_verbs.STATUS(group=group))
         for entry in row["history"]
     ]
     return Answer(rows, Table(rows, _HISTORY_COLUMNS))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import machine as machine_verbs
 from fleet.cluster.user_data import Invitation
 from fleet.unitfile import syntax
 from kernel.host_port import is_loopback
@@ -40,7 +41,7 @@ def machine() -> None:
 @pass_session
 def machine_list(session: Session) -> Answer:
     """List all machines, their states and their problems."""
-    rows = session.ask("machine.list")
+    rows = session.call(machine_verbs.LIST())
     return Answer(rows, Table(rows, show.MACHINE_COLUMNS), warnings=show.outdated(rows) + show.machine_problems(rows))
 
 
@@ -50,7 +51,7 @@ def machine_list(session: Session) -> Answer:
 @pass_session
 def machine_show(session: Session, name: str) -> Answer:
     """Show one machine, by its name, its id, or the beginning of it."""
-    found = session.ask("machine.show", machine=name)
+    found = session.call(machine_verbs.SHOW(machine=name))
     width = max(map(len, found))
     fields = [(key, value) for key, value in found.items() if key != "problems" or not value]
     fields += [("problems", text) for text in found.get("problems", ())]
@@ -90,7 +91,7 @@ def machine_add(
         names = [_add(session, to, wanted, package, bootstrap and to == destinations[0]) for to in destinations]
     except AddError as error:
         die(str(error), FAILED)
-    rows = [row for row in session.ask("machine.list") if row["name"] in names]
+    rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in names]
     return Answer(rows, Table(rows, show.MACHINE_COLUMNS))
 
 
@@ -102,7 +103,7 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
         click.echo(f"{destination}: {text}", err=True)
 
     def states() -> dict[str, str]:
-        return {row["name"]: row["state"] for row in session.ask("machine.list")}
+        return {row["name"]: row["state"] for row in session.call(machine_verbs.LIST())}
 
     context = Path(session.context) if session.context else default_context()
     with ssh_install.Remote(destination) as remote:
@@ -145,8 +146,8 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
 @pass_session
 def machine_remove(session: Session, name: str, force: bool) -> None:
     """Remove a lost machine from the cluster for good."""
-    found = session.ask("machine.show", machine=name)  # the name may be a prefix of an id
-    session.ask("machine.remove", machine=found["id"], force=force)
+    found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
+    session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
     click.echo(f"{found['name']} ({found['id']}): removed")
 
 
@@ -168,14 +169,9 @@ def machine_drain(session: Session, name: str, deadline: str, reason: str, no_bl
         seconds = syntax.duration(deadline)
     except ValueError as error:
         die(f"--deadline: {error}", USAGE)
-    answer = session.ask(
-        "machine.drain",
+    answer = session.call(
+        machine_verbs.DRAIN(machine=name, deadline_s=seconds, reason=reason, no_block=no_block, within=session.timeout),
         session.timeout + 5,
-        machine=name,
-        deadline_s=seconds,
-        reason=reason,
-        no_block=no_block,
-        within=session.timeout,
     )
     state = f"draining; {len(answer['left'])} units are about to leave" if answer["left"] else "drained"
     return Answer(answer, f"{answer['machine']}: {state}", hint=f"'argosy machine undrain {name}' uses it again")
@@ -190,7 +186,7 @@ def machine_undrain(session: Session, name: str) -> Answer:
 
     Only new units come by themselves; `cluster rebalance` moves others there.
     """
-    answer = session.ask("machine.undrain", machine=name)
+    answer = session.call(machine_verbs.UNDRAIN(machine=name))
     return Answer(answer, f"{answer['machine']}: ready")
 
 
@@ -208,5 +204,5 @@ def machine_metadata(session: Session, name: str, changes: tuple[str, ...]) -> A
     for word in changes:
         if "=" not in word:
             die(f"metadata {word!r}: KEY=VALUE sets a key, KEY= removes it", USAGE)
-    found = session.ask("machine.metadata", machine=name, metadata=dict(word.split("=", 1) for word in changes))
+    found = session.call(machine_verbs.METADATA(machine=name, metadata=dict(word.split("=", 1) for word in changes)))
     return Answer(found, *[f"{key}={value}" for key, value in sorted(found.items())])

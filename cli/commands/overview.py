@@ -14,6 +14,11 @@ from rich.live import Live
 from rich.markup import escape
 from rich.text import Text
 
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import deploy as deploy_verbs
+from actors.operator.verbs import lock as lock_verbs
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import unit as unit_verbs
 from fleet.severity import severity, up_and_wanted
 
 from ..output import screen, show
@@ -48,9 +53,9 @@ def events(
     where to go on.
     """
     shown: list[dict[str, Any]] = []
-    args = {"lines": lines} if since is None else {"since": since}
+    command = cluster_verbs.EVENTS(lines=lines) if since is None else cluster_verbs.EVENTS(since=since)
     while True:
-        answer = session.ask("events", **args)
+        answer = session.call(command)
         rows = [
             row
             for row in answer["rows"]
@@ -66,7 +71,7 @@ def events(
         sys.stdout.flush()
         if not answer["more"]:
             time.sleep(LOOK_S)
-        args = {"since": answer["revision"]}
+        command = cluster_verbs.EVENTS(since=answer["revision"])
     if as_json and not following:
         print_json(shown)
 
@@ -133,8 +138,14 @@ def top(session: Session, interval: float, once: bool, as_json: bool) -> None:
 
 
 def _look(session: Session) -> Overview:
-    verbs = ("cluster.status", "machine.list", "unit.list", "lock.status", "unit.rollouts")
-    return Overview(*map(session.ask, verbs))
+    commands = (
+        cluster_verbs.STATUS(),
+        machine_verbs.LIST(),
+        unit_verbs.LIST(),
+        lock_verbs.STATUS(),
+        deploy_verbs.ROLLOUTS(),
+    )
+    return Overview(*map(session.call, commands))
 
 
 def _severity(row: dict[str, Any]) -> tuple[int, str]:

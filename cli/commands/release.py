@@ -12,6 +12,8 @@ from typing import Any
 import click
 import msgspec
 
+from actors.operator.command import Command
+from actors.operator.verbs import release as release_verbs
 from fleet.unitfile import syntax
 from fleet.updates import release
 from fleet.updates.release import ReleaseError
@@ -113,13 +115,13 @@ def trust(session: Session, keys: tuple[str, ...], threshold: int, signers: tupl
 
     The first keys sign themselves.  Later changes need the signatures of the old keys, too.
     """
-    known = session.ask("release.trust")
+    known = session.call(release_verbs.TRUST())
     if keys:
         version = known["version"] + 1 if known else 1
         envelope = release.unsigned(release.Trust(version, threshold, keys))
         for signer in signers:
             envelope = release.sign(envelope, _private(signer))
-        known = session.ask("release.trust", envelope=msgspec.to_builtins(envelope))
+        known = session.call(release_verbs.TRUST(envelope=envelope))
     if known is None:
         return Answer(None, error="no key is trusted yet: no machine accepts a release", status=FAILED)
     return Answer(
@@ -176,7 +178,7 @@ def publish(session: Session, file: str, channel: str) -> Answer:
     with _file_checked(file):
         made = artefact.Artefact(Path(file))
         sent = _send_missing(session, made)
-    row = session.ask("release.publish", channel=channel, envelope=msgspec.to_builtins(made.envelope))
+    row = session.call(release_verbs.PUBLISH(channel=channel, envelope=made.envelope))
     return Answer(
         {**row, "sent_bytes": sent},
         f"version {row['version']} is offered in channel {row['channel']}; {show.size(sent)} were sent",
@@ -187,10 +189,10 @@ def publish(session: Session, file: str, channel: str) -> Answer:
 def _send_missing(session: Session, made: artefact.Artefact) -> int:
     """Upload the pieces that a machine lacks; returns their bytes."""
     image = made.statement.manifest
-    missing = set(session.ask("release.missing", manifest=image))
+    missing = set(session.call(release_verbs.MISSING(manifest=image)))
     if missing == {image}:
-        session.ask("release.put", pieces={image: made.manifest})
-        missing = set(session.ask("release.missing", manifest=image))
+        session.call(release_verbs.PUT(pieces={image: made.manifest}))
+        missing = set(session.call(release_verbs.MISSING(manifest=image)))
     sizes = artefact.chunk_sizes(made.entries)
     total = sum(sizes[name] for name in missing)
     with show.progress(f"version {made.statement.version}", total) as advance:
@@ -201,7 +203,7 @@ def _send_missing(session: Session, made: artefact.Artefact) -> int:
             batch[name] = data
             missing.discard(name)
             if len(batch) == PIECES or not missing:
-                session.ask("release.put", pieces=batch)
+                session.call(release_verbs.PUT(pieces=batch))
                 advance(sum(map(len, batch.values())))
                 batch = {}
     return total
@@ -213,7 +215,7 @@ def _send_missing(session: Session, made: artefact.Artefact) -> int:
 @pass_session
 def list_(session: Session, channel: str) -> Answer:
     """List the releases of a channel, the newest first."""
-    rows = session.ask("release.list", channel=channel)
+    rows = session.call(release_verbs.LIST(channel=channel))
     return Answer(rows, Table(rows, _RELEASE_COLUMNS))
 
 
@@ -252,7 +254,7 @@ def rollout(
         }
     except ValueError as error:
         die(f"--waves or --soak: {error}", USAGE)
-    answer = session.ask("release.rollout", channel=channel, version=version, plan=plan)
+    answer = session.call(release_verbs.ROLLOUT(channel=channel, version=version, plan=plan))
     return Answer(
         answer,
         f"version {version} is being rolled out in channel {channel}",
@@ -266,7 +268,7 @@ def rollout(
 @pass_session
 def status(session: Session, channel: str) -> Answer:
     """Show the rollout of a channel, and for each machine its version and what it waits for."""
-    answer = session.ask("release.status", channel=channel)
+    answer = session.call(release_verbs.STATUS(channel=channel))
     rolled = answer["rollout"]
     if rolled is None:
         text = f"channel {channel}: nothing is being rolled out"
@@ -276,24 +278,24 @@ def status(session: Session, channel: str) -> Answer:
     return Answer(answer, text, Table(answer["machines"], _MACHINE_COLUMNS))
 
 
-def _state_command(name: str) -> Callable[..., None]:
+def _state_command(make: Callable[[str, str], Command]) -> Callable[..., None]:
     @channel_option
     @click.option("--reason", default="", help="Shown in the status of every machine.")
     @answers
     @pass_session
     def command(session: Session, channel: str, reason: str) -> Answer:
-        answer = session.ask(f"release.{name}", channel=channel, reason=reason)
+        answer = session.call(make(channel, reason))
         return Answer(answer, f"channel {channel}: version {answer['version']}: {answer['state']}")
 
     return command
 
 
-for _name, _help in (
-    ("pause", "Let no other machine begin; those that have begun continue."),
-    ("resume", "Continue a rollout that was paused or halted."),
-    ("halt", "Stop a rollout: machines that have not rebooted yet release their lock."),
+for _name, _verb, _help in (
+    ("pause", release_verbs.PAUSE, "Let no other machine begin; those that have begun continue."),
+    ("resume", release_verbs.RESUME, "Continue a rollout that was paused or halted."),
+    ("halt", release_verbs.HALT, "Stop a rollout: machines that have not rebooted yet release their lock."),
 ):
-    release_group.command(_name, help=_help)(_state_command(_name))
+    release_group.command(_name, help=_help)(_state_command(_verb))
 
 
 @release_group.command("policy")
@@ -345,7 +347,9 @@ def policy(session: Session, /, **given: Any) -> Answer:
             changes["rate"] = syntax.size(given["rate"])
     except ValueError as error:
         die(str(error), USAGE)
-    known = session.ask("release.policy", policy={name: value for name, value in changes.items() if value is not None})
+    known = session.call(
+        release_verbs.POLICY(policy={name: value for name, value in changes.items() if value is not None})
+    )
     return Answer(known, *(f"{name.replace('_', '-')}: {show.cell(value)}" for name, value in known.items()))
 
 
@@ -355,4 +359,4 @@ def policy(session: Session, /, **given: Any) -> Answer:
 @pass_session
 def forget(session: Session, machine: str, image: str) -> None:
     """Let a machine install again what did not work on it."""
-    session.ask("release.forget", machine=machine, manifest=image)
+    session.call(release_verbs.FORGET(machine=machine, manifest=image))

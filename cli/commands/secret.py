@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import secret as secret_verbs
 from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
 
@@ -36,7 +37,7 @@ def secret_set(session: Session, name: str, file: Path | None) -> None:
     It is stored byte for byte.  Units get it at their next start.
     """
     value = file.read_bytes() if file is not None else sys.stdin.buffer.read()
-    session.ask("secret.set", name=name, value=value)
+    session.call(secret_verbs.SET(name=name, value=value))
 
 
 @secret.command("list")
@@ -48,7 +49,7 @@ def secret_list(session: Session) -> Answer:
 
 
 def _names(session: Session, kind: str) -> Answer:
-    rows = [row for row in session.ask("secret.list") if row["kind"] == kind]
+    rows = [row for row in session.call(secret_verbs.LIST()) if row["kind"] == kind]
     return Answer(rows, Table(rows, [(kind.upper(), "name")]))
 
 
@@ -57,7 +58,7 @@ def _names(session: Session, kind: str) -> Answer:
 @pass_session
 def secret_delete(session: Session, name: str) -> None:
     """Delete a secret; units that run keep what they were given."""
-    session.ask("secret.delete", name=name)
+    session.call(secret_verbs.DELETE(name=name))
     click.echo(f"secret {name}: deleted")
 
 
@@ -69,7 +70,7 @@ def secret_rotate(session: Session) -> Answer:
 
     Save a new recovery key afterwards.
     """
-    answer = session.ask("secret.rotate", max(session.timeout, ROTATION_S))
+    answer = session.call(secret_verbs.ROTATE(), max(session.timeout, ROTATION_S))
     done = f"key {answer['key']}: {answer['secrets']} secrets encrypted; now save 'argosy secret recovery-key'"
     if not answer["unreadable"]:
         return Answer(answer, done)
@@ -84,7 +85,7 @@ def secret_recovery_key(session: Session) -> None:
 
     `cluster snapshot restore --recovery-key` takes it.  Keep it apart from snapshots.
     """
-    click.echo(session.ask("secret.recovery-key"), nl=False)
+    click.echo(session.call(secret_verbs.RECOVERY_KEY()), nl=False)
 
 
 @secret.command("recover")
@@ -92,7 +93,7 @@ def secret_recovery_key(session: Session) -> None:
 @pass_session
 def secret_recover(session: Session, file: Path) -> None:
     """Let a cluster read its secrets again with a recovery key."""
-    session.ask("secret.recover", keys=file.read_text(errors="replace"))
+    session.call(secret_verbs.RECOVER(keys=file.read_text(errors="replace")))
 
 
 @click.group()
@@ -133,7 +134,7 @@ def registry_login(session: Session, host: str, username: str, password_stdin: b
         )
     except LoginUnchecked as error:
         warn(f"warning: the login was not checked with {host}: {error}")
-    session.ask("secret.set", registry=host, username=username, password=password)
+    session.call(secret_verbs.SET(registry=host, username=username, password=password))
     click.echo(f"{host}: login {outcome}")
 
 
@@ -174,5 +175,5 @@ def registry_list(session: Session) -> Answer:
 @pass_session
 def registry_logout(session: Session, host: str) -> None:
     """Delete a login."""
-    session.ask("secret.delete", registry=host)
+    session.call(secret_verbs.DELETE(registry=host))
     click.echo(f"{host}: login deleted")

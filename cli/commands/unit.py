@@ -5,10 +5,13 @@ from __future__ import annotations
 import sys
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Protocol
 
 import click
 
+from actors.operator.arguments import DropIn, UnitFile
+from actors.operator.command import Command
+from actors.operator.verbs import unit as unit_verbs
 from fleet.unitfile import names
 
 from ..output import show
@@ -54,7 +57,7 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: Session, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
-    answer = session.ask("unit.submit", files=[read_file(f) for f in files], replace=replace)
+    answer = session.call(unit_verbs.SUBMIT(files=[read_file(f) for f in files], replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
     return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
 
@@ -77,10 +80,9 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
     found = []
     for path in files:
         file = read_file(path)
-        parts = [(part["path"], part["content"]) for part in file["dropins"]]
         try:
-            whole, origins = dropins.merge(path, file["content"], parts)
-            problems, notes = parser.verify(file["name"], whole, path, origins, has_systemd=not missing())
+            whole, origins = dropins.merge(path, file.content, file.parts)
+            problems, notes = parser.verify(file.name, whole, path, origins, has_systemd=not missing())
         except syntax.UnitFileError as error:
             problems, notes = error.problems, []
         listed = [asdict(problem) for problem in problems]
@@ -96,15 +98,10 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
         raise SystemExit(USAGE)
 
 
-def read_file(path: str) -> dict[str, Any]:
+def read_file(path: str) -> UnitFile:
     """A unit file, and its drop-ins in ``PATH.d``, as hosts take them."""
     parts = sorted(Path(f"{path}.d").glob("*.conf"))
-    return {
-        "name": Path(path).name,
-        "content": _text(path),
-        "path": path,
-        "dropins": [{"path": str(part), "content": _text(str(part))} for part in parts],
-    }
+    return UnitFile(Path(path).name, _text(path), path, [DropIn(str(part), _text(str(part))) for part in parts])
 
 
 def _text(path: str) -> str:
@@ -120,7 +117,7 @@ def _text(path: str) -> str:
 @pass_session
 def unit_files(session: Session) -> Answer:
     """List the unit files that are stored."""
-    rows = session.ask("unit.files")
+    rows = session.call(unit_verbs.FILES())
     return Answer(rows, Table(rows, _FILE_COLUMNS))
 
 
@@ -129,37 +126,46 @@ def unit_files(session: Session) -> Answer:
 @pass_session
 def unit_cat(session: Session, name: str) -> None:
     """Print a unit's file, byte for byte."""
-    click.echo(session.ask("unit.cat", unit=name), nl=False)
+    click.echo(session.call(unit_verbs.CAT(unit=name)), nl=False)
 
 
 # -- starting and stopping ----------------------------------------------------------------------------
 
 
-def _unit_verb(name: str, help_: str) -> None:
-    @unit.command(name, help=help_)
+class _ChangeVerb(Protocol):
+    """A verb that changes the desired state of units."""
+
+    name: str
+
+    def __call__(self, *, units: list[str], within: float, no_block: bool) -> Command: ...
+
+
+def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
+    @unit.command(verb.name.removeprefix("unit."), help=help_)
     @click.argument("units", nargs=-1, required=True)
     @no_block_option
     @answers
     @pass_session
-    def verb(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+    def change(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
         named = resolve(units)
         for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-            session.ask("unit.submit", files=[read_file(file)], replace=False)
+            session.call(unit_verbs.SUBMIT(files=[read_file(file)], replace=False))
         known = [one.name for one in named]
-        answer = session.ask(
-            f"unit.{name}", session.timeout + 5, units=known, no_block=no_block, within=session.timeout
-        )
+        answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
         return Answer(answer, Table(answer, show.UNIT_COLUMNS))
 
 
-for _name, _help in (
-    ("start", "Run units, and wait until they are healthy.\n\nUNITS are names, ranges like 'api@{1..6}', or files."),
-    ("stop", "Stop units.  They keep their machines."),
-    ("load", "Choose machines for units without starting them."),
-    ("unload", "Stop units and take them off their machines."),
-    ("restart", "Stop units and start them on the same machines."),
+for _verb, _help in (
+    (
+        unit_verbs.START,
+        "Run units, and wait until they are healthy.\n\nUNITS are names, ranges like 'api@{1..6}', or files.",
+    ),
+    (unit_verbs.STOP, "Stop units.  They keep their machines."),
+    (unit_verbs.LOAD, "Choose machines for units without starting them."),
+    (unit_verbs.UNLOAD, "Stop units and take them off their machines."),
+    (unit_verbs.RESTART, "Stop units and start them on the same machines."),
 ):
-    _unit_verb(_name, _help)
+    _add_change_command(_verb, _help)
 
 
 @unit.command("destroy")
@@ -173,8 +179,8 @@ def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> An
     UNITS are names, ranges like 'api@{1..6}', or the paths of existing unit files.
     """
     known = [one.name for one in resolve(units)]
-    answer = session.ask(
-        "unit.destroy", session.timeout + 5, units=known, no_block=no_block, within=session.timeout, report=True
+    answer = session.call(
+        unit_verbs.DESTROY(units=known, no_block=no_block, within=session.timeout, report=True), session.timeout + 5
     )
     if answer is True:  # hosts before 0.3.0 do not report
         answer = {"destroyed": [names.parse(name).full for text in known for name in names.expand(text)], "stopped": []}
@@ -191,7 +197,7 @@ def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> An
 @pass_session
 def unit_reload(session: Session, units: tuple[str, ...]) -> Answer:
     """Let units read their configuration again (ExecReload=)."""
-    rows = session.ask("unit.reload", units=[one.name for one in resolve(units)])
+    rows = session.call(unit_verbs.RELOAD(units=[one.name for one in resolve(units)]))
     return Answer(rows, *[f"{row['unit']} on {row['machine']}: reloading" for row in rows])
 
 
@@ -222,7 +228,7 @@ def unit_exec(session: Session, machine: str, with_terminal: bool | None, name: 
 @pass_session
 def unit_list(session: Session) -> Answer:
     """List units, their states and their machines."""
-    rows = session.ask("unit.list")
+    rows = session.call(unit_verbs.LIST())
     hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
     return Answer(rows, Table(rows, show.UNIT_COLUMNS), warnings=show.outdated(rows), hint=hint)
 
@@ -236,7 +242,7 @@ def unit_status(session: Session, name: str) -> Answer:
 
     Exits with 1 if it does not run.
     """
-    status = session.ask("unit.status", unit=name)
+    status = session.call(unit_verbs.STATUS(unit=name))
     parts: list[str | Table] = [Table(status["rows"], show.UNIT_COLUMNS), f"why: {status['why']['reason']}"]
     if status.get("processes"):  # hosts of version 0.1.0 do not list them
         parts.append(Table(status["processes"], _PROCESS_COLUMNS))
@@ -253,7 +259,7 @@ def unit_status(session: Session, name: str) -> Answer:
 @pass_session
 def unit_why(session: Session, name: str) -> Answer:
     """Explain why a unit is on its machine, or on none."""
-    answer = session.ask("unit.why", unit=name)
+    answer = session.call(unit_verbs.WHY(unit=name))
     machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
     return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines)
 
@@ -264,7 +270,7 @@ def unit_why(session: Session, name: str) -> Answer:
 @pass_session
 def unit_history(session: Session, name: str) -> Answer:
     """List a unit's last runs, how they ended, and its moves."""
-    rows = session.ask("unit.history", unit=name)
+    rows = session.call(unit_verbs.HISTORY(unit=name))
     return Answer(rows, Table(rows, _HISTORY_COLUMNS))
 
 

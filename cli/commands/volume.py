@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING
 import click
 import msgspec
 
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs import volume as volume_verbs
 from fleet.volumes import backups
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
@@ -45,7 +48,7 @@ def volume() -> None:
 @pass_session
 def volume_list(session: Session) -> Answer:
     """List volumes, their machines, and the units that use them."""
-    rows = session.ask("volume.list")
+    rows = session.call(volume_verbs.LIST())
     operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
     return Answer(rows, Table(rows, _COLUMNS + operations))
 
@@ -56,11 +59,11 @@ def volume_list(session: Session) -> Answer:
 @pass_session
 def volume_show(session: Session, name: str) -> Answer:
     """Show where a volume is, and why its units are where they are."""
-    rows = [row for row in session.ask("volume.list") if row["volume"] == name]
+    rows = [row for row in session.call(volume_verbs.LIST()) if row["volume"] == name]
     if not rows:
         die(f"no machine has a volume {name}; 'argosy volume list' shows them all", FAILED)
     for row in rows:
-        row["why"] = {unit: session.ask("unit.why", unit=unit)["reason"] for unit in row["units"]}
+        row["why"] = {unit: session.call(unit_verbs.WHY(unit=unit))["reason"] for unit in row["units"]}
     reasons = [f"{unit}: {reason}" for row in rows for unit, reason in row["why"].items()]
     operations = [row["operation"] for row in rows if row.get("operation")]
     return Answer(rows, Table(rows, _COLUMNS[:-1]), *operations, *reasons)
@@ -77,7 +80,7 @@ def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
     To start them with the data of a backup instead, use `argosy volume restore --machine`.
     """
-    answer = session.ask("volume.forget", volume=name, machine=machine)
+    answer = session.call(volume_verbs.FORGET(volume=name, machine=machine or ""))
     return Answer(answer, f"{name} on {answer['machine']} is forgotten")
 
 
@@ -94,7 +97,7 @@ def volume_move(session: Session, name: str, machine: str, source: str, no_block
     The units are stopped while the data is copied.  The cluster completes the move without this command; if it
     fails, the units start again where they were.
     """
-    row = volume_progress.read(session.ask("volume.start-move", volume=name, machine=machine, source=source))
+    row = volume_progress.read(session.call(volume_verbs.START_MOVE(volume=name, machine=machine, source=source)))
     if no_block:
         return _begun(row)
     cancels = row.canceled  # it is a move to the machine that has the volume
@@ -109,7 +112,7 @@ def volume_move(session: Session, name: str, machine: str, source: str, no_block
 @pass_session
 def volume_cancel(session: Session, name: str) -> Answer:
     """End a move or a restore; the units run on with the old data."""
-    row = volume_progress.follow(session, volume_progress.read(session.ask("volume.cancel", volume=name)))
+    row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
 
@@ -126,19 +129,17 @@ def volume_backup(session: Session, name: str, repository: str, every: str, keep
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
     """
     try:
-        backup = backups.Backup(name, session.ask("volume.path", volume=name), repository)
+        backup = backups.Backup(name, session.call(volume_verbs.PATH(volume=name)), repository)
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
     _initialize(session, name, repository)
     files = {f"{backup.name}.service": backup.unit(keep)}
     if every:
         files[f"{backup.name}.timer"] = backup.timer(every)
-    session.ask(
-        "unit.submit", files=[{"name": n, "content": text, "path": n} for n, text in files.items()], replace=True
-    )
+    session.call(unit_verbs.SUBMIT(files=[UnitFile(n, text, path=n) for n, text in files.items()], replace=True))
     if every:  # first, because the backup may outlast this command
-        session.ask("unit.start", units=[f"{backup.name}.timer"])
-    session.ask("unit.restart", units=[backup.name], within=session.timeout - 1)
+        session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
+    session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))
     click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
 
 
@@ -153,7 +154,9 @@ def volume_backups(session: Session, name: str, repository: str | None, machine:
 
     REPOSITORY is by default the one of the last `argosy volume backup`.
     """
-    rows = session.ask("volume.backups", REPOSITORY_S, volume=name, repository=repository, machine=machine)
+    rows = session.call(
+        volume_verbs.BACKUPS(volume=name, repository=repository or "", machine=machine or ""), REPOSITORY_S
+    )
     rows = [
         {
             "snapshot": row["id"][:8],
@@ -197,8 +200,15 @@ def volume_restore(
     restore without this command; if it fails, they run on with the old data.  REPOSITORY is by default the one of
     the last `argosy volume backup`.
     """
-    given = {"repository": repository, "snapshot": snapshot, "machine": machine, "source": source}
-    row = volume_progress.read(session.ask("volume.restore", None, volume=name, overwrite=overwrite, **given))
+    restore = volume_verbs.RESTORE(
+        volume=name,
+        repository=repository or "",
+        snapshot=snapshot,
+        machine=machine or "",
+        source=source,
+        overwrite=overwrite,
+    )
+    row = volume_progress.read(session.call(restore))
     if no_block:
         return _begun(row)
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
@@ -207,7 +217,7 @@ def volume_restore(
 def _initialize(session: Session, name: str, repository: str) -> None:
     """Check a repository, and create it; with a host of version 0.2.0, the first backup does both."""
     try:
-        session.try_ask("volume.init-repository", REPOSITORY_S, volume=name, repository=repository)
+        session.try_call(volume_verbs.INIT_REPOSITORY(volume=name, repository=repository), REPOSITORY_S)
     except RemoteError as error:
         if not str(error).startswith("no command is called"):
             die(str(error), outcome_of(error).exit)

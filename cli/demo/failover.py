@@ -22,6 +22,11 @@ from rich.live import Live
 from rich.panel import Panel
 from rich.text import Text
 
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import kv as kv_verbs
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import unit as unit_verbs
 from transport.local import SOCKET_NAME
 
 from .. import examples
@@ -146,9 +151,9 @@ class Stage:
         parts: list[Any] = []
         if viewer is not None:
             try:
-                status = viewer.try_ask("cluster.status", 2.0)
-                machines = viewer.try_ask("machine.list", 2.0)
-                units = viewer.try_ask("unit.list", 2.0)
+                status = viewer.try_call(cluster_verbs.STATUS(), 2.0)
+                machines = viewer.try_call(machine_verbs.LIST(), 2.0)
+                units = viewer.try_call(unit_verbs.LIST(), 2.0)
                 head = f"leader {status['leader'] or '-'}, term {status['term']}, tolerates {status['quorum_margin']}"
                 parts.append(Panel(screen.table(show.lines(machines, show.MACHINE_COLUMNS)), title=head))
                 parts.append(Panel(screen.table(show.lines(units, show.UNIT_COLUMNS)), title="units"))
@@ -277,7 +282,7 @@ def down(folder: Path) -> None:
 
 def stay(session: Session, folder: Path, offset: int) -> None:
     """Say what can be opened, and wait for Ctrl-C."""
-    rows = session.ask("unit.list")
+    rows = session.call(unit_verbs.LIST())
     print("\nopen:")
     for row in rows:
         if row["unit"].startswith("lb@"):
@@ -294,7 +299,7 @@ def stay(session: Session, folder: Path, offset: int) -> None:
 
 
 def _play(stage: Stage, session: Session, folder: Path, engine: str, etcd: DemoEtcd | None) -> None:
-    stage.say(f"{MACHINES} machines are up; leader is {session.ask('cluster.status')['leader']}")
+    stage.say(f"{MACHINES} machines are up; leader is {session.call(cluster_verbs.STATUS())['leader']}")
     if etcd is not None:
         stage.say(f"the cluster's log is kept by {etcd.store}")
     if engine:
@@ -302,7 +307,7 @@ def _play(stage: Stage, session: Session, folder: Path, engine: str, etcd: DemoE
     elif not shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin"):
         stage.say("HAProxy is not installed: a small proxy among the examples takes its place")
     submit(stage, session, bool(engine))
-    session.ask("kv.put", key="/config/db", value="db-1.example:5432")
+    session.call(kv_verbs.PUT(key="/config/db", value="db-1.example:5432"))
     ports = lb_ports(session)
     stage.await_("the page", lambda: all(fetch(p)["database"] == "db-1.example:5432" for p in ports))
     stage.say(f"the page answers through both load balancers (ports {ports[0]} and {ports[1]})")
@@ -338,12 +343,12 @@ def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
         content = (here / name).read_text()
         for mark, value in places.items():
             content = content.replace(mark, value.translate(_ESCAPES))
-        files.append({"name": Path(name).name, "content": content, "path": str(here / name)})
-    session.ask("unit.submit", files=files, replace=True)
+        files.append(UnitFile(Path(name).name, content, str(here / name)))
+    session.call(unit_verbs.SUBMIT(files=files, replace=True))
     begun = time.monotonic()
-    session.ask("unit.start", STEP_S + 10, units=APIS, within=STEP_S)
-    session.ask("unit.start", STEP_S + 10, units=LBS, within=STEP_S)
-    rows = session.ask("unit.list")
+    session.call(unit_verbs.START(units=APIS, within=STEP_S), STEP_S + 10)
+    session.call(unit_verbs.START(units=LBS, within=STEP_S), STEP_S + 10)
+    rows = session.call(unit_verbs.LIST())
     stage.say(f"8 units run and are healthy after {time.monotonic() - begun:.1f} s")
     for machine in sorted({row["machine"] for row in rows}):
         names = ", ".join(r["unit"].removesuffix(".service") for r in rows if r["machine"] == machine)
@@ -361,11 +366,15 @@ def _programs() -> Path:
 
 def lb_ports(session: Session) -> list[int]:
     """Where the load balancers answer."""
-    return [row["ports"]["http"] for row in session.ask("unit.list") if row["unit"].startswith("lb@") and row["ports"]]
+    return [
+        row["ports"]["http"]
+        for row in session.call(unit_verbs.LIST())
+        if row["unit"].startswith("lb@") and row["ports"]
+    ]
 
 
 def _change_database(stage: Stage, session: Session, ports: list[int]) -> None:
-    session.ask("kv.put", key="/config/db", value="db-2.example:5432")
+    session.call(kv_verbs.PUT(key="/config/db", value="db-2.example:5432"))
     begun = time.monotonic()
     stage.await_(
         "the changed database address on every page",
@@ -375,7 +384,7 @@ def _change_database(stage: Stage, session: Session, ports: list[int]) -> None:
 
 
 def _lose_a_machine(stage: Stage, session: Session, folder: Path, client: Client) -> None:
-    before = {r["unit"]: r["machine"] for r in session.ask("unit.list")}
+    before = {r["unit"]: r["machine"] for r in session.call(unit_verbs.LIST())}
     victim = next(m for u, m in before.items() if u.startswith("lb@"))
     moved = sorted(u for u, m in before.items() if m == victim)
     stage.say(f"power cut: {victim} dies with {', '.join(u.removesuffix('.service') for u in moved)}")
@@ -384,7 +393,7 @@ def _lose_a_machine(stage: Stage, session: Session, folder: Path, client: Client
     arrived: dict[str, tuple[str, float]] = {}
 
     def all_moved() -> bool:
-        for row in session.try_ask("unit.list", 3.0):
+        for row in session.try_call(unit_verbs.LIST(), 3.0):
             name = row["unit"]
             if (
                 name in moved
@@ -405,24 +414,25 @@ def _lose_a_machine(stage: Stage, session: Session, folder: Path, client: Client
 
 
 def _bring_it_back(stage: Stage, session: Session, folder: Path) -> None:
-    lost = [m["name"] for m in session.ask("machine.list") if m["state"] == "lost"]
+    lost = [m["name"] for m in session.call(machine_verbs.LIST()) if m["state"] == "lost"]
     begun = time.monotonic()
     local_cluster.boot(folder, lost[0])
     stage.await_(
-        f"{lost[0]} to be ready again", lambda: all(m["state"] == "ready" for m in session.try_ask("machine.list", 3.0))
+        f"{lost[0]} to be ready again",
+        lambda: all(m["state"] == "ready" for m in session.try_call(machine_verbs.LIST(), 3.0)),
     )
     stage.say(f"{lost[0]} is back after {time.monotonic() - begun:.1f} s")
-    session.ask("unit.start", STEP_S + 10, units=["api@7"], within=STEP_S)
-    where = next(r["machine"] for r in session.ask("unit.list") if r["unit"] == "api@7.service")
+    session.call(unit_verbs.START(units=["api@7"], within=STEP_S), STEP_S + 10)
+    where = next(r["machine"] for r in session.call(unit_verbs.LIST()) if r["unit"] == "api@7.service")
     if where != lost[0]:
         raise DemoFailed(f"api@7 went to {where}, not to the empty {lost[0]}")
     stage.say(f"{lost[0]} is used again: api@7 runs there")
-    session.ask("unit.destroy", STEP_S + 10, units=["api@7"], within=STEP_S)
+    session.call(unit_verbs.DESTROY(units=["api@7"], within=STEP_S), STEP_S + 10)
 
 
 def _lose_the_quorum(stage: Stage, session: Session, folder: Path, client: Client, etcd: DemoEtcd | None) -> None:
     """All host processes but one stand still, or etcd: nothing can be decided, and the page is served all the same."""
-    before = {row["unit"]: row["pid_or_container"] for row in session.ask("unit.list")}
+    before = {row["unit"]: row["pid_or_container"] for row in session.call(unit_verbs.LIST())}
     left, *stopped = [home.name for home in local_cluster.homes(folder)]
     survivor = Session("", f"unix://{folder / left / SOCKET_NAME}", STEP_S)
     what = f"the host processes of {' and '.join(stopped)} stand" if etcd is None else "etcd stands"
@@ -440,7 +450,7 @@ def _lose_the_quorum(stage: Stage, session: Session, folder: Path, client: Clien
     try:
         stage.await_(
             f"{left} to miss {'the others' if etcd is None else 'etcd'} for longer than a lease",
-            lambda: any(row["active"] == "unknown" for row in survivor.try_ask("unit.list", 3.0)),
+            lambda: any(row["active"] == "unknown" for row in survivor.try_call(unit_verbs.LIST(), 3.0)),
         )
         outdated = client.good
         stage.await_("more pages", lambda: client.good > outdated + len(APIS))
@@ -449,11 +459,11 @@ def _lose_the_quorum(stage: Stage, session: Session, folder: Path, client: Clien
         pause(stop=False)
 
     def is_whole() -> bool:
-        rows = survivor.try_ask("unit.list", 3.0)
+        rows = survivor.try_call(unit_verbs.LIST(), 3.0)
         return all((row["active"], row["health"]) == ("active", "passing") for row in rows)
 
     stage.await_("the cluster to be whole again", is_whole)
-    after = {row["unit"]: row["pid_or_container"] for row in survivor.ask("unit.list")}
+    after = {row["unit"]: row["pid_or_container"] for row in survivor.call(unit_verbs.LIST())}
     if after != before:
         raise DemoFailed("units were restarted or moved because the quorum was lost")
     if client.failed:

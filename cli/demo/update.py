@@ -11,6 +11,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from actors.operator.verbs import kv as kv_verbs
+from actors.operator.verbs import lock as lock_verbs
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import release as release_verbs
+from actors.operator.verbs import unit as unit_verbs
+
 from ..provision import local_cluster
 from ..session import Session
 from . import failover
@@ -54,13 +60,13 @@ def _remove_earlier_demo(folder: Path) -> None:
 def _play(stage: Stage, session: Session, folder: Path) -> None:
     stage.say(f"{MACHINES} machines with two slots each are up, with the version that was installed")
     failover.submit(stage, session)
-    session.ask("kv.put", key="/config/db", value="db-1.example:5432")
+    session.call(kv_verbs.PUT(key="/config/db", value="db-1.example:5432"))
     client = Client(failover.lb_ports(session))
     client.start()
     try:
         stage.await_("six servers behind the balancers", lambda: len(client.served_by) == len(APIS))
         _trust(folder)
-        session.ask("release.policy", policy={"commit_after": 1.0, "drain_limit": 60.0, "trial_limit": 30.0})
+        session.call(release_verbs.POLICY(policy={"commit_after": 1.0, "drain_limit": 60.0, "trial_limit": 30.0}))
         _new_version(stage, session, folder, client)
         _broken_version(stage, session, folder, client)
     finally:
@@ -110,19 +116,19 @@ def _publish(folder: Path, version: str, sequence: int, broken: bool) -> None:
 
 
 def _machines(session: Session) -> dict[str, dict[str, Any]]:
-    return {row["machine"]: row for row in session.try_ask("release.status", 3.0)["machines"]}
+    return {row["machine"]: row for row in session.try_call(release_verbs.STATUS(), 3.0)["machines"]}
 
 
 def _ports(session: Session) -> list[int]:
     """Of the load balancers that are there at this moment; machines come and go."""
-    rows = session.try_ask("unit.list", 3.0)
+    rows = session.try_call(unit_verbs.LIST(), 3.0)
     return [row["ports"]["http"] for row in rows if row["unit"].startswith("lb@") and row["ports"]]
 
 
 def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
     _publish(folder, NEW, 1, broken=False)
     stage.say(f"version {NEW} is built, signed and published; it is rolled out: a canary, then half, then all")
-    session.ask("release.rollout", version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0})
+    session.call(release_verbs.ROLLOUT(version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0}))
     seen: dict[str, str] = {}
 
     def over() -> bool:
@@ -133,13 +139,13 @@ def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -
             if row["state"] in ("draining", "rebooting", "trial", "idle") and seen.get(name) != told:
                 seen[name] = told
                 stage.say(f"  {name}: {told}")
-        free = not session.try_ask("lock.status", 3.0)[0]["holders"]
+        free = not session.try_call(lock_verbs.STATUS(), 3.0)[0]["holders"]
         return (
             free and len(rows) == MACHINES and all(r["version"] == NEW and r["state"] == "idle" for r in rows.values())
         )
 
     stage.await_(f"version {NEW} on every machine", over, 3 * STEP_S)
-    if {row["version"] for row in session.ask("machine.list")} != {NEW}:
+    if {row["version"] for row in session.call(machine_verbs.LIST())} != {NEW}:
         raise DemoFailed("a machine says that it runs another version")
     _all_well(stage, session)
     stage.say(f"all machines run {NEW}; the client saw {client.good} pages, {client.failed} failures")
@@ -147,16 +153,18 @@ def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -
 
 def _broken_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
     _publish(folder, BROKEN, 2, broken=True)
-    session.ask("release.policy", policy={"trial_limit": 3.0})
+    session.call(release_verbs.POLICY(policy={"trial_limit": 3.0}))
     stage.say(f"version {BROKEN}, which fails its own check, is rolled out")
-    session.ask("release.rollout", version=BROKEN, plan={"canaries": 1, "waves": [100], "soak": 1.0, "failures_max": 1})
+    session.call(
+        release_verbs.ROLLOUT(version=BROKEN, plan={"canaries": 1, "waves": [100], "soak": 1.0, "failures_max": 1})
+    )
 
     def halted() -> bool:
         client.ports = _ports(session) or client.ports
-        answer = session.try_ask("release.status", 3.0)
+        answer = session.try_call(release_verbs.STATUS(), 3.0)
         rows = {row["machine"]: row for row in answer["machines"]}
         back = all(row["version"] == NEW and row["state"] in ("refused", "halted") for row in rows.values())
-        return bool(answer.get("halted")) and back and not session.try_ask("lock.status", 3.0)[0]["holders"]
+        return bool(answer.get("halted")) and back and not session.try_call(lock_verbs.STATUS(), 3.0)[0]["holders"]
 
     stage.await_("the return of the canary, and the halt", halted, 2 * STEP_S)
     tried = [row for row in _machines(session).values() if row["failed"]]
@@ -168,8 +176,8 @@ def _broken_version(stage: Stage, session: Session, folder: Path, client: Client
 
 def _all_well(stage: Stage, session: Session) -> None:
     def well() -> bool:
-        rows = {row["unit"].removesuffix(".service"): row for row in session.try_ask("unit.list", 3.0)}
-        ready = all(row["state"] == "ready" for row in session.try_ask("machine.list", 3.0))
+        rows = {row["unit"].removesuffix(".service"): row for row in session.try_call(unit_verbs.LIST(), 3.0)}
+        ready = all(row["state"] == "ready" for row in session.try_call(machine_verbs.LIST(), 3.0))
         return ready and all(rows[unit]["health"] == "passing" for unit in [*APIS, *LBS])
 
     stage.await_("all machines ready and all units healthy", well)

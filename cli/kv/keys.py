@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 from urllib.parse import quote, urlsplit
 
+from actors.operator.command import Command
+from actors.operator.verbs import kv as kv_verbs
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -126,20 +128,20 @@ class TransportKeys:
     def __init__(self, session: Session) -> None:
         self._session = session
 
-    def _ask(self, verb: str, timeout: float, **args: Any) -> Any:
+    def _ask(self, command: Command, timeout: float) -> Any:
         try:
-            return self._session.try_ask(verb, timeout, **args)
+            return self._session.try_call(command, timeout)
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             raise SourceError(str(error), getattr(error, "code", "") == "compacted") from None
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
         """See :class:`Keys`."""
-        answer = self._ask("kv.ls", ANSWER_S, key=prefix)
+        answer = self._ask(kv_verbs.LIST(key=prefix), ANSWER_S)
         return answer["revision"], {item["key"]: item["value"] for item in answer["items"]}
 
     def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
         """See :class:`Keys`."""
-        answer = self._ask("kv.watch", POLL_S + 5, key=key, prefix=prefix, revision=revision, wait=POLL_S)
+        answer = self._ask(kv_verbs.WATCH(key=key, prefix=prefix, revision=revision, wait=POLL_S), POLL_S + 5)
         changes = [
             Change(event["key"], None if event["type"] == "delete" else event["value"] or "", event["mod_revision"])
             for event in answer["events"]

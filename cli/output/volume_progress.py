@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import msgspec
 
+from actors.operator.verbs import volume as volume_verbs
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -65,7 +66,7 @@ def _ask(session: Session, row: OperationRow, deadline: float) -> OperationRow:
     """The operation's state; the host that answers may fail meanwhile, or the leader."""
     while True:
         try:
-            return read(session.try_ask("volume.operation", min(ANSWER_S, session.timeout), id=row.id))
+            return read(session.try_call(volume_verbs.OPERATION(id=row.id), min(ANSWER_S, session.timeout)))
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             if isinstance(error, RemoteError) and outcome_of(error).http != 503:
                 _leave(row, str(error), FAILED)

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import identity as identity_verbs
 from fleet.cluster.user_data import Invitation
 from host.config import parse_metadata
 from kernel.host_port import host_of, is_loopback
@@ -58,8 +60,8 @@ def labels_of(words: tuple[str, ...]) -> dict[str, str]:
 
 def invite(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
     """Ask the cluster for a token, and for the voters that can admit its bearer."""
-    token = session.ask("cluster.token", role=role, ttl_s=ttl)["token"]
-    members = session.ask("cluster.status")["members"]
+    token = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))["token"]
+    members = session.call(cluster_verbs.STATUS())["members"]
     voters = tuple(member["address"] for member in members if member["role"] != "learner")
     return Invitation(voters, token, role, metadata)
 

@@ -15,6 +15,7 @@ import sys
 import time
 from pathlib import Path
 
+from actors.operator.verbs import machine as machine_verbs
 from brain.protocol import EXTERNAL
 from runners import boot as launcher
 from runners.units.credentials import Credentials
@@ -321,7 +322,7 @@ def await_cluster(session: Session, machines: int) -> None:
     last = "no answer"
     while time.monotonic() < deadline:
         try:
-            ready = [m for m in session.try_ask("machine.list", 2.0) if m["state"] == "ready"]
+            ready = [m for m in session.try_call(machine_verbs.LIST(), 2.0) if m["state"] == "ready"]
             if len(ready) >= machines:
                 return
             last = f"{len(ready)} of {machines} machines are ready"

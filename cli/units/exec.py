@@ -13,8 +13,9 @@ import threading
 import time
 import tty
 from collections.abc import Iterator
-from typing import Any
 
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.unit import ExchangeArguments
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -31,17 +32,17 @@ _READ_BYTES = 64 * 1024
 def run(session: Session, unit: str, machine: str, argv: list[str], with_terminal: bool) -> int:
     """Run it to its end; its exit status."""
     size = _size() if with_terminal else None
-    opened = session.ask("unit.enter", unit=unit, machine=machine, argv=argv, size=size)
-    about = {key: opened[key] for key in ("unit", "machine", "session")}
+    opened = session.call(unit_verbs.ENTER(unit=unit, machine=machine, argv=argv, size=size))
+    about = ExchangeArguments(opened["unit"], opened["session"], machine=opened["machine"])
     with _raw(with_terminal):
         sender = _Sender(session.twin(), about, with_terminal)
         sender.start()
         return _receive(session, about)
 
 
-def _size() -> list[int]:
+def _size() -> tuple[int, int]:
     columns, rows = shutil.get_terminal_size()
-    return [rows, columns]
+    return rows, columns
 
 
 @contextlib.contextmanager
@@ -58,10 +59,12 @@ def _raw(wanted: bool) -> Iterator[None]:
         termios.tcsetattr(0, termios.TCSADRAIN, before)
 
 
-def _receive(session: Session, about: dict[str, Any]) -> int:
+def _receive(session: Session, about: ExchangeArguments) -> int:
     while True:
         try:
-            news = session.try_ask("unit.exchange", WAIT_S + 10.0, wait=WAIT_S, **about)
+            news = session.try_call(
+                unit_verbs.EXCHANGE(about.unit, about.session, machine=about.machine, wait=WAIT_S), WAIT_S + 10.0
+            )
         except RemoteError as error:
             die(f"the session was lost: {error}", FAILED)
         except (ClientTimeout, UnreachableError) as error:
@@ -73,14 +76,14 @@ def _receive(session: Session, about: dict[str, Any]) -> int:
             bytes_out.flush()
         if news["code"] is not None:
             if news["error"]:
-                print(f"argosy: {about['unit']}: {news['error']}", file=sys.stderr)
+                print(f"argosy: {about.unit}: {news['error']}", file=sys.stderr)
             return int(news["code"])
 
 
 class _Sender(threading.Thread):
     """Hands on what is typed, and the size of the window, over a link of its own."""
 
-    def __init__(self, session: Session, about: dict[str, Any], with_terminal: bool) -> None:
+    def __init__(self, session: Session, about: ExchangeArguments, with_terminal: bool) -> None:
         super().__init__(name="input", daemon=True)
         self._session = session
         self._about = about
@@ -104,10 +107,12 @@ class _Sender(threading.Thread):
         except (OSError, RemoteError, ClientTimeout, UnreachableError):
             return  # whoever receives says how it ended
 
-    def _send(self, **what: Any) -> None:
+    def _send(self, data: bytes = b"", is_over: bool = False, size: tuple[int, int] | None = None) -> None:
+        about = self._about
+        arguments = ExchangeArguments(about.unit, about.session, data, is_over, size, machine=about.machine)
         while True:
             try:
-                self._session.try_ask("unit.exchange", 10.0, **self._about, **what)
+                self._session.try_call(unit_verbs.EXCHANGE.of(arguments), 10.0)
                 return
             except RemoteError as error:
                 if error.code != "input_busy":

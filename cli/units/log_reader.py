@@ -13,6 +13,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from actors.operator.command import Command
+from actors.operator.verbs import unit as unit_verbs
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -69,7 +71,8 @@ class LogReader:
 
     def __init__(self, session: Session, units: list[str], machine: str) -> None:
         self._session = session
-        self._named: dict[str, object] = {"units": units, "machine": machine}
+        self._units = units
+        self._machine = machine
         self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
         self._failing: set[str] = set()
         self._given_up: set[str] = set()  # machines
@@ -81,7 +84,7 @@ class LogReader:
 
     def last(self, count: int) -> Iterator[Line]:
         """The last lines of each log."""
-        pages = self._begin(lines=count or 1).streams  # without a line, a journal of version 0.2.0 has no position
+        pages = self._begin(self._tail(count or 1)).streams  # without a line, a journal of 0.2.0 has no position
         for page in pages:
             self._report(page if count else msgspec.structs.replace(page, notices=[]))
         return _merged(page.lines() for page in pages if count)
@@ -89,8 +92,8 @@ class LogReader:
     def everything(self, since: float) -> Iterator[Line]:
         """All lines since a Unix time that are kept now, also on machines that the units have left."""
         self._since = since
-        answer = self._begin(lines=1, earlier=True)
-        if answer.time is None and not self._named["machine"]:
+        answer = self._begin(unit_verbs.LOGS(self._units, self._machine, lines=1, earlier=True, notices=True))
+        if answer.time is None and not self._machine:
             warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
         return _merged(self._whole(end) for end in answer.streams)
 
@@ -100,7 +103,7 @@ class LogReader:
         pages = [self._last_of(source) for source, at in asked.items() if not at]
         for sources, since in ((asked.keys() - self._joined, self._since), (self._joined, self._began)):
             if after := {source: asked[source] for source in sources if asked.get(source)}:
-                pages += self._ask(after=after, since=since).streams
+                pages += self._ask(unit_verbs.LOGS(after=after, since=since, notices=True)).streams
         found = []
         for page in pages:
             self._report(page)
@@ -110,24 +113,27 @@ class LogReader:
 
     def look_for_moves(self) -> None:
         """Let :meth:`news` include machines and instances that have come since the beginning."""
-        answer = self._try(**self._named, lines=0)
+        answer = self._try(self._tail(0))
         for page in answer.streams if answer is not None else ():  # also a unit that was destroyed is followed
             if page.source not in self._positions and not page.error:
                 self._positions[page.source] = START if page.position else ""
                 self._joined.add(page.source)
                 self.has_several |= len({source.rpartition("@")[0] for source in self._positions}) > 1
 
-    def _ask(self, **arguments: object) -> _Answer:
-        return msgspec.convert(self._session.ask("unit.logs", None, **arguments, notices=True), _Answer)
+    def _tail(self, lines: int) -> Command:
+        return unit_verbs.LOGS(self._units, self._machine, lines=lines, notices=True)
 
-    def _try(self, **arguments: object) -> _Answer | None:
+    def _ask(self, command: Command) -> _Answer:
+        return msgspec.convert(self._session.call(command), _Answer)
+
+    def _try(self, command: Command) -> _Answer | None:
         try:
-            return msgspec.convert(self._session.try_ask("unit.logs", None, **arguments, notices=True), _Answer)
+            return msgspec.convert(self._session.try_call(command), _Answer)
         except (RemoteError, ClientTimeout, UnreachableError):
             return None
 
-    def _begin(self, **arguments: object) -> _Answer:
-        answer = self._ask(**self._named, **arguments)
+    def _begin(self, command: Command) -> _Answer:
+        answer = self._ask(command)
         for notice in answer.notices:
             warn(notice)
         self._began = answer.time or 0.0
@@ -171,7 +177,7 @@ class LogReader:
         machine = source.rpartition("@")[2]
         for attempt in range(1 if machine in self._given_up else TRIES):
             sleep(AGAIN_S if attempt else 0)
-            (page,) = self._ask(after={source: position}, since=self._since).streams
+            (page,) = self._ask(unit_verbs.LOGS(after={source: position}, since=self._since, notices=True)).streams
             if not page.error:
                 return page
         self._given_up.add(machine)
@@ -180,14 +186,17 @@ class LogReader:
 
     def _last_of(self, source: str) -> _Page:
         """As many of the last lines as a host gives in one answer."""
-        asked = {"after": {source: ""}, "since": self._since}
+
+        def tail(lines: int) -> Command:
+            return unit_verbs.LOGS(after={source: ""}, since=self._since, lines=lines, notices=True)
+
         for count in LAST_LINES[:-1] if source not in self._failing else ():
-            answer = self._try(**asked, lines=count)
+            answer = self._try(tail(count))
             if answer is not None and not (page := answer.streams[0]).error:
                 break
         else:
             count = LAST_LINES[-1]
-            (page,) = self._ask(**asked, lines=count).streams
+            (page,) = self._ask(tail(count)).streams
         if len(page.rows) == count:
             page.notices = [f"the machine has version 0.2.0, and gives only the last {count} lines"]
         return page

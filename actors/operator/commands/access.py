@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -19,36 +17,14 @@ from ..arguments import Arguments
 from ..audit import ENTRIES_MAX
 from ..call import Call
 from ..refusals import REFUSALS_MAX
+from ..verbs.access import ACCESS_S, AuditLogArguments, GrantArguments, NameArguments
 
 #: Names that may have access at a time, and patterns of units of one of them.
 GRANTS_MAX, PATTERNS_MAX = 1_000, 100
 #: Characters of a pattern.
 PATTERN_CHARS_MAX = 256
 #: Shortest and longest time that access is granted for, and the usual one, in seconds.
-ACCESS_S_MIN, ACCESS_S_MAX, ACCESS_S = 60, 3650 * 86400, 365 * 86400
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
-
-
-class NameArguments(Arguments, frozen=True):
-    """The name of somebody who has access."""
-
-    name: str
-
-    def check(self) -> None:
-        """Raise :class:`BadRequest` for what is no name."""
-        if not _NAME.fullmatch(self.name):
-            raise BadRequest(
-                f"name {self.name[:50]!r}: 1 to 40 letters, digits, - and _, beginning with a letter or a digit"
-            )
-
-
-class GrantArguments(NameArguments, frozen=True, kw_only=True):
-    """``units``: patterns of an operator's units; ``request``: a signing request, None for a token."""
-
-    role: str
-    ttl_s: int = ACCESS_S
-    units: list[str] = []
-    request: bytes | None = None
+ACCESS_S_MIN, ACCESS_S_MAX = 60, 3650 * 86400
 
 
 class GrantedCertificate(Struct):
@@ -163,14 +139,6 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
     ]
 
 
-class LogArguments(Arguments, frozen=True):
-    """The last ``lines`` entries, or all those written after a revision; ``refused``: also what roles refused."""
-
-    lines: int = 50
-    since: int | None = None
-    refused: bool = True
-
-
 class AuditLines(Struct):
     """Entries of the audit log, and the revision up to which they go."""
 
@@ -178,7 +146,7 @@ class AuditLines(Struct):
     revision: int
 
 
-async def show_log(call: Call, args: LogArguments) -> AuditLines:
+async def show_log(call: Call, args: AuditLogArguments) -> AuditLines:
     """The audit log."""
     lines, since = args.lines or 50, args.since
     if not 0 < lines <= ENTRIES_MAX + REFUSALS_MAX:

@@ -12,9 +12,10 @@ from kernel.system import reported_name
 
 from ...lock_manager import LockStatus
 from ...replica.messages import Status, TransferLeadership
-from ..arguments import Arguments
 from ..call import Call
 from ..command import Command
+from ..verbs import actor as actor_verbs
+from ..verbs.actor import ListActorsArguments, MessageArguments, PathArguments
 
 #: Messages that operators may send, by the name of their type.
 _MESSAGES: dict[str, Any] = {
@@ -23,24 +24,6 @@ _MESSAGES: dict[str, Any] = {
     "LockStatus": LockStatus,
     "Command": Command,
 }
-
-
-class ListArguments(Arguments, frozen=True):
-    """``here``: only the actors of this host."""
-
-    here: bool = False
-
-
-class PathArguments(Arguments, frozen=True):
-    """An actor by its path, ``MACHINE/NAME``."""
-
-    path: str
-
-
-class MessageArguments(PathArguments, frozen=True):
-    """``message``: the type and the fields, like ``{"type": "Status"}``."""
-
-    message: dict[str, Any]
 
 
 class ActorRow(Struct):
@@ -55,7 +38,7 @@ class ActorRow(Struct):
     state: str
 
 
-async def list_actors(call: Call, args: ListArguments) -> list[Any]:
+async def list_actors(call: Call, args: ListActorsArguments) -> list[Any]:
     """Actors of all machines that answer, or of this host only."""
     fleet, here = call.fleet, call.host.machine
     found: list[Any] = [
@@ -73,7 +56,7 @@ async def list_actors(call: Call, args: ListArguments) -> list[Any]:
     if args.here:
         return found
     others = [machine for machine in fleet.machines() if machine != here and fleet.is_alive(machine)]
-    asked = [(machine, "actor.list", ListArguments(here=True)) for machine in others]
+    asked = [(machine, actor_verbs.LIST.of(ListActorsArguments(here=True))) for machine in others]
     for answer in await call.on_all(asked, 3.0):
         if not isinstance(answer, Exception):
             found += msgspec.convert(answer, list[ActorRow])
@@ -84,7 +67,7 @@ def tell(call: Call, args: MessageArguments) -> Any:
     """Send a message to an actor."""
     ref = _find(call, args.path)
     if ref is None:
-        return call.on(_machine(call, args.path), "actor.tell", args)
+        return call.on(_machine(call, args.path), actor_verbs.TELL.of(args))
     ref.tell(_message(args.message))
     return True
 
@@ -93,7 +76,7 @@ async def ask(call: Call, args: MessageArguments) -> Any:
     """Send a message to an actor, and return its answer."""
     ref = _find(call, args.path)
     if ref is None:
-        return await call.on(_machine(call, args.path), "actor.ask", args)
+        return await call.on(_machine(call, args.path), actor_verbs.ASK.of(args))
     return await call.ask(ref, _message(args.message))
 
 
@@ -101,7 +84,7 @@ def kill(call: Call, args: PathArguments) -> Any:
     """Crash an actor as a bug would."""
     ref = _find(call, args.path)
     if ref is None:
-        return call.on(_machine(call, args.path), "actor.kill", args)
+        return call.on(_machine(call, args.path), actor_verbs.KILL.of(args))
     call.actor.after(0.01, ref.kill)  # so that killing the control actor is answered, too
     return True
 

@@ -23,13 +23,23 @@ from ...replica.messages import NO_LEADER, ChangeConfig, MemberInfo, ReplicaStat
 from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import Condition, conditions
+from ..verbs import cluster as cluster_verbs
+from ..verbs.cluster import (
+    PER_MINUTE,
+    HistoryArguments,
+    RebalanceArguments,
+    SnapshotArguments,
+    StoreArguments,
+    TransferArguments,
+    VotersArguments,
+)
 
 #: What can keep the log, and seconds in which another store must have caught up.
 STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
 #: Seconds that a snapshot is kept for the operator who fetches it.
 SNAPSHOT_KEPT_S = 120.0
 #: Moves a minute of a rebalance, at most and unless it is said.
-PER_MINUTE_MAX, PER_MINUTE = 600, 6
+PER_MINUTE_MAX = 600
 
 
 def show_version(call: Call, _: Arguments) -> dict[str, str]:
@@ -82,7 +92,7 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
     leader = status.leader
     if leader and leader != call.host.machine:
         try:
-            answer = await call.on(leader, "raft.status", Arguments(), 2.0)
+            answer = await call.on(leader, cluster_verbs.RAFT_STATUS(), 2.0)
             status = replace(msgspec.convert(answer, ReplicaStatus), leader=leader)
         except Exception:  # it does not answer: it may lead no more
             status = replace(status, leader="")
@@ -147,22 +157,10 @@ async def promote(call: Call, args: MachineArguments) -> Any:
     return await call.ask(call.actor.raft_ref, ChangeConfig("promote", args.machine))
 
 
-class TransferArguments(Arguments, frozen=True):
-    """``to``: the next leader; empty for any."""
-
-    to: str = ""
-
-
 def transfer(call: Call, args: TransferArguments) -> bool:
     """Make another voter the leader."""
     call.actor.raft_ref.tell(TransferLeadership(call.fleet.find_machine(args.to) if args.to else ""))
     return True
-
-
-class VotersArguments(Arguments, frozen=True):
-    """``size``: another number of voters."""
-
-    size: int | None = None
 
 
 class Voters(Struct):
@@ -187,12 +185,6 @@ async def voters(call: Call, args: VotersArguments) -> Voters:
 
     names, standby = (sorted(map(status.name_of, members)) for members in (status.voters, status.learners))
     return Voters(await call.read(size), names, standby)
-
-
-class StoreArguments(Arguments, frozen=True):
-    """``to``: what keeps the log: :data:`STORES`."""
-
-    to: str
 
 
 async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
@@ -230,13 +222,6 @@ async def _change_members(call: Call, change: ChangeConfig) -> None:
 # -- the store's past ------------------------------------------------------------------------------------
 
 
-class SnapshotArguments(Arguments, frozen=True):
-    """``token``: of an earlier answer, to fetch one of its chunks."""
-
-    token: str = ""
-    chunk: int = 0
-
-
 class SavedSnapshot(Struct):
     """A snapshot that is ready to be fetched."""
 
@@ -265,13 +250,6 @@ async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | 
     return {"data": chunks[args.chunk]}
 
 
-class HistoryArguments(Arguments, frozen=True):
-    """What the store keeps of its past, at most; 0 leaves it as it is."""
-
-    revisions: int = 0
-    age_s: int = 0
-
-
 class History(Struct):
     """The limits, the revisions that are kept, and the last one that is not."""
 
@@ -295,13 +273,6 @@ async def keep_history(call: Call, args: HistoryArguments) -> History:
 
 
 # -- balance -------------------------------------------------------------------------------------------
-
-
-class RebalanceArguments(Arguments, frozen=True):
-    """``apply``: make the moves, ``per_minute`` at a time."""
-
-    apply: bool = False
-    per_minute: int = PER_MINUTE
 
 
 class Move(Struct, rename={"source": "from", "target": "to"}):

@@ -10,20 +10,13 @@ from brain.store import Event, Store, StoreError
 from kernel.errors import BadRequest
 
 from .. import history
-from ..arguments import Arguments
 from ..call import Call
 from ..history import Row
+from ..verbs.cluster import EventsArguments
 
 #: Revisions that one answer looks through, and rows that it has at most.
 REVISIONS_MAX, ROWS_MAX = 2_000, 1_000
 OWN = b"/_argosy/"
-
-
-class EventsArguments(Arguments, frozen=True):
-    """``since``: a revision of an earlier answer; without it, the last ``lines`` rows of the recent past are shown."""
-
-    since: int | None = None
-    lines: int = 50
 
 
 class Events(Struct):

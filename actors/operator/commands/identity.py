@@ -7,7 +7,7 @@ import hmac
 import re
 from typing import Any
 
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from brain.store import Store
@@ -22,6 +22,7 @@ from ...replica.messages import ChangeConfig
 from ..access import granted_in, of_certificate
 from ..arguments import Arguments
 from ..call import Authority, Call
+from ..verbs.identity import CertificateArguments, JoinArguments, TokenArguments
 
 #: Shortest and longest time that a join token is valid, in seconds.
 TOKEN_S_MIN, TOKEN_S_MAX = 60, 7 * 86400
@@ -52,13 +53,6 @@ def show_authority(call: Call, _: Arguments) -> dict[str, bytes | str]:
 # -- joining -------------------------------------------------------------------------------------------
 
 
-class TokenArguments(Arguments, frozen=True):
-    """``role``: voter or agent."""
-
-    ttl_s: int = 3600
-    role: str = "voter"
-
-
 async def make_token(call: Call, args: TokenArguments) -> dict[str, str | int]:
     """A token that lets one host join within its time: an id, a secret, and the digest of the authorities."""
     pin, ttl_s = fingerprint(_authority(call).certificates), args.ttl_s
@@ -76,18 +70,6 @@ async def make_token(call: Call, args: TokenArguments) -> dict[str, str | int]:
 
 def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
-
-
-class JoinArguments(Arguments, frozen=True):
-    """A machine that wants to join; ``request``: its signing request in PEM."""
-
-    token: str
-    name: str
-    address: str
-    url: str
-    request: bytes
-    role: str = ""
-    machine: str | UnsetType = UNSET  # the id that a machine of an earlier version has chosen
 
 
 class Joined(Struct):
@@ -177,14 +159,7 @@ async def _welcome(call: Call, token: JoinToken, certificate: bytes) -> Joined:
 # -- certificates --------------------------------------------------------------------------------------
 
 
-class HolderArguments(Arguments, frozen=True):
-    """A certificate of this cluster, and a signing request that proves to have its key."""
-
-    certificate: bytes
-    request: bytes
-
-
-def _holder(call: Call, args: HolderArguments) -> tuple[str, str]:
+def _holder(call: Call, args: CertificateArguments) -> tuple[str, str]:
     """The (name, role) in a certificate."""
     try:
         return _authority(call).holder(args.certificate, args.request)
@@ -192,7 +167,7 @@ def _holder(call: Call, args: HolderArguments) -> tuple[str, str]:
         raise BadRequest(f"certificate: {error}") from None
 
 
-async def renew(call: Call, args: HolderArguments) -> dict[str, bytes]:
+async def renew(call: Call, args: CertificateArguments) -> dict[str, bytes]:
     """Renew a certificate for a year, unless its machine was removed or its client's access has ended."""
     name, role = _holder(call, args)
     authority = _signing_authority(call)
@@ -213,7 +188,7 @@ async def renew(call: Call, args: HolderArguments) -> dict[str, bytes]:
     return {"certificate": authority.sign(args.request, name, role), "authorities": authority.certificates}
 
 
-async def show_keys(call: Call, args: HolderArguments) -> dict[str, bytes]:
+async def show_keys(call: Call, args: CertificateArguments) -> dict[str, bytes]:
     """Give a voter the authorities' keys, so that any voter can admit machines."""
     name, role = _holder(call, args)
     if role != MACHINE or name not in (await call.status()).voters:

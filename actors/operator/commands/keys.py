@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from msgspec import Struct
 from msgspec.structs import asdict
 
@@ -12,8 +10,8 @@ from brain.store import OWN_PREFIX, Item, Store, prefix_end
 from fleet.records import SECRETS
 from kernel.errors import BadRequest
 
-from ..arguments import Arguments
 from ..call import Call
+from ..verbs.kv import DeleteArguments, GetArguments, ListKeysArguments, PutArguments, WatchArguments
 
 #: Largest value and key an operator may write, in bytes.
 VALUE_BYTES_MAX = 1536 * 1024
@@ -64,13 +62,6 @@ def _writable(text: str) -> bytes:
 # -- reading -------------------------------------------------------------------------------------------
 
 
-class GetArguments(Arguments, frozen=True):
-    """``local``: as this host knows it, also without a quorum."""
-
-    key: str
-    local: bool = False
-
-
 async def get(call: Call, args: GetArguments) -> KeyValue | None:
     """One key."""
     key = _checked(args.key)
@@ -82,14 +73,6 @@ async def get(call: Call, args: GetArguments) -> KeyValue | None:
     return await call.read(read, not args.local)
 
 
-class ListArguments(Arguments, frozen=True):
-    """``key``: a prefix."""
-
-    key: str = "/"
-    limit: int = 10_000
-    local: bool = False
-
-
 class KeyList(Struct):
     """Keys as they are at a revision."""
 
@@ -97,7 +80,7 @@ class KeyList(Struct):
     items: list[KeyValue]
 
 
-async def list_keys(call: Call, args: ListArguments) -> KeyList:
+async def list_keys(call: Call, args: ListKeysArguments) -> KeyList:
     """The keys with a prefix."""
     prefix = (args.key or "/").encode()
 
@@ -106,15 +89,6 @@ async def list_keys(call: Call, args: ListArguments) -> KeyList:
         return KeyList(store.revision, [_shown(key, item) for key, item in found if not _is_hidden(key, prefix)])
 
     return await call.read(read, not args.local)
-
-
-class WatchArguments(Arguments, frozen=True):
-    """A key or a ``prefix``, the first ``revision`` (0: the next one), and the seconds to ``wait`` for an event."""
-
-    key: str
-    prefix: bool = False
-    revision: int = 0
-    wait: float = 20.0
 
 
 class KeyEvent(KeyValue):
@@ -164,14 +138,6 @@ async def watch(call: Call, args: WatchArguments) -> KeyEvents:
 # -- writing -------------------------------------------------------------------------------------------
 
 
-class PutArguments(Arguments, frozen=True):
-    """``value``: text or bytes; ``ttl``: seconds after which the key is deleted."""
-
-    key: str
-    value: Any
-    ttl: float | None = None
-
-
 async def put(call: Call, args: PutArguments) -> dict[str, int]:
     """Write a key; the revision of the change."""
     data = args.value if isinstance(args.value, bytes) else str(args.value).encode()
@@ -183,13 +149,6 @@ async def put(call: Call, args: PutArguments) -> dict[str, int]:
     if not args.key.startswith("/"):
         raise BadRequest("--ttl: only keys that start with /")
     return {"revision": (await call.change(["v2_set", args.key, data, int(args.ttl * 1000), False])).index}
-
-
-class DeleteArguments(Arguments, frozen=True):
-    """``prefix``: all keys that begin so."""
-
-    key: str
-    prefix: bool = False
 
 
 async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:

@@ -15,9 +15,11 @@ from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
+from ..verbs import unit as unit_verbs
+from ..verbs.unit import RecordsArguments
 from .edits import is_timer
 from .explanations import Explanation, explain
-from .logs import LogArguments, LogLine, LogPage
+from .logs import LogLine, LogPage
 
 #: Questions to machines that one ``unit status`` asks.
 STATUS_SOURCES_MAX = 40
@@ -132,16 +134,6 @@ def list_files(call: Call, _: Arguments) -> list[FileRow]:
     ]
 
 
-class RecordsArguments(Arguments, frozen=True):
-    """``units``: full names; None for all."""
-
-    units: list[str] | None = None
-
-    def named_units(self) -> list[str]:
-        """See the base class."""
-        return self.units or []
-
-
 class UnitState(Struct):
     """The state of a unit on a machine; ``is_started``: whether the machine has carried out the last start."""
 
@@ -247,13 +239,13 @@ async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
     fleet = call.fleet
     unit = fleet.known_unit(args.unit)
     status = UnitStatus(unit, rows(fleet, [unit]), explain(fleet, unit), _history(fleet, unit), [], [])
-    asked = [(m, verb) for m in fleet.states_of(unit) for verb in ("host.log", "host.processes")][:STATUS_SOURCES_MAX]
-    about = LogArguments(unit, lines=STATUS_LINES)
-    answers = await call.on_all([(machine, verb, about) for machine, verb in asked])
-    for (machine, verb), answer in zip(asked, answers, strict=True):
+    log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES), unit_verbs.PROCESSES_HERE(unit)
+    asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
+    answers = await call.on_all(asked)
+    for (machine, command), answer in zip(asked, answers, strict=True):
         if isinstance(answer, Exception):
             continue
-        if verb == "host.log":
+        if command is log:
             status.log += msgspec.convert(answer, LogPage).lines
         else:
             status.processes += [{"machine": fleet.machine_name(machine), **row} for row in answer]

@@ -11,9 +11,9 @@ from kernel.errors import ArgosyError, BadRequest, Failed
 from ...lock_manager import WAIT_S_MAX, Acquire, GroupStatus, LockStatus, Release, SetMax
 from ...replica.messages import NO_LEADER, ReplicaError
 from ...update.releases import GROUP, GROUP_KEY
-from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
 
 #: Groups of the lock up to which FleetLock's clients can add one.
 CLIENT_GROUPS_MAX = 1000
@@ -23,41 +23,6 @@ class Reserved(ArgosyError):
     """The lock is for machines that update themselves."""
 
     code = "reserved"
-
-
-class GroupArguments(Arguments, frozen=True):
-    """A group of machines that share a lock; empty for all of them."""
-
-    group: str = ""
-
-
-class HolderArguments(Arguments, frozen=True):
-    """A machine that takes or releases a slot of its group's lock; ``by``: the program that does it."""
-
-    machine: str
-    group: str = "default"
-    by: str = "operator"
-
-
-class AcquireArguments(HolderArguments, frozen=True):
-    """``wait``: seconds to wait for a free slot."""
-
-    reason: str = ""
-    wait: float = 0.0
-
-
-class ReleaseArguments(HolderArguments, frozen=True):
-    """``token``: the one of the holder, needed unless ``force``."""
-
-    token: int = 0
-    force: bool = False
-
-
-class MaxArguments(Arguments, frozen=True, kw_only=True):
-    """``max``: machines of the group that may hold the lock at once; 0 pauses all grants."""
-
-    max: int
-    group: str = "default"
 
 
 async def show(call: Call, args: GroupArguments) -> list[GroupStatus]:

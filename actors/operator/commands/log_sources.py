@@ -12,9 +12,10 @@ from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 
-from ..arguments import Arguments, UnitsArguments
 from ..call import Call
+from ..command import Command
 from ..fleet_mirror import FleetMirror
+from ..verbs import unit as unit_verbs
 
 #: Logs (of a unit on a machine) that one command may show, and with those on earlier machines.
 LOG_SOURCES_MAX = 200
@@ -27,13 +28,13 @@ NAMES_MAX = 10
 FINDS_LOGS = "0.3.0"
 
 
-async def ask_machines(call: Call, targets: Sequence[tuple[str, str, Arguments]]) -> list[object]:
+async def ask_machines(call: Call, targets: Sequence[tuple[str, Command]]) -> list[object]:
     """The answers of machines.  One without a lease may still answer, but is hardly waited for."""
     answers: dict[int, object] = {}
     for is_alive, timeout in ((True, ANSWER_S), (False, LOST_ANSWER_S)):
         asked = [
             number
-            for number, (machine, _, _) in enumerate(targets)
+            for number, (machine, _) in enumerate(targets)
             if number not in answers and (not is_alive or machine == call.host.machine or call.fleet.is_alive(machine))
         ]
         if asked:
@@ -79,7 +80,7 @@ async def _search(call: Call, units: list[str], current: set[str]) -> Sources:
     left = {unit: {move.source for move in _moves(fleet, unit)} for unit in units}
     older = [machine for machine, record in machines.items() if is_older(record.argosy, FINDS_LOGS)]
     asked = [machine for machine in machines if machine not in older]
-    answers = await ask_machines(call, [(machine, "host.find-logs", UnitsArguments(units)) for machine in asked])
+    answers = await ask_machines(call, [(machine, unit_verbs.FIND_LOGS_HERE(units)) for machine in asked])
     logged = {m: set(answer) for m, answer in zip(asked, answers, strict=True) if isinstance(answer, list)}
     for unit in units:
         found.names |= {f"{unit}@{machine}" for machine, there in logged.items() if unit in there}

@@ -15,44 +15,17 @@ from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 from runners.units.logs import only_the_last
 
-from ..arguments import Arguments, UnitArguments, UnitsArguments
+from ..arguments import UnitsArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs import unit as unit_verbs
+from ..verbs.unit import LogArguments, LogsArguments
 from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, find_sources
 
 #: Bytes of the lines in one answer, which must fit into a frame of the transport.
 ANSWER_BYTES_MAX = 12 * 1024 * 1024
 #: Lines of one log.
 LINES_MAX = 100_000
-
-
-class LogsArguments(Arguments, frozen=True):
-    """The last ``lines`` of the log of ``units`` (names and patterns), since a Unix time and on one machine.
-
-    ``after``: positions by ``unit@machine`` from an earlier answer; a page of what came after them is shown.
-    ``earlier``: also the logs on machines that the units have left.
-    ``notices``: the caller shows the notices of a log; otherwise they are part of its ``error``.
-    """
-
-    units: list[str] = []
-    machine: str = ""
-    lines: int = 10
-    since: float = 0.0
-    after: dict[str, str] = {}
-    earlier: bool = False
-    notices: bool = False
-
-    def named_units(self) -> list[str]:
-        """See the base class."""
-        return [source.rpartition("@")[0] for source in self.after] or self.units
-
-
-class LogArguments(UnitArguments, frozen=True):
-    """One log: the last ``lines`` since a Unix time, or a page of those after a position."""
-
-    lines: int = 10
-    after: str = ""
-    since: float = 0.0
 
 
 class LogLine(NamedTuple):
@@ -101,7 +74,9 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
     targets = []
     for source in sources:
         unit, _, machine = source.rpartition("@")
-        targets.append((machine, "host.log", LogArguments(unit, args.lines, args.after.get(source, ""), args.since)))
+        targets.append(
+            (machine, unit_verbs.LOG_HERE.of(LogArguments(unit, args.lines, args.after.get(source, ""), args.since)))
+        )
     streams = []
     for source, answer in zip(sources, await ask_machines(call, targets), strict=True):
         unit, _, machine = source.rpartition("@")

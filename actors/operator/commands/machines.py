@@ -35,9 +35,10 @@ from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import Condition, conditions
 from ..fleet_mirror import FleetMirror
+from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments, MetadataArguments, RemoveArguments
 
-#: Seconds after which what is left on a machine that is drained is stopped, unless it is said.
-DRAIN_DEADLINE_S, DRAIN_DEADLINE_S_MAX = 3600.0, 30 * 86400
+#: The longest deadline of a drain, in seconds.
+DRAIN_DEADLINE_S_MAX = 30 * 86400
 #: Keys of metadata that operators may set on one machine, and characters of a value.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
 #: Seconds for which it is remembered that a machine was removed: its certificate is valid no longer than that.
@@ -183,12 +184,6 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
 # -- removing ------------------------------------------------------------------------------------------
 
 
-class RemoveArguments(MachineArguments, frozen=True):
-    """``force``: also a machine that is alive."""
-
-    force: bool = False
-
-
 async def remove(call: Call, args: RemoveArguments) -> bool:
     """Take a lost machine out of the cluster for good."""
     fleet = call.fleet
@@ -209,18 +204,6 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
 
 
 # -- draining ------------------------------------------------------------------------------------------
-
-
-class DrainArguments(MachineArguments, frozen=True):
-    """``deadline_s``: when what is left is stopped, though it can run nowhere else.
-
-    ``within``: seconds to wait until the machine is empty; ``no_block``: do not wait.
-    """
-
-    deadline_s: float = DRAIN_DEADLINE_S
-    reason: str = ""
-    within: float = 60.0
-    no_block: bool = False
 
 
 class Drained(Struct):
@@ -304,12 +287,6 @@ def _still_draining(fleet: FleetMirror, machine: str) -> str:
 
 
 # -- metadata ------------------------------------------------------------------------------------------
-
-
-class MetadataArguments(MachineArguments, frozen=True):
-    """``metadata``: keys to set over those of the machine's configuration; an empty value removes one."""
-
-    metadata: dict[str, str]
 
 
 async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:

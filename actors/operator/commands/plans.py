@@ -22,9 +22,9 @@ from fleet.unitfile import names, parser
 from kernel.errors import BadRequest, Failed
 
 from ...leader.stored_units import StoredUnits, new_record
-from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs.deploy import ApplyArguments, PlanArguments
 from .edits import Edits, change_units, check_files, instance, is_timer, refuse_cycles, refuse_other_names
 from .rollouts import Begun, Change, Stored, begin, read_stored, surplus, transact
 
@@ -32,23 +32,6 @@ from .rollouts import Begun, Change, Stored, begin, read_stored, surplus, transa
 DIFF_LINES_MAX = 200
 #: Units that are named when a set has those of another application.
 KEPT_SHOWN_MAX = 10
-
-
-class PlanArguments(FilesArguments, frozen=True):
-    """``set``: the name under which these files are applied; ``prune``: destroy units whose files are gone from it.
-
-    ``origin``: where the files come from.
-    """
-
-    set: str = ""
-    prune: bool = False
-    origin: Origin | None = None
-
-
-class ApplyArguments(PlanArguments, frozen=True):
-    """``plan``: the token of a plan; nothing is changed if the cluster has changed since."""
-
-    plan: str = ""
 
 
 class Row(Struct):

@@ -33,8 +33,21 @@ from kernel.ports import Slots
 from ...update.mirror import updates_of
 from ...update.releases import CHANNEL, release_key, sequence_in, trust_key
 from ...update.updater import ReadRecord
-from ..arguments import Arguments, MachineArguments
 from ..call import Call, plain
+from ..verbs import release as release_verbs
+from ..verbs.release import (
+    ChannelArguments,
+    ForgetArguments,
+    ForgetOnHostArguments,
+    ManifestArguments,
+    PieceNames,
+    Pieces,
+    PolicyArguments,
+    PublishArguments,
+    ReleaseRolloutArguments,
+    StateArguments,
+    TrustArguments,
+)
 
 T = TypeVar("T")
 #: Pieces of one question, and releases that a channel keeps.
@@ -53,24 +66,6 @@ def _release_checked() -> Iterator[None]:
 
 
 # -- pieces of releases on one machine -----------------------------------------------------------------
-
-
-class PieceNames(Arguments, frozen=True):
-    """Names of pieces of releases."""
-
-    names: list[str]
-
-
-class Pieces(Arguments, frozen=True):
-    """Pieces of releases, by name."""
-
-    pieces: dict[str, bytes]
-
-
-class ManifestArguments(Arguments, frozen=True):
-    """``manifest``: the name of an image's manifest."""
-
-    manifest: str
 
 
 async def _in_slots(call: Call, work: Callable[[Slots], T]) -> T:
@@ -116,12 +111,6 @@ async def missing_pieces(call: Call, args: ManifestArguments) -> list[str]:
 # -- trust ---------------------------------------------------------------------------------------------
 
 
-class TrustArguments(Arguments, frozen=True):
-    """``envelope``: the signed keys to trust from now on; None shows the present ones."""
-
-    envelope: Envelope | None = None
-
-
 async def _read_trust(call: Call) -> tuple[Trust | None, int]:
     """The published keys, and their revision."""
     item: Item | None = await call.read(lambda store: store.live.get(TRUST))
@@ -149,18 +138,6 @@ async def trust(call: Call, args: TrustArguments) -> Trust | None:
 
 
 # -- channels ------------------------------------------------------------------------------------------
-
-
-class ChannelArguments(Arguments, frozen=True):
-    """A channel of releases; empty for the usual one."""
-
-    channel: str = ""
-
-
-class PublishArguments(ChannelArguments, frozen=True, kw_only=True):
-    """``envelope``: the signed statement about the release."""
-
-    envelope: Envelope
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,20 +241,7 @@ async def list_releases(call: Call, args: ChannelArguments) -> list[ReleaseRow]:
 # -- rollouts ------------------------------------------------------------------------------------------
 
 
-class RolloutArguments(ChannelArguments, frozen=True, kw_only=True):
-    """``plan``: see ``fleet/updates/waves.py``; what is None or missing has its default."""
-
-    version: str
-    plan: dict[str, Any] = {}
-
-
-class StateArguments(ChannelArguments, frozen=True):
-    """``reason``: shown with the state of the rollout."""
-
-    reason: str = ""
-
-
-async def roll_out(call: Call, args: RolloutArguments) -> dict[str, Any]:
+async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
     """Bring a published version to the machines of a channel, wave after wave."""
     try:
         plan = waves.plan({name: value for name, value in args.plan.items() if value is not None})
@@ -391,24 +355,6 @@ async def status(call: Call, args: ChannelArguments) -> ChannelStatus:
 # -- rules, and versions that did not work -------------------------------------------------------------------
 
 
-class PolicyArguments(Arguments, frozen=True):
-    """``policy``: what changes; see ``fleet/updates/policy.py``."""
-
-    policy: dict[str, Any] = {}
-
-
-class ForgetOnHostArguments(Arguments, frozen=True):
-    """``manifest``: the image that may be tried again; empty for all."""
-
-    manifest: str = ""
-
-
-class ForgetArguments(MachineArguments, frozen=True):
-    """The same for another machine."""
-
-    manifest: str = ""
-
-
 async def policy(call: Call, args: PolicyArguments) -> Policy:
     """Show or change when machines may reboot, and how long the steps may take; what is not given stays."""
     item: Item | None = await call.read(lambda store: store.live.get(UPDATE_POLICY))
@@ -435,4 +381,4 @@ async def forget_on_host(call: Call, args: ForgetOnHostArguments) -> bool:
 async def forget(call: Call, args: ForgetArguments) -> Any:
     """Let a machine install again what did not work on it."""
     machine = call.fleet.find_machine(args.machine)
-    return await call.on(machine, "host.forget-bad", ForgetOnHostArguments(args.manifest))
+    return await call.on(machine, release_verbs.FORGET_BAD_HERE(args.manifest))

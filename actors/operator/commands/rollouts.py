@@ -34,10 +34,11 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
 from ...unit.messages import ReadSecrets
-from ..arguments import Arguments, FilesArguments, UnitArguments
+from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..rights import check_change
+from ..verbs.deploy import FetchArguments, RollbackArguments, RolloutArguments, ScaleArguments, UpdateArguments
 from .edits import EDIT_TRIES, UNITS_MAX, Edits, change_units, check_files, instance, refuse_cycles, refuse_other_names
 
 #: Versions of a unit that are kept, and their bytes; the newest two are kept in any case.
@@ -46,40 +47,6 @@ VERSIONS_KEPT, VERSIONS_BYTES_MAX = 10, 256 * 1024
 AT_ONCE_MAX = 50
 
 T = TypeVar("T")
-
-
-class UpdateArguments(FilesArguments, frozen=True):
-    """``policy``: how the new files come to the units, in place of what the files say."""
-
-    policy: str = ""
-
-
-class FetchArguments(UnitArguments, frozen=True):
-    """``content``: the unit's new file."""
-
-    content: str
-
-
-class RollbackArguments(UnitArguments, frozen=True):
-    """``to``: a prefix of a version's hash; empty for the version before."""
-
-    acts_on_template = True
-
-    to: str = ""
-
-
-class RolloutArguments(UnitArguments, frozen=True):
-    """``action``: ``status``, ``pause``, ``resume`` or ``promote``."""
-
-    acts_on_template = True
-
-    action: str = "status"
-
-
-class ScaleArguments(UnitArguments, frozen=True):
-    """``count``: the number of instances that a template shall have."""
-
-    count: int
 
 
 class Begun(Struct, frozen=True, omit_defaults=True):

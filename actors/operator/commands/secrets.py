@@ -14,39 +14,12 @@ from ...secret_keys import Encrypt, Export, Import, Rotate
 from ...store_client import to_json
 from ..arguments import Arguments
 from ..call import Call
+from ..verbs.secret import RecoverArguments, SecretArguments, SetArguments
 
 #: Seconds that encrypting all secrets anew may take.
 ROTATION_S = 120.0
 #: Seconds for other questions about keys, which go to all voters.
 KEYS_S = 15.0
-
-
-class SecretArguments(Arguments, frozen=True):
-    """A secret by its name, or the login of a registry."""
-
-    name: str = ""
-    registry: str = ""
-
-    def stored_name(self) -> str:
-        """The name below which the secret is stored."""
-        try:
-            return secrets.login_of(self.registry) if self.registry else secrets.check_name(self.name)
-        except ValueError as error:
-            raise BadRequest(str(error)) from None
-
-
-class SetArguments(SecretArguments, frozen=True):
-    """``value`` of a secret, or the user name and password of a registry."""
-
-    value: bytes = b""
-    username: str = ""
-    password: str = ""
-
-
-class KeysArguments(Arguments, frozen=True):
-    """``keys``: a recovery key."""
-
-    keys: str
 
 
 async def put(call: Call, args: SetArguments) -> bool:
@@ -74,7 +47,7 @@ async def show_recovery_key(call: Call, _: Arguments) -> Any:
     return await call.ask(_keys(call), Export(), KEYS_S)
 
 
-async def recover(call: Call, args: KeysArguments) -> Any:
+async def recover(call: Call, args: RecoverArguments) -> Any:
     """Take over the keys of a recovery key."""
     try:
         if not Keyring(args.keys).keys:

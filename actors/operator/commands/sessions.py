@@ -9,35 +9,14 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ...unit.messages import Enter, Exchange
 from ...unit.sessions import WAIT_S_MAX
-from ..arguments import UnitArguments
 from ..call import Call
+from ..verbs import unit as unit_verbs
+from ..verbs.unit import EnterArguments, ExchangeArguments
 
 #: Words of one command, and characters of one of them.
 WORDS_MAX, WORD_CHARS_MAX = 1000, 131_072
 #: Rows and columns of a terminal, at most.
 SIZE_MAX = 65_535
-
-
-class EnterArguments(UnitArguments, frozen=True):
-    """``argv``: the words of the command; ``size``: rows and columns of a terminal, None for pipes.
-
-    ``machine``: for a unit that runs on several.
-    """
-
-    argv: list[str]
-    size: tuple[int, int] | None = None
-    machine: str = ""
-
-
-class ExchangeArguments(UnitArguments, frozen=True):
-    """Input for a session, and what changed; see :class:`Exchange`.  ``machine``: the id of the one that has it."""
-
-    session: str
-    data: bytes = b""
-    is_over: bool = False
-    size: tuple[int, int] | None = None
-    wait: float | None = None
-    machine: str = ""
 
 
 async def enter(call: Call, args: EnterArguments) -> dict[str, str]:
@@ -55,14 +34,14 @@ async def enter(call: Call, args: EnterArguments) -> dict[str, str]:
         raise Failed(f"{unit} does not run{there}; 'argosy unit why {unit}' says why")
     if len(running) > 1:
         raise BadRequest(f"{unit} runs on several machines; --machine: {', '.join(map(fleet.machine_name, running))}")
-    session = await call.on(running[0], "host.enter", EnterArguments(unit, args.argv, args.size))
+    session = await call.on(running[0], unit_verbs.ENTER_HERE.of(EnterArguments(unit, args.argv, args.size)))
     return {"unit": unit, "machine": running[0], "session": session}
 
 
 async def exchange(call: Call, args: ExchangeArguments) -> Any:
     """Send input to a session, and receive its output."""
     wait = _wait(args.wait or 0.0)
-    return await call.on(args.machine, "host.exchange", args, wait + 6.0)
+    return await call.on(args.machine, unit_verbs.EXCHANGE_HERE.of(args), wait + 6.0)
 
 
 async def enter_here(call: Call, args: EnterArguments) -> Any:

@@ -14,9 +14,11 @@ from kernel.errors import Failed, Missing
 
 from ...leader.stored_units import StoredUnits, new_record
 from ...unit.messages import Reload
-from ..arguments import FilesArguments, UnitArguments, UnitsArguments
+from ..arguments import UnitArguments, UnitsArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs import unit as unit_verbs
+from ..verbs.unit import ChangeArguments, SubmitArguments
 from .edits import (
     Edits,
     change_units,
@@ -39,29 +41,11 @@ EXPLAINED_MAX = 10
 # -- files -------------------------------------------------------------------------------------------
 
 
-class SubmitArguments(FilesArguments, frozen=True):
-    """``replace``: also where another file is stored; ``unload``: units that are replaced stop until a new start."""
-
-    replace: bool = False
-    unload: bool = False
-
-
 class Submitted(Struct):
     """``units``: each with its change: created, replaced, kept (another file is stored) or none (the same one is)."""
 
     units: list[dict[str, str]]
     warnings: list[str]
-
-
-class ChangeArguments(UnitsArguments, frozen=True):
-    """``within``: seconds to wait until the units are as wanted; ``no_block``: do not wait.
-
-    ``report``: ``unit.destroy`` answers with :class:`Destroyed` instead of True.
-    """
-
-    within: float = 60.0
-    no_block: bool = False
-    report: bool = False
 
 
 class Destroyed(Struct):
@@ -263,7 +247,7 @@ async def reload(call: Call, args: UnitsArguments) -> list[dict[str, str]]:
             fleet.known_unit(unit)
             raise Failed(f"{unit} does not run, so it cannot be reloaded; 'argosy unit start {unit}' starts it")
         running += [(unit, machine) for machine in sorted(machines)]
-    for answer in await call.on_all([(machine, "host.reload", UnitArguments(unit)) for unit, machine in running]):
+    for answer in await call.on_all([(machine, unit_verbs.RELOAD_HERE(unit)) for unit, machine in running]):
         if isinstance(answer, Exception):
             raise answer
     return [{"unit": unit, "machine": fleet.machine_name(machine)} for unit, machine in running]

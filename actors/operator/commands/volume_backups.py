@@ -13,13 +13,8 @@ from ...repositories import open_repository
 from ...volume_worker import LIST_S, ListBackups, Workers
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from .volumes import VolumeArguments, all_copies, find_copy
-
-
-class BackupArguments(VolumeArguments, frozen=True):
-    """``repository``: by default that of the volume's backups; ``machine``: the one that opens it."""
-
-    repository: str = ""
+from ..verbs.volume import BackupArguments
+from .volumes import all_copies, find_copy
 
 
 def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:

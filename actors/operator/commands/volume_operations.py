@@ -26,12 +26,12 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import inventory
 from ...repositories import open_repository
-from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs.volume import OperationArguments, RestoreArguments, StartMoveArguments, VolumeArguments
 from .explanations import in_short
 from .volume_backups import is_too_old, repository_of
-from .volumes import VolumeArguments, all_copies, find_copy, refuse_busy, running_on
+from .volumes import all_copies, find_copy, refuse_busy, running_on
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5
@@ -42,31 +42,6 @@ _PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], plan
     "move": plans.move,
     "restore": plans.restore,
 }
-
-
-class MoveArguments(Arguments, frozen=True):
-    """``machine``: the new one; ``source``: the present one, if several have the volume."""
-
-    volume: str
-    machine: str
-    source: str = ""
-
-
-class RestoreArguments(Arguments, frozen=True):
-    """``machine``: by default the one that has the volume; ``overwrite``: data there that belongs to no volume."""
-
-    volume: str
-    repository: str = ""
-    snapshot: str = "latest"
-    machine: str = ""
-    source: str = ""
-    overwrite: bool = False
-
-
-class OperationArguments(Arguments, frozen=True):
-    """An operation, by its id."""
-
-    id: str
 
 
 class OperationRow(Struct):
@@ -93,7 +68,7 @@ class OperationRow(Struct):
     failing: tuple[str, ...] = ()
 
 
-async def move(call: Call, args: MoveArguments) -> OperationRow:
+async def move(call: Call, args: StartMoveArguments) -> OperationRow:
     """Begin to move a volume, or find the same move under way; a move to its own machine cancels one."""
     fleet, volume = call.fleet, args.volume
     target = fleet.find_machine(args.machine)

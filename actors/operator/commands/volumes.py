@@ -23,6 +23,18 @@ from ...leader import inventory
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs import volume as volume_verbs
+from ..verbs.volume import (
+    BeginArguments,
+    CopyArguments,
+    FinishArguments,
+    MoveArguments,
+    ReceiveArguments,
+    SendArguments,
+    SessionArguments,
+    VolumeArguments,
+    WriteArguments,
+)
 
 T = TypeVar("T")
 #: Seconds for one step of a copy on one machine.
@@ -116,13 +128,6 @@ def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: 
     return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, text)
 
 
-class VolumeArguments(Arguments, frozen=True):
-    """A volume; ``machine``: the one that has it, if several do."""
-
-    volume: str
-    machine: str = ""
-
-
 class Forgotten(Struct):
     """The units that may start without the data."""
 
@@ -163,15 +168,6 @@ async def _change(call: Call, volume: str, guards: list[list[Any]], steps: list[
 # -- copies that a client drives -----------------------------------------------------------------------
 
 
-class MoveArguments(Arguments, frozen=True):
-    """``machine``: the new one; ``source``: the present one, if several have the volume."""
-
-    volume: str
-    machine: str
-    source: str = ""
-    within: float = 60.0  # seconds
-
-
 class MoveBegun(Struct):
     """A move by the ids of its machines, and the units that used the volume."""
 
@@ -204,14 +200,6 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
     return MoveBegun(volume, source, target, units)
 
 
-class BeginArguments(Arguments, frozen=True):
-    """A move; ``source`` may be empty if one machine has the volume."""
-
-    volume: str
-    target: str
-    source: str = ""
-
-
 async def begin(call: Call, args: BeginArguments) -> dict[str, int | str]:
     """Open a volume on both machines: the session of the copy, empty if they share the directory, and its bytes."""
     fleet, volume = call.fleet, args.volume
@@ -221,32 +209,18 @@ async def begin(call: Call, args: BeginArguments) -> dict[str, int | str]:
     if copy.target != fleet.machine_name(target) or _using(fleet, source, copy):
         raise BadRequest(f"volume {volume} is not ready to be copied: 'argosy volume move' begins")
     session = call.host.ports.rng.token()
-    sent = await call.on(source, "host.volume-send", SendArguments(volume, session), STEP_S)
+    sent = await call.on(source, volume_verbs.SEND_HERE(volume, session), STEP_S)
     receive = ReceiveArguments(volume, session, sent["identity"])
-    is_other = await call.on(target, "host.volume-receive", receive, STEP_S)
+    is_other = await call.on(target, volume_verbs.RECEIVE_HERE.of(receive), STEP_S)
     return {"session": session if is_other else "", "bytes": sent["bytes"]}
-
-
-class CopyArguments(Arguments, frozen=True):
-    """A copy that has begun, and the ids of its machines."""
-
-    session: str
-    source: str
-    target: str
 
 
 async def copy_piece(call: Call, args: CopyArguments) -> int:
     """Copy the next piece of a volume: its bytes, 0 at the end."""
-    piece = await call.on(args.source, "host.volume-read", SessionArguments(args.session), STEP_S)
+    piece = await call.on(args.source, volume_verbs.READ_HERE(args.session), STEP_S)
     if piece:
-        await call.on(args.target, "host.volume-write", WriteArguments(args.session, piece), STEP_S)
+        await call.on(args.target, volume_verbs.WRITE_HERE(args.session, piece), STEP_S)
     return len(piece)
-
-
-class FinishArguments(BeginArguments, frozen=True, kw_only=True):
-    """``session``: of the copy; empty if both machines share the directory."""
-
-    session: str
 
 
 async def finish(call: Call, args: FinishArguments) -> Any:
@@ -260,45 +234,20 @@ async def finish(call: Call, args: FinishArguments) -> Any:
     old, new = key_of(VOLUMES, source, volume), key_of(VOLUMES, target, volume)
     guards = [[old, "mod", "=", fleet.items(VOLUMES)[old].mod], [new, "version", "=", 0]]
     if args.session:
-        await call.on(target, "host.volume-finish", SessionArguments(args.session), STEP_S)
+        await call.on(target, volume_verbs.FINISH_HERE(args.session), STEP_S)
     record = VolumeCopy(copy.target, copy.units)
     if not await call.transaction(guards, [["delete", old], ["put", new, record.dump()]]):
         raise Failed(f"volume {volume} was changed meanwhile; it is still on {copy.machine}")
-    return await call.on(source, "host.volume-delete", VolumeArguments(volume), STEP_S) if args.session else True
+    return await call.on(source, volume_verbs.DELETE_HERE(volume), STEP_S) if args.session else True
 
 
 async def show_path(call: Call, args: VolumeArguments) -> Any:
     """The directory of a volume on its machine."""
     machine, _ = find_copy(call.fleet, args.volume, args.machine)
-    return await call.on(machine, "host.volume-path", VolumeArguments(args.volume), STEP_S)
+    return await call.on(machine, volume_verbs.PATH_HERE(args.volume), STEP_S)
 
 
 # -- on the machines -----------------------------------------------------------------------------------
-
-
-class SendArguments(Arguments, frozen=True):
-    """``session``: the name of the copy."""
-
-    volume: str
-    session: str
-
-
-class ReceiveArguments(SendArguments, frozen=True):
-    """``source``: the identity of the directory that the data comes from."""
-
-    source: str
-
-
-class SessionArguments(Arguments, frozen=True):
-    """A copy that has begun."""
-
-    session: str
-
-
-class WriteArguments(SessionArguments, frozen=True):
-    """The next piece."""
-
-    piece: bytes
 
 
 async def _work(call: Call, work: Callable[[Volumes], T]) -> T:

@@ -1,0 +1,38 @@
+"""A verb ties the name of a command to the type of its arguments, so that the type checker can verify callers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Generic, ParamSpec, TypeVar, cast
+
+import msgspec
+
+from .arguments import Arguments
+from .command import Command
+
+P = ParamSpec("P")
+A = TypeVar("A", bound=Arguments)
+
+
+class Verb(Generic[P, A]):
+    """Makes the commands of one name.  It takes the same parameters as the class of its arguments.
+
+    >>> from actors.operator.verbs import kv
+    >>> kv.GET(key="/config/db")
+    Command(verb='kv.get', args={'key': '/config/db'})
+    """
+
+    __slots__ = ("arguments", "name")
+
+    def __init__(self, name: str, arguments: Callable[P, A]) -> None:
+        self.name = name
+        self.arguments = cast("type[A]", arguments)  # declared as a callable only to capture its parameters
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Command:
+        """A command with exactly the given arguments: the host supplies its own defaults, and validates."""
+        given = dict(zip(self.arguments.__struct_fields__[: len(args)], args, strict=True), **kwargs)
+        return Command(self.name, msgspec.to_builtins(given, builtin_types=(bytes,)))
+
+    def of(self, arguments: A) -> Command:
+        """A command with those fields of ``arguments`` that differ from their defaults."""
+        return Command(self.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))

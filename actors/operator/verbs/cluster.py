@@ -1,0 +1,68 @@
+"""Verbs about the cluster: its members, store and events."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments, MachineArguments
+from ..verb import Verb
+
+#: Moves in a minute with which the cluster rebalances by default.
+PER_MINUTE = 6
+
+
+class EventsArguments(Arguments, frozen=True):
+    """``since``: a revision of an earlier answer; without it, the last ``lines`` rows of the recent past are shown."""
+
+    since: int | None = None
+    lines: int = 50
+
+
+class TransferArguments(Arguments, frozen=True):
+    """``to``: the next leader; empty for any."""
+
+    to: str = ""
+
+
+class VotersArguments(Arguments, frozen=True):
+    """``size``: another number of voters."""
+
+    size: int | None = None
+
+
+class StoreArguments(Arguments, frozen=True):
+    """``to``: what keeps the log: :data:`STORES`."""
+
+    to: str
+
+
+class SnapshotArguments(Arguments, frozen=True):
+    """``token``: of an earlier answer, to fetch one of its chunks."""
+
+    token: str = ""
+    chunk: int = 0
+
+
+class HistoryArguments(Arguments, frozen=True):
+    """What the store keeps of its past, at most; 0 leaves it as it is."""
+
+    revisions: int = 0
+    age_s: int = 0
+
+
+class RebalanceArguments(Arguments, frozen=True):
+    """``apply``: make the moves, ``per_minute`` at a time."""
+
+    apply: bool = False
+    per_minute: int = PER_MINUTE
+
+
+EVENTS = Verb("events", EventsArguments)
+VERSION = Verb("version", Arguments)
+STATUS = Verb("cluster.status", Arguments)
+RAFT_STATUS = Verb("raft.status", Arguments)
+VOTERS = Verb("cluster.voters", VotersArguments)
+HISTORY = Verb("cluster.history", HistoryArguments)
+REBALANCE = Verb("cluster.rebalance", RebalanceArguments)
+MOVE_STORE = Verb("cluster.move-store", StoreArguments)
+PROMOTE = Verb("cluster.promote", MachineArguments)
+TRANSFER = Verb("cluster.transfer", TransferArguments)
+SNAPSHOT = Verb("cluster.snapshot", SnapshotArguments)

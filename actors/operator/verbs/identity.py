@@ -1,0 +1,41 @@
+"""Verbs about join tokens and certificates."""
+
+from __future__ import annotations
+
+from msgspec import UNSET, UnsetType
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class TokenArguments(Arguments, frozen=True):
+    """``role``: voter or agent."""
+
+    ttl_s: int = 3600
+    role: str = "voter"
+
+
+class JoinArguments(Arguments, frozen=True):
+    """A machine that wants to join; ``request``: its signing request in PEM."""
+
+    token: str
+    name: str
+    address: str
+    url: str
+    request: bytes
+    role: str = ""
+    machine: str | UnsetType = UNSET  # the id that a machine of an earlier version has chosen
+
+
+class CertificateArguments(Arguments, frozen=True):
+    """A certificate of this cluster, and a signing request that proves to have its key."""
+
+    certificate: bytes
+    request: bytes
+
+
+TOKEN = Verb("cluster.token", TokenArguments)
+JOIN = Verb("join", JoinArguments)
+AUTHORITY = Verb("authority", Arguments)
+AUTHORITY_KEYS = Verb("authority.keys", CertificateArguments)
+RENEW = Verb("certificate.renew", CertificateArguments)

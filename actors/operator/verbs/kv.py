@@ -1,0 +1,54 @@
+"""Verbs about applications' keys."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class GetArguments(Arguments, frozen=True):
+    """``local``: as this host knows it, also without a quorum."""
+
+    key: str
+    local: bool = False
+
+
+class ListKeysArguments(Arguments, frozen=True):
+    """``key``: a prefix."""
+
+    key: str = "/"
+    limit: int = 10_000
+    local: bool = False
+
+
+class WatchArguments(Arguments, frozen=True):
+    """A key or a ``prefix``, the first ``revision`` (0: the next one), and the seconds to ``wait`` for an event."""
+
+    key: str
+    prefix: bool = False
+    revision: int = 0
+    wait: float = 20.0
+
+
+class PutArguments(Arguments, frozen=True):
+    """``value``: text or bytes; ``ttl``: seconds after which the key is deleted."""
+
+    key: str
+    value: Any
+    ttl: float | None = None
+
+
+class DeleteArguments(Arguments, frozen=True):
+    """``prefix``: all keys that begin so."""
+
+    key: str
+    prefix: bool = False
+
+
+GET = Verb("kv.get", GetArguments)
+LIST = Verb("kv.ls", ListKeysArguments)
+WATCH = Verb("kv.watch", WatchArguments)
+PUT = Verb("kv.put", PutArguments)
+DELETE = Verb("kv.del", DeleteArguments)

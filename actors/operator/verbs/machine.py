@@ -1,0 +1,41 @@
+"""Verbs about machines."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments, MachineArguments
+from ..verb import Verb
+
+#: Seconds after which a drain stops the remaining units, by default.
+DRAIN_DEADLINE_S = 3600.0
+
+
+class RemoveArguments(MachineArguments, frozen=True):
+    """``force``: also a machine that is alive."""
+
+    force: bool = False
+
+
+class DrainArguments(MachineArguments, frozen=True):
+    """``deadline_s``: when what is left is stopped, though it can run nowhere else.
+
+    ``within``: seconds to wait until the machine is empty; ``no_block``: do not wait.
+    """
+
+    deadline_s: float = DRAIN_DEADLINE_S
+    reason: str = ""
+    within: float = 60.0
+    no_block: bool = False
+
+
+class MetadataArguments(MachineArguments, frozen=True):
+    """``metadata``: keys to set over those of the machine's configuration; an empty value removes one."""
+
+    metadata: dict[str, str]
+
+
+LIST = Verb("machine.list", Arguments)
+SHOW = Verb("machine.show", MachineArguments)
+DRAIN = Verb("machine.drain", DrainArguments)
+UNDRAIN = Verb("machine.undrain", MachineArguments)
+METADATA = Verb("machine.metadata", MetadataArguments)
+REMOVE = Verb("machine.remove", RemoveArguments)

@@ -1,0 +1,93 @@
+"""Verbs about releases of the system."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fleet.updates.release import Envelope
+
+from ..arguments import Arguments, MachineArguments
+from ..verb import Verb
+
+
+class PieceNames(Arguments, frozen=True):
+    """Names of pieces of releases."""
+
+    names: list[str]
+
+
+class Pieces(Arguments, frozen=True):
+    """Pieces of releases, by name."""
+
+    pieces: dict[str, bytes]
+
+
+class ManifestArguments(Arguments, frozen=True):
+    """``manifest``: the name of an image's manifest."""
+
+    manifest: str
+
+
+class TrustArguments(Arguments, frozen=True):
+    """``envelope``: the signed keys to trust from now on; None shows the present ones."""
+
+    envelope: Envelope | None = None
+
+
+class ChannelArguments(Arguments, frozen=True):
+    """A channel of releases; empty for the usual one."""
+
+    channel: str = ""
+
+
+class PublishArguments(ChannelArguments, frozen=True, kw_only=True):
+    """``envelope``: the signed statement about the release."""
+
+    envelope: Envelope
+
+
+class ReleaseRolloutArguments(ChannelArguments, frozen=True, kw_only=True):
+    """``plan``: see ``fleet/updates/waves.py``; what is None or missing has its default."""
+
+    version: str
+    plan: dict[str, Any] = {}
+
+
+class StateArguments(ChannelArguments, frozen=True):
+    """``reason``: shown with the state of the rollout."""
+
+    reason: str = ""
+
+
+class PolicyArguments(Arguments, frozen=True):
+    """``policy``: what changes; see ``fleet/updates/policy.py``."""
+
+    policy: dict[str, Any] = {}
+
+
+class ForgetOnHostArguments(Arguments, frozen=True):
+    """``manifest``: the image that may be tried again; empty for all."""
+
+    manifest: str = ""
+
+
+class ForgetArguments(MachineArguments, frozen=True):
+    """The same for another machine."""
+
+    manifest: str = ""
+
+
+LIST = Verb("release.list", ChannelArguments)
+STATUS = Verb("release.status", ChannelArguments)
+TRUST = Verb("release.trust", TrustArguments)
+POLICY = Verb("release.policy", PolicyArguments)
+PUT = Verb("release.put", Pieces)
+MISSING = Verb("release.missing", ManifestArguments)
+PUBLISH = Verb("release.publish", PublishArguments)
+ROLLOUT = Verb("release.rollout", ReleaseRolloutArguments)
+PAUSE = Verb("release.pause", StateArguments)
+RESUME = Verb("release.resume", StateArguments)
+HALT = Verb("release.halt", StateArguments)
+FORGET = Verb("release.forget", ForgetArguments)
+FORGET_BAD_HERE = Verb("host.forget-bad", ForgetOnHostArguments)
+CHUNKS_HERE = Verb("host.chunks", PieceNames)

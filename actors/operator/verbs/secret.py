@@ -1,0 +1,45 @@
+"""Verbs about secrets."""
+
+from __future__ import annotations
+
+from fleet.unitfile import secrets
+from kernel.errors import BadRequest
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class SecretArguments(Arguments, frozen=True):
+    """A secret by its name, or the login of a registry."""
+
+    name: str = ""
+    registry: str = ""
+
+    def stored_name(self) -> str:
+        """The name below which the secret is stored."""
+        try:
+            return secrets.login_of(self.registry) if self.registry else secrets.check_name(self.name)
+        except ValueError as error:
+            raise BadRequest(str(error)) from None
+
+
+class SetArguments(SecretArguments, frozen=True):
+    """``value`` of a secret, or the user name and password of a registry."""
+
+    value: bytes = b""
+    username: str = ""
+    password: str = ""
+
+
+class RecoverArguments(Arguments, frozen=True):
+    """``keys``: a recovery key."""
+
+    keys: str
+
+
+SET = Verb("secret.set", SetArguments)
+DELETE = Verb("secret.delete", SecretArguments)
+LIST = Verb("secret.list", Arguments)
+ROTATE = Verb("secret.rotate", Arguments)
+RECOVERY_KEY = Verb("secret.recovery-key", Arguments)
+RECOVER = Verb("secret.recover", RecoverArguments)

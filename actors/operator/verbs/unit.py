@@ -1,0 +1,111 @@
+"""Verbs about units: their files, states, logs and sessions."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments, FilesArguments, UnitArguments, UnitsArguments
+from ..verb import Verb
+
+
+class SubmitArguments(FilesArguments, frozen=True):
+    """``replace``: also where another file is stored; ``unload``: units that are replaced stop until a new start."""
+
+    replace: bool = False
+    unload: bool = False
+
+
+class ChangeArguments(UnitsArguments, frozen=True):
+    """``within``: seconds to wait until the units are as wanted; ``no_block``: do not wait.
+
+    ``report``: ``unit.destroy`` answers with :class:`Destroyed` instead of True.
+    """
+
+    within: float = 60.0
+    no_block: bool = False
+    report: bool = False
+
+
+class RecordsArguments(Arguments, frozen=True):
+    """``units``: full names; None for all."""
+
+    units: list[str] | None = None
+
+    def named_units(self) -> list[str]:
+        """See the base class."""
+        return self.units or []
+
+
+class LogsArguments(Arguments, frozen=True):
+    """The last ``lines`` of the log of ``units`` (names and patterns), since a Unix time and on one machine.
+
+    ``after``: positions by ``unit@machine`` from an earlier answer; a page of what came after them is shown.
+    ``earlier``: also the logs on machines that the units have left.
+    ``notices``: the caller shows the notices of a log; otherwise they are part of its ``error``.
+    """
+
+    units: list[str] = []
+    machine: str = ""
+    lines: int = 10
+    since: float = 0.0
+    after: dict[str, str] = {}
+    earlier: bool = False
+    notices: bool = False
+
+    def named_units(self) -> list[str]:
+        """See the base class."""
+        return [source.rpartition("@")[0] for source in self.after] or self.units
+
+
+class LogArguments(UnitArguments, frozen=True):
+    """One log: the last ``lines`` since a Unix time, or a page of those after a position."""
+
+    lines: int = 10
+    after: str = ""
+    since: float = 0.0
+
+
+class EnterArguments(UnitArguments, frozen=True):
+    """``argv``: the words of the command; ``size``: rows and columns of a terminal, None for pipes.
+
+    ``machine``: for a unit that runs on several.
+    """
+
+    argv: list[str]
+    size: tuple[int, int] | None = None
+    machine: str = ""
+
+
+class ExchangeArguments(UnitArguments, frozen=True):
+    """Input for a session, and what changed; see :class:`Exchange`.  ``machine``: the id of the one that has it."""
+
+    session: str
+    data: bytes = b""
+    is_over: bool = False
+    size: tuple[int, int] | None = None
+    wait: float | None = None
+    machine: str = ""
+
+
+SUBMIT = Verb("unit.submit", SubmitArguments)
+START = Verb("unit.start", ChangeArguments)
+STOP = Verb("unit.stop", ChangeArguments)
+LOAD = Verb("unit.load", ChangeArguments)
+UNLOAD = Verb("unit.unload", ChangeArguments)
+RESTART = Verb("unit.restart", ChangeArguments)
+RELOAD = Verb("unit.reload", UnitsArguments)
+DESTROY = Verb("unit.destroy", ChangeArguments)
+RELOAD_HERE = Verb("host.reload", UnitArguments)
+LIST = Verb("unit.list", Arguments)
+FILES = Verb("unit.files", Arguments)
+HISTORY = Verb("unit.history", UnitArguments)
+WHY = Verb("unit.why", UnitArguments)
+CAT = Verb("unit.cat", UnitArguments)
+RECORDS = Verb("unit.records", RecordsArguments)
+STATUS = Verb("unit.status", UnitArguments)
+PROCESSES_HERE = Verb("host.processes", UnitArguments)
+LOGS = Verb("unit.logs", LogsArguments)
+LOG_HERE = Verb("host.log", LogArguments)
+FIND_LOGS_HERE = Verb("host.find-logs", UnitsArguments)
+ENTER = Verb("unit.enter", EnterArguments)
+EXCHANGE = Verb("unit.exchange", ExchangeArguments)
+ENTER_HERE = Verb("host.enter", EnterArguments)
+EXCHANGE_HERE = Verb("host.exchange", ExchangeArguments)

@@ -1,0 +1,122 @@
+"""Verbs about volumes and their backups."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class VolumeArguments(Arguments, frozen=True):
+    """A volume; ``machine``: the one that has it, if several do."""
+
+    volume: str
+    machine: str = ""
+
+
+class MoveArguments(Arguments, frozen=True):
+    """``machine``: the new one; ``source``: the present one, if several have the volume."""
+
+    volume: str
+    machine: str
+    source: str = ""
+    within: float = 60.0  # seconds
+
+
+class BeginArguments(Arguments, frozen=True):
+    """A move; ``source`` may be empty if one machine has the volume."""
+
+    volume: str
+    target: str
+    source: str = ""
+
+
+class CopyArguments(Arguments, frozen=True):
+    """A copy that has begun, and the ids of its machines."""
+
+    session: str
+    source: str
+    target: str
+
+
+class FinishArguments(BeginArguments, frozen=True, kw_only=True):
+    """``session``: of the copy; empty if both machines share the directory."""
+
+    session: str
+
+
+class SendArguments(Arguments, frozen=True):
+    """``session``: the name of the copy."""
+
+    volume: str
+    session: str
+
+
+class ReceiveArguments(SendArguments, frozen=True):
+    """``source``: the identity of the directory that the data comes from."""
+
+    source: str
+
+
+class SessionArguments(Arguments, frozen=True):
+    """A copy that has begun."""
+
+    session: str
+
+
+class WriteArguments(SessionArguments, frozen=True):
+    """The next piece."""
+
+    piece: bytes
+
+
+class StartMoveArguments(Arguments, frozen=True):
+    """``machine``: the new one; ``source``: the present one, if several have the volume."""
+
+    volume: str
+    machine: str
+    source: str = ""
+
+
+class RestoreArguments(Arguments, frozen=True):
+    """``machine``: by default the one that has the volume; ``overwrite``: data there that belongs to no volume."""
+
+    volume: str
+    repository: str = ""
+    snapshot: str = "latest"
+    machine: str = ""
+    source: str = ""
+    overwrite: bool = False
+
+
+class OperationArguments(Arguments, frozen=True):
+    """An operation, by its id."""
+
+    id: str
+
+
+class BackupArguments(VolumeArguments, frozen=True):
+    """``repository``: by default that of the volume's backups; ``machine``: the one that opens it."""
+
+    repository: str = ""
+
+
+LIST = Verb("volume.list", Arguments)
+FORGET = Verb("volume.forget", VolumeArguments)
+START_MOVE = Verb("volume.start-move", StartMoveArguments)
+RESTORE = Verb("volume.restore", RestoreArguments)
+CANCEL = Verb("volume.cancel", VolumeArguments)
+OPERATION = Verb("volume.operation", OperationArguments)
+BACKUPS = Verb("volume.backups", BackupArguments)
+INIT_REPOSITORY = Verb("volume.init-repository", BackupArguments)
+MOVE = Verb("volume.move", MoveArguments)
+BEGIN = Verb("volume.begin", BeginArguments)
+COPY = Verb("volume.copy", CopyArguments)
+FINISH = Verb("volume.finish", FinishArguments)
+PATH = Verb("volume.path", VolumeArguments)
+PATH_HERE = Verb("host.volume-path", VolumeArguments)
+SEND_HERE = Verb("host.volume-send", SendArguments)
+READ_HERE = Verb("host.volume-read", SessionArguments)
+RECEIVE_HERE = Verb("host.volume-receive", ReceiveArguments)
+WRITE_HERE = Verb("host.volume-write", WriteArguments)
+FINISH_HERE = Verb("host.volume-finish", SessionArguments)
+DELETE_HERE = Verb("host.volume-delete", VolumeArguments)
