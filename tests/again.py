@@ -27,7 +27,7 @@ REPEATED_MAX = 10
 
 def failed_tests(text: str) -> list[str]:
     """Tests in pytest's record of the last run, without the name of their group of workers."""
-    return [re.sub(r"@test_\w+\.py$", "", name) for name in json.loads(text)]
+    return [re.sub(r"@(test_\w+\.py|package_\w+)$", "", name) for name in json.loads(text)]
 
 
 def repeatable(names: list[str]) -> bool:

@@ -20,10 +20,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item.get_closest_marker("boots") is None]
     order: dict[str, tuple[bool, bool]] = {}
     for item in items:
-        shares = _shares_a_fixture(item)
-        if shares:
-            item.add_marker(pytest.mark.xdist_group(item.path.name))
-        order[item.nodeid] = (not _starts_processes(item), not shares)
+        group = _group(item)
+        if group:
+            item.add_marker(pytest.mark.xdist_group(group))
+        order[item.nodeid] = (not _starts_processes(item), not group)
     items.sort(key=lambda item: order[item.nodeid])
 
 
@@ -31,8 +31,11 @@ def _starts_processes(item: pytest.Item) -> bool:
     return item.nodeid.startswith(tuple(f"tests/{folder}/" for folder in REAL))
 
 
-def _shares_a_fixture(item: pytest.Item) -> bool:
-    """Whether a test uses a fixture of its module."""
+def _group(item: pytest.Item) -> str:
+    """The name of the package or module with whose tests this one shares a fixture; empty if there is none."""
     known = getattr(item, "_fixtureinfo", None)
     found = known.name2fixturedefs.values() if known is not None else ()
-    return any(definitions[-1].scope == "module" for definitions in found)
+    scopes = {definitions[-1].scope for definitions in found}
+    if "package" in scopes:
+        return f"package_{item.path.parent.name}"
+    return item.path.name if "module" in scopes else ""

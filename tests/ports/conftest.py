@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ..real.booted import is_booted
-from ..real.engine import EngineHere, missing
+from ..real.engine import missing, running_engine
 from .places import Place, Real, RealContainers, RealSystemd, Simulated, SimulatedContainers
 
 #: Runners of processes and of all kinds; on a machine that tests/real/systemd/test_systemd_units.py has booted, systemd.
@@ -20,13 +20,8 @@ RUNNERS = PROCESSES if is_booted() else [*PROCESSES, "containers", "simulated co
 def engine_url() -> Iterator[str]:
     if missing():
         pytest.skip(missing())
-    engine = EngineHere()
-    try:
-        engine.start()
-        engine.make_image()
+    with running_engine() as engine:
         yield engine.url
-    finally:
-        engine.end()
 
 
 def _made(kind: str, request: pytest.FixtureRequest, folder: Path) -> Place:

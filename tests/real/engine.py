@@ -14,6 +14,8 @@ import socket
 import subprocess
 import tarfile
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -207,3 +209,15 @@ class EngineHere:
             self.runtime.wait(60)
         _ip("link", "delete", self._bridge)
         shutil.rmtree(self.dir, ignore_errors=True)
+
+
+@contextmanager
+def running_engine() -> Iterator[EngineHere]:
+    """A running engine that has ``IMAGE``; it is removed afterwards."""
+    engine = EngineHere()
+    try:
+        engine.start()
+        engine.make_image()
+        yield engine
+    finally:
+        engine.end()

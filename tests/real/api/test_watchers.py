@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from ...waiting import wait_until
-from .test_v3 import Peers, b64, prefix, running, text
+from ..peers import Peers, b64, prefix, running, text
 
 WATCHERS, KEYS, ROUNDS = 10_000, 1_000, 3
 #: Connections that are opened, and writes that are under way, at a time.

@@ -46,20 +46,15 @@ def file_of(cluster: Cluster, name: str, lines: str) -> Path:
 
 
 @pytest.fixture(scope="module")
-def engine() -> Iterator[EngineHere]:
-    made = EngineHere()
-    try:
-        made.start()
-        made.make_image()
-        with made.client() as client:
-            client.create_network("own", ipam={"Config": [{"Subnet": f"198.19.{os.getpid() % 256}.0/24"}]})
-            try:
-                yield made
-            finally:
-                made.remove_all()
-                client.remove_network("own")
-    finally:
-        made.end()
+def engine(shared_engine: EngineHere) -> Iterator[EngineHere]:
+    """The module's engine, with a user-defined network."""
+    with shared_engine.client() as client:
+        client.create_network("own", ipam={"Config": [{"Subnet": f"198.19.{os.getpid() % 256}.0/24"}]})
+        try:
+            yield shared_engine
+        finally:
+            shared_engine.remove_all()
+            client.remove_network("own")
 
 
 @pytest.fixture(scope="module")

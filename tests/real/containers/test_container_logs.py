@@ -10,7 +10,7 @@ from fleet.workloads import Ended
 
 from ...waiting import wait_until
 from ..engine import EngineHere
-from .test_containers import Host, Unit, all_containers, engine, make_host, pytestmark, shared_engine  # noqa: F401
+from .test_containers import Host, Unit, all_containers, engine, make_host, pytestmark  # noqa: F401
 
 # ruff: noqa: F811 - the fixtures are arguments
 

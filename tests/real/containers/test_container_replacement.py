@@ -12,7 +12,7 @@ from runners.containers.record import ContainerRecord
 
 from ...waiting import wait_until
 from ..cluster import STAYS, running
-from ..engine import IMAGE, EngineHere, missing
+from ..engine import IMAGE, missing, running_engine
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
 
@@ -30,22 +30,16 @@ def notes(folder: Path) -> Notes:
 
 
 def test_the_end_of_the_old_start_is_not_taken_for_the_end_of_the_new_one(tmp_path: Path) -> None:
-    engine = EngineHere()
-    try:
-        engine.start()
-        engine.make_image()
-        with running(tmp_path, 1, engine=engine.url) as cluster:
-            cluster.submit("web", version(1))
-            cluster.ok("unit", "load", "web")
-            engine.signal(signal.SIGSTOP)
-            cluster.ask("unit.start", units=["web"], no_block=True)
-            wait_until("it starts", lambda: notes(tmp_path).sub == "start")
-            first = notes(tmp_path)
-            cluster.submit("web", version(2))
-            wait_until("it is replaced", lambda: notes(tmp_path) != first)
-            engine.signal(signal.SIGCONT)
-            wait_until("the new version runs", lambda: "version 2" in cluster.log("web"))
-            wait_until("it is active", lambda: cluster.row("web")["sub"] == "running")
-            cluster.destroy_all()
-    finally:
-        engine.end()
+    with running_engine() as engine, running(tmp_path, 1, engine=engine.url) as cluster:
+        cluster.submit("web", version(1))
+        cluster.ok("unit", "load", "web")
+        engine.signal(signal.SIGSTOP)
+        cluster.ask("unit.start", units=["web"], no_block=True)
+        wait_until("it starts", lambda: notes(tmp_path).sub == "start")
+        first = notes(tmp_path)
+        cluster.submit("web", version(2))
+        wait_until("it is replaced", lambda: notes(tmp_path) != first)
+        engine.signal(signal.SIGCONT)
+        wait_until("the new version runs", lambda: "version 2" in cluster.log("web"))
+        wait_until("it is active", lambda: cluster.row("web")["sub"] == "running")
+        cluster.destroy_all()

@@ -23,29 +23,17 @@ pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 
 
 @pytest.fixture(scope="module")
-def engine() -> Iterator[EngineHere]:
-    """An engine with one image."""
-    made = EngineHere()
-    try:
-        made.start()
-        made.make_image()
-        yield made
-    finally:
-        made.end()
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, engine: EngineHere) -> Iterator[Cluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory, shared_engine: EngineHere) -> Iterator[Cluster]:
     """One machine whose units may be containers."""
-    with running(tmp_path_factory.mktemp("cluster"), 1, engine=engine.url) as made:
+    with running(tmp_path_factory.mktemp("cluster"), 1, engine=shared_engine.url) as made:
         yield made
 
 
 @pytest.fixture(autouse=True)
-def _no_units_are_left(cluster: Cluster, engine: EngineHere) -> Iterator[None]:
+def _no_units_are_left(cluster: Cluster, shared_engine: EngineHere) -> Iterator[None]:
     yield
     cluster.destroy_all()
-    client = engine.client()
+    client = shared_engine.client()
     wait_until("every container to be gone", lambda: not client.containers(all=True))
     client.close()
 
@@ -77,7 +65,7 @@ def containers(engine: EngineHere) -> list[dict[str, Any]]:
         client.close()
 
 
-def test_a_container_is_a_unit_like_any_other(cluster: Cluster, engine: EngineHere) -> None:
+def test_a_container_is_a_unit_like_any_other(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Port=, HealthCheck=, Announce=, logs, status, restart and stop; labels say whose it is."""
     submit(
         cluster,
@@ -87,7 +75,7 @@ def test_a_container_is_a_unit_like_any_other(cluster: Cluster, engine: EngineHe
     )
     cluster.start("web")
     row = cluster.row("web")
-    [inside] = containers(engine)
+    [inside] = containers(shared_engine)
     assert (row["unit"], row["health"], row["pid_or_container"]) == ("web.service", "passing", inside["Id"])
     assert inside["Labels"]["argosy.unit"] == "web.service"
     announced = cluster.http(1, "GET", "/v2/keys/services/web/web").json()["node"]["value"]
@@ -98,10 +86,10 @@ def test_a_container_is_a_unit_like_any_other(cluster: Cluster, engine: EngineHe
     assert cluster.row("web")["pid_or_container"] not in (None, inside["Id"])
     cluster.ok("unit", "stop", "web")
     reaches(cluster, "web", "inactive/dead")
-    assert not containers(engine)
+    assert not containers(shared_engine)
 
 
-def test_a_container_outlives_its_host_process(cluster: Cluster, engine: EngineHere) -> None:
+def test_a_container_outlives_its_host_process(cluster: Cluster, shared_engine: EngineHere) -> None:
     """The same container goes on, is adopted by its labels, and no log line is lost or doubled."""
     submit(cluster, "steady", "Exec=sh -c 'n=0; while true; do n=$$((n+1)); echo line $$n; sleep 0.1; done'")
     cluster.start("steady")
@@ -110,7 +98,7 @@ def test_a_container_outlives_its_host_process(cluster: Cluster, engine: EngineH
     cluster.await_new_host("m1", old)
     row = reaches(cluster, "steady", "active/running")
     assert (row["pid_or_container"], row["restarts"]) == (before["pid_or_container"], 0)
-    assert len(containers(engine)) == 1
+    assert len(containers(shared_engine)) == 1
     wait_until("more lines", lambda: len(cluster.log("steady")) > 20)
     numbers = [int(line.split()[1]) for line in cluster.log("steady")]
     assert numbers == list(range(1, len(numbers) + 1))
@@ -175,35 +163,35 @@ def test_what_cannot_be_is_said(cluster: Cluster) -> None:
         assert part in done.stderr
 
 
-def test_a_process_may_become_a_container(cluster: Cluster, engine: EngineHere) -> None:
+def test_a_process_may_become_a_container(cluster: Cluster, shared_engine: EngineHere) -> None:
     """And the reverse: the old one is gone before the new one runs."""
     cluster.submit("shape", "[Service]\nExecStart=/bin/sleep 999\n")
     cluster.start("shape")
     assert isinstance(cluster.row("shape")["pid_or_container"], int)
     submit(cluster, "shape", "Exec=sleep 999")
     wait_until("a container", lambda: isinstance(cluster.row("shape")["pid_or_container"], str))
-    assert len(containers(engine)) == 1
+    assert len(containers(shared_engine)) == 1
     cluster.submit("shape", "[Service]\nExecStart=/bin/sleep 998\n")
     wait_until("a process", lambda: isinstance(cluster.row("shape")["pid_or_container"], int))
-    assert not containers(engine)
+    assert not containers(shared_engine)
 
 
 @pytest.mark.thorough
-def test_the_engine_ends_and_comes_back(cluster: Cluster, engine: EngineHere) -> None:
+def test_the_engine_ends_and_comes_back(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Its containers end with it: Restart= brings the unit back when the engine is there again, once."""
     submit(cluster, "survivor", "Exec=sleep 999", service="Restart=always\nRestartSec=200ms\nStartLimitBurst=0")
     cluster.start("survivor")
     first = cluster.row("survivor")["pid_or_container"]
-    engine.stop()
+    shared_engine.stop()
     wait_until("its end", lambda: cluster.row("survivor")["pid_or_container"] != first)
-    engine.start()
+    shared_engine.start()
 
     def again() -> bool:
         row = cluster.row("survivor")
         return row["active"] == "active" and row["pid_or_container"] not in (None, first)
 
     wait_until("the unit to run again", again)
-    assert len(containers(engine)) == 1
+    assert len(containers(shared_engine)) == 1
 
 
 def test_a_session_inside_a_container(cluster: Cluster) -> None:
@@ -226,7 +214,7 @@ def test_a_session_inside_a_container(cluster: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_secrets_of_the_brain(cluster: Cluster, engine: EngineHere) -> None:
+def test_secrets_of_the_brain(cluster: Cluster, shared_engine: EngineHere) -> None:
     """As a file and as a variable; shown to nobody, gone from the machine with the container; a missing one is said."""
     run = [argosy_command(), "--context", str(cluster.context)]
     subprocess.run(
@@ -312,12 +300,12 @@ ONCE = "Retry=3\nRetryDelay=1h\nPull=missing"
 
 
 def test_an_update_fetches_the_image_before_it_stops_the_instance(
-    cluster: Cluster, engine: EngineHere, registry: Registry
+    cluster: Cluster, shared_engine: EngineHere, registry: Registry
 ) -> None:
     """A wrong tag is refused with the engine's reason, and changes nothing; the right one replaces the instance."""
     submit(cluster, "web", "Exec=sleep 1000")
     cluster.start("web")
-    [before] = containers(engine)
+    [before] = containers(shared_engine)
 
     def update(tag: str) -> subprocess.CompletedProcess[str]:
         text = f"[Container]\nImage={registry.host}/box:{tag}\nNetwork=host\n{ONCE}\nExec=sleep 1000\n"
@@ -326,10 +314,10 @@ def test_an_update_fetches_the_image_before_it_stops_the_instance(
 
     refused = update("wrong")
     assert refused.returncode == 1 and "manifest unknown" in refused.stdout, refused.stdout + refused.stderr
-    assert [found["Id"] for found in containers(engine)] == [before["Id"]]
+    assert [found["Id"] for found in containers(shared_engine)] == [before["Id"]]
     done = update("2")
     assert done.returncode == 0, done.stdout + done.stderr
-    [after] = containers(engine)
+    [after] = containers(shared_engine)
     assert after["Image"] == f"{registry.host}/box:2"
 
 

@@ -55,17 +55,6 @@ pytestmark = [
 WAITING = "Exec=/bin/sh -c 'trap \"exit 0\" TERM; echo up; while :; do sleep 0.1; done'"
 
 
-@pytest.fixture(scope="module")
-def shared_engine() -> Iterator[EngineHere]:
-    made = EngineHere()
-    try:
-        made.start()
-        made.make_image()
-        yield made
-    finally:
-        made.end()
-
-
 @pytest.fixture
 def engine(shared_engine: EngineHere) -> Iterator[EngineHere]:
     """The module's engine, running and empty."""

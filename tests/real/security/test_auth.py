@@ -21,7 +21,7 @@ import pytest
 
 from ...answers import Answer
 from ...waiting import wait_until
-from ..api.test_v3 import OpenRequest, Peers, b64, create, prefix, running, text, undisturbed
+from ..peers import OpenRequest, Peers, b64, create, prefix, running, text, undisturbed
 
 ROOT = ("root", "secret-of-root")
 AL = ("al", "secret-of-al")

@@ -9,7 +9,7 @@ import pytest
 
 from ...waiting import wait_until
 from ..cluster import Cluster, running
-from ..engine import IMAGE, EngineHere, missing
+from ..engine import IMAGE, EngineHere, missing, running_engine
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "units"
 DISKS = {"m1": {"disk": "ssd"}, "m2": {"disk": "tape"}, "m3": {"disk": "hdd"}}
@@ -21,16 +21,11 @@ def engine() -> Iterator[EngineHere | None]:
     if missing():
         yield None
         return
-    made = EngineHere()
-    try:
-        made.start()
-        made.make_image()
+    with running_engine() as made:
         client = made.client()
         client.tag(IMAGE, "busybox", "latest")
         client.close()
         yield made
-    finally:
-        made.end()
 
 
 @pytest.fixture(scope="module")

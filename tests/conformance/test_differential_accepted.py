@@ -1,0 +1,19 @@
+"""Every accepted difference from etcd still exists."""
+
+from __future__ import annotations
+
+import pytest
+
+from .differential import ACCEPTED, Accepted, ask_both, example
+from .servers import Pair
+
+pytestmark = pytest.mark.thorough
+
+
+@pytest.mark.parametrize("rule", [rule for rule in ACCEPTED if rule.example], ids=lambda rule: rule.reason[:40])
+def test_what_is_accepted_is_different(pair: Pair, rule: Accepted) -> None:
+    """An entry without a difference is taken out of the table."""
+    with example(pair, type(rule.example[0])) as worlds:
+        found = [ask_both(worlds, step) for step in rule.example][-1]
+    covered = [d for d in found if rule.covers(rule.example[-1], d)]
+    assert bool(covered) != (pair.ours.program == pair.theirs.program), rule

@@ -1,0 +1,1 @@
+"""The v3 JSON API of three real peers, which all tests of this package share."""

@@ -1,0 +1,29 @@
+"""Peers for the tests of this package.  A test fails if a peer has logged a failure meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from ...peers import Peers, running, undisturbed
+
+
+@pytest.fixture(scope="package")
+def _three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peers]:
+    with running(tmp_path_factory.mktemp("peers"), 3, more=1) as made:
+        yield made
+
+
+@pytest.fixture
+def peers(_three: Peers) -> Iterator[Peers]:
+    """Three peers, shared by the examples."""
+    with undisturbed(_three) as whole:
+        yield whole
+
+
+@pytest.fixture
+def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peers]:
+    """One peer of an example's own, which may be ruined."""
+    with running(tmp_path_factory.mktemp("lone"), 1) as made, undisturbed(made) as whole:
+        yield whole
