@@ -11,7 +11,7 @@ pytestmark = pytest.mark.thorough
 
 
 @pytest.mark.parametrize("rule", [rule for rule in ACCEPTED if rule.example], ids=lambda rule: rule.reason[:40])
-def test_what_is_accepted_is_different(pair: Pair, rule: Accepted) -> None:
+def test_every_accepted_difference_still_exists(pair: Pair, rule: Accepted) -> None:
     """An entry without a difference is taken out of the table."""
     with example(pair, type(rule.example[0])) as worlds:
         found = [ask_both(worlds, step) for step in rule.example][-1]

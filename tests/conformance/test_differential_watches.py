@@ -88,7 +88,7 @@ _EVENTS = """
         ("/s/g?wait=true&stream=true&recursive=true", "/s/g/z"),
     ],
 )
-def test_v2_streams_show_what_etcds_show(pair: Pair, target: str, last: str) -> None:
+def test_v2_streams_match_etcd(pair: Pair, target: str, last: str) -> None:
     """A stream of a tree, of a key, of a key whose folder goes away, of what is hidden."""
     act = partial(_do, text=_EVENTS)
     _told_alike(pair, V2, f"GET {target}", lambda world: _streamed(world, target, act, last))
@@ -102,7 +102,7 @@ def test_v2_streams_show_what_etcds_show(pair: Pair, target: str, last: str) -> 
         ("/s/d?wait=true&stream=true&recursive=true", "/s/d/z"),
     ],
 )
-def test_v2_watches_see_what_expires(pair: Pair, target: str, last: str) -> None:
+def test_v2_watches_report_expiry_like_etcd(pair: Pair, target: str, last: str) -> None:
     """A key and a folder whose time is up; the folder's own watchers, and those below it."""
 
     def act(world: World) -> None:
@@ -167,13 +167,13 @@ def _watched(world: World, creation: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("more", [{}, {"prev_kv": True, "filters": ["NODELETE"]}], ids=["all", "puts with what was"])
-def test_v3_watches_show_what_etcds_show(pair: Pair, more: dict[str, Any]) -> None:
+def test_v3_watches_match_etcd(pair: Pair, more: dict[str, Any]) -> None:
     """Puts, a transaction, a range that goes, a lease that is revoked and one that runs out."""
     _told_alike(pair, V3, "POST /v3/watch", lambda world: _watched(world, ALL_KEYS | more))
 
 
 @pytest.mark.parametrize("start", [1, 2, 3, 4])
-def test_v3_history_ends_where_etcds_ends(pair: Pair, start: int) -> None:
+def test_v3_history_is_compacted_like_etcd(pair: Pair, start: int) -> None:
     """Watches and reads from just before, at and after the revision that was compacted."""
     steps = [PUT_A, PUT_A, PUT_A, PUT_B, V3("kv/compaction", {"revision": Rev(2)})]
     for key in (b"a", b"b"):
@@ -183,6 +183,6 @@ def test_v3_history_ends_where_etcds_ends(pair: Pair, start: int) -> None:
 
 
 @pytest.mark.parametrize("end", [b"a", b"b"])
-def test_v3_watches_of_nothing_end_at_once(pair: Pair, end: bytes) -> None:
+def test_v3_watches_of_an_empty_range_end_at_once(pair: Pair, end: bytes) -> None:
     """A range that ends where it starts, or before."""
     same(*play_v3(pair, [PUT_A, V3("watch", {"create_request": {"key": Key(b"b"), "range_end": Key(end)}})]))

@@ -445,7 +445,7 @@ def _numberless(text: str) -> str:
     return re.sub(r'(INDEX=|Index":)\d+', r"\1N", text)
 
 
-def test_programs_are_debians(pair: Pair) -> None:
+def test_the_reference_programs_are_from_debian(pair: Pair) -> None:
     """The judge is the judge: version 3.4 of etcdctl, and the real etcd on their side."""
     assert pair.theirs.program == debian_program("etcd")
     version = json.loads(pair.theirs.ask("GET", "/version").text)

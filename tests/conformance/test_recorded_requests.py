@@ -257,7 +257,7 @@ def test_members_and_statistics_have_etcds_shape(pair: Pair, target: str) -> Non
     assert not [str(d) for d in differences(*views)]
 
 
-def test_what_a_key_with_no_time_to_live_leaves(pair: Pair) -> None:
+def test_a_key_with_a_ttl_of_zero(pair: Pair) -> None:
     """``ttl=0``: there for a moment, then gone, with one event; both as an index says."""
     for server in pair:
         key = "/v2/keys/zero"

@@ -366,7 +366,7 @@ def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Played]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_the_same_as_systemd(played: Played, case: Case) -> None:
+def test_a_service_behaves_as_under_systemd(played: Played, case: Case) -> None:
     """State, result and restarts after each action, and every step that the unit took."""
     theirs, ours = played[case.name]
     assert ours.result() == theirs.result()

@@ -123,7 +123,7 @@ def _bare(expression: str) -> list[str]:
     return [COMPARISON.sub("", side.strip()) for side in sides]
 
 
-def test_every_alert_compares_and_explains() -> None:
+def test_every_alert_has_a_threshold_and_an_explanation() -> None:
     """One comparison ends each side; summary and description are there; no name is used twice."""
     rules = _alert_rules()
     names = [rule["alert"] for rule in rules]
@@ -135,7 +135,7 @@ def test_every_alert_compares_and_explains() -> None:
             assert COMPARISON.search(side.strip()), f"{rule['alert']}: {side!r} ends in no comparison"
 
 
-def test_dashboard_is_in_order() -> None:
+def test_the_dashboard_is_well_formed() -> None:
     """What Grafana relies on: ids, one grid without overlaps, the data source by variable."""
     board = json.loads(DASHBOARD.read_text())
     assert [v["name"] for v in board["templating"]["list"]] == ["datasource", "cluster", "instance"]
@@ -209,7 +209,7 @@ def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
 
 
 @pytest.mark.usefixtures("watched")
-def test_configuration_that_runs_is_valid(watched: Watched) -> None:
+def test_the_running_configuration_is_valid(watched: Watched) -> None:
     """The copy that Prometheus was started with, too."""
     config = watched.cluster.home / "prometheus.yml"
     done = subprocess.run(["promtool", "check", "config", str(config)], capture_output=True, text=True, check=False)
@@ -328,7 +328,7 @@ def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
     wait_until("no alert that is about to fire", calm)
 
 
-def test_a_lost_machine_shows(watched: Watched) -> None:
+def test_a_lost_machine_is_reported(watched: Watched) -> None:
     """Alerts say so, and its unit's way to another machine is timed; last, because it stays off."""
     cluster, prometheus = watched.cluster, watched.prometheus
     leader = cluster.leader()

@@ -86,7 +86,7 @@ def test_a_unit_is_created_started_stopped_replaced_and_destroyed(fleet: Fleet) 
     assert [fleet.ask(method, f"/units/{name}")[0] for method in ("DELETE", "GET")] == [404, 404]
 
 
-def test_what_is_wrong_is_refused_and_changes_nothing(fleet: Fleet) -> None:
+def test_invalid_requests_are_refused_and_change_nothing(fleet: Fleet) -> None:
     """A sentence in fleet's form, and its status."""
     wrong = [
         (400, "PUT", "/units/a.service", {"name": "b.service", "desiredState": "launched", "options": SLEEP}),
@@ -122,7 +122,7 @@ def test_what_is_wrong_is_refused_and_changes_nothing(fleet: Fleet) -> None:
     assert not fleet.everything("units")
 
 
-def test_metadata_is_patched_and_units_obey(fleet: Fleet) -> None:
+def test_patched_metadata_affects_placement(fleet: Fleet) -> None:
     """Both forms of a value; a machine of the wrong kind is left."""
     ids = sorted(row["id"] for row in fleet.ask("GET", "/machines")[1]["machines"])
     assert (
@@ -158,7 +158,7 @@ def test_metadata_is_patched_and_units_obey(fleet: Fleet) -> None:
     wait_until("it left", lambda: not fleet.states())
 
 
-def test_listings_come_in_pages_and_every_door_shows_the_same(fleet: Fleet, cluster: Cluster) -> None:
+def test_listings_are_paginated_and_equal_on_every_host(fleet: Fleet, cluster: Cluster) -> None:
     """A hundred at a time; fleetctl's directory of methods."""
     files = []
     for number in range(120):

@@ -112,7 +112,7 @@ def watching(
         listener.join(CALL_S)
 
 
-def test_the_door_is_beside_http_and_at_its_port(cluster: Cluster) -> None:
+def test_grpc_is_served_on_its_own_port_and_on_the_http_port(cluster: Cluster) -> None:
     """Both ports of every machine; what one door writes the other reads."""
     for number in (1, 2, 3):
         for port in (grpc_port(cluster, number), cluster.client_port(number)):
@@ -160,7 +160,7 @@ def test_a_refusal_has_its_code_and_changes_nothing(cluster: Cluster) -> None:
         assert one.get("/grpc/large") == []
 
 
-def test_a_stream_that_may_not_begin_is_refused_and_the_connection_lives(cluster: Cluster) -> None:
+def test_a_refused_stream_keeps_the_connection_open(cluster: Cluster) -> None:
     """A token that is none, while authentication is on; and calls that are not as the protocol has them."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one, client(f"unix:{cluster.admin_socket(1)}") as operator:
         auth = {name: operator.call("etcdserverpb.Auth", name) for name in SERVICES["etcdserverpb.Auth"]}
@@ -198,7 +198,7 @@ def test_a_stream_that_may_not_begin_is_refused_and_the_connection_lives(cluster
         one.put("/k", "2")
 
 
-def test_a_watch_stream_carries_several_and_ends_with_either_side(cluster: Cluster) -> None:
+def test_a_stream_carries_several_watches_and_either_side_can_end_it(cluster: Cluster) -> None:
     """Created, fed, canceled one by one; our half's end is the stream's end; a watch that may not be is canceled."""
     with client(f"127.0.0.1:{grpc_port(cluster, 3)}") as one, client(f"127.0.0.1:{grpc_port(cluster, 1)}") as other:
         create = {"create_request": {"key": b64("/watch/"), "range_end": b64("/watch0")}}
@@ -254,7 +254,7 @@ def test_large_answers_and_keepalives(cluster: Cluster) -> None:
         one.call("etcdserverpb.KV", "DeleteRange")({"key": b64("/large/"), "range_end": b64("/large0")}, timeout=CALL_S)
 
 
-def test_the_door_opens_again_with_its_actor(cluster: Cluster) -> None:
+def test_the_grpc_listener_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
     """A call that waits then is told; the next one is answered."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one:
         with watching(one, {"create_request": {"key": b64("/k")}}) as (said, _):
@@ -271,7 +271,7 @@ def _answers(one: Client) -> bool:
         return False
 
 
-def test_what_is_no_http2_at_the_http_port_stays_http1(cluster: Cluster) -> None:
+def test_the_http_port_falls_back_to_http1(cluster: Cluster) -> None:
     """The preface may come in pieces; what only begins like it is answered as HTTP/1.1."""
     with socket.create_connection(("127.0.0.1", cluster.client_port(1)), timeout=CALL_S) as raw:
         raw.sendall(b"P")
@@ -286,7 +286,7 @@ def test_what_is_no_http2_at_the_http_port_stays_http1(cluster: Cluster) -> None
         assert raw.recv(4096).startswith(b"HTTP/1.1 400")
 
 
-def test_every_method_of_the_gateway_is_one_here() -> None:
+def test_grpc_has_every_method_of_the_json_gateway() -> None:
     """The two doors serve the same; numbers of fields are unique; unions name fields that exist."""
     from gateway.v3.request import ALIASES, PATHS
 

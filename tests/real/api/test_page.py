@@ -50,7 +50,7 @@ def get(cluster: Cluster, path: str, **headers: str) -> Answer:
         connection.close()
 
 
-def test_the_page_is_whole_and_takes_nothing_from_elsewhere(cluster: Cluster) -> None:
+def test_the_page_is_self_contained(cluster: Cluster) -> None:
     """All that it names is there, and nothing is inline or of another host."""
     page = get(cluster, "/")
     assert page.status == 200 and page.headers["content-type"].startswith("text/html")
@@ -63,7 +63,7 @@ def test_the_page_is_whole_and_takes_nothing_from_elsewhere(cluster: Cluster) ->
     assert "style=" not in page.text and "<script>" not in page.text
 
 
-def test_what_is_shown_is_what_is(shown: Cluster) -> None:
+def test_the_page_shows_the_state_of_the_cluster(shown: Cluster) -> None:
     """Machines, units with those in trouble first, and nothing that changes while nothing happens."""
     look = wait_until("a calm look", lambda: _look(shown))
     assert sorted(m["name"] for m in look["machines"]) == ["m1", "m2", "m3"]
@@ -83,7 +83,7 @@ def _look(cluster: Cluster) -> Any:
     return look if settled else None
 
 
-def test_a_unit_says_why_and_what_happened_goes_on_where_it_was(shown: Cluster) -> None:
+def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
     """One unit; the past from a revision on."""
     why = get(shown, "/ui/v1/unit?name=homeless.service").json()
     assert why["reason"] == "no machine qualifies" and "planet" in why["machines"]["m1"]
@@ -102,7 +102,7 @@ def test_a_unit_says_why_and_what_happened_goes_on_where_it_was(shown: Cluster) 
         ("/ui/../etc/passwd", 404, "no such page"),
     ],
 )
-def test_bad_questions_get_a_sentence(cluster: Cluster, path: str, status: int, told: str) -> None:
+def test_bad_queries_get_an_error_message(cluster: Cluster, path: str, status: int, told: str) -> None:
     answer = get(cluster, path)
     assert answer.status == status and told in answer.text
 
@@ -150,7 +150,7 @@ def _shown_by_browser(cluster: Cluster, folder: Path) -> str:
     return done.stdout
 
 
-def test_a_browser_shows_it(shown: Cluster, tmp_path: Path) -> None:
+def test_a_browser_renders_the_page(shown: Cluster, tmp_path: Path) -> None:
     """In Chromium: cards of machines with their units in their colours, the homeless one apart, what happened."""
 
     def seen() -> str:
@@ -187,7 +187,7 @@ class Control:
             then(None, TimeoutError("no leader"))
 
 
-def test_one_look_serves_all_who_ask_meanwhile() -> None:
+def test_concurrent_requests_share_one_snapshot() -> None:
     """Those who ask while a look is under way, or just after it, share it."""
     control, now, got = Control(), [100.0], []
     look = Look(control, lambda: now[0])
@@ -202,7 +202,7 @@ def test_one_look_serves_all_who_ask_meanwhile() -> None:
     assert len(control.asked) == len(PARTS)
 
 
-def test_a_part_that_is_not_had_is_named_and_rows_have_a_limit() -> None:
+def test_unavailable_parts_are_named_and_rows_are_limited() -> None:
     """Without a leader the rest is shown; those in trouble are never cut off."""
     row = {
         "machine": "m1",

@@ -155,7 +155,7 @@ def _shows(read: Callable[[], Answer], node: dict[str, Any]) -> bool:
     return reply.status == 200 and reply.json()["node"] == node
 
 
-def test_written_at_one_door_read_at_the_others(cluster: Cluster) -> None:
+def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
     """What door 1 took is at doors 2 and 3, with the same indexes."""
     written = _put(cluster, 1, "/message", "hello").json()["node"]
     for number in (2, 3):
@@ -171,7 +171,7 @@ def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:
         assert reply.json()["node"]["value"] == str(number)
 
 
-def test_wait_fires_at_another_door(cluster: Cluster, poll: Any) -> None:
+def test_wait_fires_on_another_host(cluster: Cluster, poll: Any) -> None:
     """A long poll at door 3 answers with the change that is made at door 1, and ends."""
     _put(cluster, 1, "/waited", "before")
     assert cluster.http(3, "GET", "/v2/keys/waited?quorum=true").status == 200  # door 3 is up to date
@@ -314,7 +314,7 @@ def test_post_queues_in_order(cluster: Cluster) -> None:
     assert [node["value"] for node in listed] == values
 
 
-def test_own_keys_are_out_of_reach(cluster: Cluster) -> None:
+def test_reserved_keys_are_inaccessible(cluster: Cluster) -> None:
     """Argosy's own keys can be neither read, written, watched nor listed through this door."""
     for method, path in (
         ("GET", "/v2/keys/_argosy/units"),
@@ -331,7 +331,7 @@ def test_own_keys_are_out_of_reach(cluster: Cluster) -> None:
     assert "_argosy" not in everything
 
 
-def test_command_line_and_door_share_the_keys(cluster: Cluster) -> None:
+def test_the_command_line_and_the_api_share_the_keys(cluster: Cluster) -> None:
     """``argosy kv`` and the v2 door read and write the same keys, at the same indexes."""
     index = _put(cluster, 1, "/shared/a", "one").json()["node"]["modifiedIndex"]
     item = cluster.json("kv", "get", "/shared/a")

@@ -20,7 +20,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("door", ["transport", "http"])
-def test_a_command_for_each_change(cluster: Cluster, tmp_path: Path, door: str) -> None:
+def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, door: str) -> None:
     """In order, none twice, none missed, also what came while a command ran; a failure ends nothing."""
     key, out = f"/watched/{door}", tmp_path / "out"
     script = f'sleep 0.05; echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE" >> {out}; exit 3'
@@ -59,7 +59,7 @@ def test_a_command_for_each_change(cluster: Cluster, tmp_path: Path, door: str) 
     assert "exited with 3" in said
 
 
-def test_it_ends_when_it_was_told_to(cluster: Cluster) -> None:
+def test_watch_exec_ends_when_asked_to(cluster: Cluster) -> None:
     """After so many changes; and what is no command is said."""
     first = cluster.json("kv", "put", "/counted", "x")["revision"]
     done = cluster.argosy(

@@ -140,7 +140,7 @@ async def _watched(peers: Peers) -> dict[int, list[list[tuple[int, str]]]]:
 
 
 @pytest.mark.thorough
-def test_ten_thousand_watchers_hear_all_of_their_keys(tmp_path: Path) -> None:
+def test_ten_thousand_watchers_get_all_their_events(tmp_path: Path) -> None:
     """Half of them v2 streams and half v3 watches: each event once, in order, the same for all."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed = WATCHERS + 500
@@ -338,7 +338,7 @@ def test_a_slow_reader_costs_a_bounded_buffer(flood: Flood) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("door", ["v3", "v2"])
-def test_a_slow_reader_catches_up_or_is_told(flood: Flood, door: str) -> None:
+def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, door: str) -> None:
     """All that it missed, in order; or up to somewhere, and then that it lagged."""
     reader = flood.slow[door]
     if len(reader.seen) < VALUES:

@@ -89,7 +89,7 @@ def test_a_container_that_listens_is_healthy_and_announced(cluster: Cluster, nam
 
 
 @pytest.mark.parametrize("name", DEAD)
-def test_a_container_that_cannot_be_reached_is_neither(cluster: Cluster, name: str) -> None:
+def test_an_unreachable_container_is_neither_healthy_nor_announced(cluster: Cluster, name: str) -> None:
     assert checked(cluster, name) == "failing"
     assert "port 3306 of the container" in cluster.ok("unit", "why", name)
     assert not is_announced(cluster, name)
@@ -124,14 +124,14 @@ def instance_of(cluster: Cluster, engine: EngineHere, name: str) -> tuple[Instan
     return Instance(name, container, pid, frozenset({port}), {port: 3306}), port
 
 
-def test_a_host_that_is_not_root_tells_them_apart(cluster: Cluster, engine: EngineHere) -> None:
+def test_an_unprivileged_host_detects_whether_a_container_listens(cluster: Cluster, engine: EngineHere) -> None:
     wait_until("it is announced", lambda: is_announced(cluster, "bridge"))
     checked(cluster, "deaf")
     assert verdict(*instance_of(cluster, engine, "bridge"), NOBODY)
     assert not verdict(*instance_of(cluster, engine, "deaf"), NOBODY)
 
 
-def test_containers_that_cannot_be_looked_into_are_told_apart(cluster: Cluster, engine: EngineHere) -> None:
+def test_listening_is_detected_in_containers_that_cannot_be_inspected(cluster: Cluster, engine: EngineHere) -> None:
     """Such as one in a virtual machine, or that of ``docker run`` in ExecStart=."""
     wait_until("it is announced", lambda: is_announced(cluster, "bridge"))
     checked(cluster, "deaf")

@@ -70,7 +70,7 @@ def test_input_that_is_not_read_costs_one_timer() -> None:
     assert asyncio.run(play()) <= 3
 
 
-def test_one_that_is_closed_before_the_engine_answers_is_expelled() -> None:
+def test_a_session_that_is_closed_before_the_engine_answers_is_ended() -> None:
     """No thread and no command is left."""
     expelled: list[str] = []
 

@@ -120,7 +120,7 @@ def test_how_a_container_ends(cluster: Cluster, words: str, service: str, wanted
     assert reaches(cluster, "ends", wanted)["result"] == result
 
 
-def test_its_own_health(cluster: Cluster) -> None:
+def test_the_health_check_of_a_container(cluster: Cluster) -> None:
     """Notify=healthy waits for the first healthy look; HealthOnFailure=kill and Restart= replace it."""
     submit(
         cluster,
@@ -148,7 +148,7 @@ def test_its_own_health(cluster: Cluster) -> None:
     assert cluster.row("well")["restarts"] == 1
 
 
-def test_what_cannot_be_is_said(cluster: Cluster) -> None:
+def test_a_container_that_cannot_run_reports_why(cluster: Cluster) -> None:
     """A missing image with Pull=never; and what is for processes only is refused at submit."""
     submit(cluster, "absent", "Image=argosy.test/none:1")
     cluster.ask("unit.start", units=["absent"], no_block=True)
@@ -177,7 +177,7 @@ def test_a_process_may_become_a_container(cluster: Cluster, shared_engine: Engin
 
 
 @pytest.mark.thorough
-def test_the_engine_ends_and_comes_back(cluster: Cluster, shared_engine: EngineHere) -> None:
+def test_a_unit_survives_a_restart_of_the_engine(cluster: Cluster, shared_engine: EngineHere) -> None:
     """Its containers end with it: Restart= brings the unit back when the engine is there again, once."""
     submit(cluster, "survivor", "Exec=sleep 999", service="Restart=always\nRestartSec=200ms\nStartLimitBurst=0")
     cluster.start("survivor")
@@ -214,7 +214,7 @@ def test_a_session_inside_a_container(cluster: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_secrets_of_the_brain(cluster: Cluster, shared_engine: EngineHere) -> None:
+def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine: EngineHere) -> None:
     """As a file and as a variable; shown to nobody, gone from the machine with the container; a missing one is said."""
     run = [argosy_command(), "--context", str(cluster.context)]
     subprocess.run(

@@ -254,7 +254,7 @@ def test_signals(host: Host) -> None:
     assert unit.await_(Ended, 2).code == 42
 
 
-def test_a_command_inside(host: Host) -> None:
+def test_a_command_runs_inside_a_container(host: Host) -> None:
     """ReloadCmd= runs in the container and ends by itself."""
     unit = host.unit()
     unit.start(WAITING)
@@ -264,7 +264,7 @@ def test_a_command_inside(host: Host) -> None:
     assert "argosy: reload.0: hi b" in unit.log()
 
 
-def test_too_much_memory(host: Host, engine: EngineHere) -> None:
+def test_a_container_exceeds_its_memory_limit(host: Host, engine: EngineHere) -> None:
     """The kernel's OOM killer is named; the engine itself may miss it if nothing outlives the killed process."""
     unit, begun = host.unit(), int(time.time())
     until_told = "until test -e /tmp/end; do sleep 0.1; done"
@@ -339,7 +339,7 @@ def test_an_image_that_must_not_be_pulled(host: Host) -> None:
     assert not unit.seen(Pulling)
 
 
-def test_a_program_that_is_not_there(host: Host, engine: EngineHere) -> None:
+def test_a_missing_program(host: Host, engine: EngineHere) -> None:
     """The engine's reason, and no container left."""
     unit = host.unit()
     unit.run("Exec=/bin/nothing")
@@ -349,7 +349,7 @@ def test_a_program_that_is_not_there(host: Host, engine: EngineHere) -> None:
     assert not all_containers(engine)
 
 
-def test_a_name_that_somebody_else_has(host: Host, engine: EngineHere) -> None:
+def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
     """A stranger's container is not touched."""
     client = engine.client()
     stranger = client.create_container(IMAGE, ["/bin/true"], name="argosy-web")["Id"]
@@ -403,7 +403,7 @@ def test_a_new_host_process_adopts_the_container(make_host: Callable[..., Host],
     assert again.await_(Ended).signal == 9
 
 
-def test_an_end_that_nobody_saw(make_host: Callable[..., Host], engine: EngineHere) -> None:
+def test_a_container_exits_while_the_host_is_down(make_host: Callable[..., Host], engine: EngineHere) -> None:
     """Its code, its last words, and then it is tidied up."""
     old = make_host()
     unit = old.unit()
@@ -468,7 +468,7 @@ def test_two_handles_never_make_two_containers(make_host: Callable[..., Host], e
         unit.await_(Ended)
 
 
-def test_a_start_that_is_asked_for_twice(host: Host, engine: EngineHere) -> None:
+def test_a_repeated_start_request(host: Host, engine: EngineHere) -> None:
     """The same run is started once."""
     unit = host.unit()
     once = "Exec=/bin/sh -c 'echo once; sleep 1000'"
@@ -481,7 +481,7 @@ def test_a_start_that_is_asked_for_twice(host: Host, engine: EngineHere) -> None
     assert unit.log() == ["once"]
 
 
-def test_quit_takes_a_running_container_along(host: Host, engine: EngineHere) -> None:
+def test_quit_removes_a_running_container(host: Host, engine: EngineHere) -> None:
     """ended, empty, lost; the unit's note is gone."""
     unit = host.unit()
     unit.start(WAITING)
@@ -504,7 +504,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("impatient")
-def test_an_engine_that_hangs_doubles_nothing(host: Host, engine: EngineHere) -> None:
+def test_a_hanging_engine_duplicates_no_container(host: Host, engine: EngineHere) -> None:
     """Asked to start while it hangs, and asked again and again, it makes and starts one container."""
     other = host.unit("other.service")
     before = other.start(WAITING)
@@ -559,7 +559,7 @@ def test_a_hanging_engine_does_not_hide_a_running_container(make_host: Callable[
 # a connection that the engine's crash cut in the middle of a request is left to the collector by the library
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("how", [EngineHere.stop, EngineHere.crash])
-def test_an_engine_that_is_restarted_tells_what_ended(
+def test_exits_are_reported_after_a_restart_of_the_engine(
     host: Host, engine: EngineHere, how: Callable[[EngineHere], None]
 ) -> None:
     """Its containers ended with it: ended, not lost, and a new run starts in the new engine."""
@@ -575,7 +575,7 @@ def test_an_engine_that_is_restarted_tells_what_ended(
     assert len(all_containers(engine)) == 1
 
 
-def test_an_engine_that_stays_away(host: Host, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_engine_that_stays_down(host: Host, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
     """With the process gone too, the unit is lost, and says so; later its end is found."""
     monkeypatch.setattr(EngineCalls, "patience_s", 0.5)
     unit = host.unit()
@@ -592,7 +592,7 @@ def test_an_engine_that_stays_away(host: Host, engine: EngineHere, monkeypatch: 
 # -- the sweep ---------------------------------------------------------------------------------------------
 
 
-def test_a_sweep_removes_what_belongs_to_nobody(
+def test_a_sweep_removes_orphaned_containers(
     make_host: Callable[..., Host], tmp_path: Path, engine: EngineHere
 ) -> None:
     """Seen twice, of this machine, and of no unit that is known; at first it only says so."""
@@ -624,7 +624,7 @@ def guard_pid(base: Path) -> int:
     return int((base / container_guard.LOCK_FILE).read_text())
 
 
-def test_the_guard_ends_what_is_fenced_when_the_lease_is_over(
+def test_the_guard_stops_fenced_containers_when_the_lease_expires(
     make_host: Callable[..., Host], tmp_path: Path, engine: EngineHere
 ) -> None:
     """With nobody else there: the obedient by SIGTERM, the deaf by SIGKILL, the unfenced not at all."""
@@ -652,7 +652,7 @@ def test_the_guard_ends_what_is_fenced_when_the_lease_is_over(
     assert ends["deaf"].fenced and ends["deaf"].signal == 9
 
 
-def test_an_end_by_the_guard_is_told_as_one(host: Host, tmp_path: Path) -> None:
+def test_a_stop_by_the_guard_is_reported_as_fenced(host: Host, tmp_path: Path) -> None:
     """Also to a host process that is there, and the log says it."""
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
@@ -724,9 +724,7 @@ def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: 
     assert unit.await_(Ended).fenced is True
 
 
-def test_a_guard_with_nothing_to_guard_leaves(
-    tmp_path: Path, engine: EngineHere, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_idle_guard_exits(tmp_path: Path, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a while without a fenced container."""
     monkeypatch.setattr(container_guard, "IDLE_S", 0.3)
     write_lease(tmp_path, 1000, 1000)
@@ -738,7 +736,7 @@ def test_a_guard_with_nothing_to_guard_leaves(
     assert not thread.is_alive()
 
 
-def test_what_was_asked_to_end_did_so_for_the_lease_though_it_was_renewed(host: Host, tmp_path: Path) -> None:
+def test_a_signalled_container_counts_as_fenced_after_the_lease_is_renewed(host: Host, tmp_path: Path) -> None:
     """Between SIGTERM and SIGKILL the lease may come back: the end that follows is no failure."""
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
@@ -751,7 +749,7 @@ def test_what_was_asked_to_end_did_so_for_the_lease_though_it_was_renewed(host: 
     assert unit.await_(Ended).fenced
 
 
-def test_what_outlived_the_guard_for_long_ends_by_itself_again(tmp_path: Path) -> None:
+def test_an_exit_long_after_the_guards_signal_does_not_count_as_fenced(tmp_path: Path) -> None:
     """A container that does not care about SIGTERM is an ordinary one when the lease is long renewed."""
     guard = container_guard.Guard("unused", str(tmp_path / "lease"), "m")
     guard.running = {"old": (1, ""), "young": (2, "")}

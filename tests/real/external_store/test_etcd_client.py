@@ -116,7 +116,7 @@ def client(access: EtcdAccess) -> Iterator[EtcdClient]:
     made.close()
 
 
-def test_a_change_is_made_only_if_nothing_has_changed(client: EtcdClient) -> None:
+def test_a_write_is_conditional_on_the_previous_state(client: EtcdClient) -> None:
     lease = answer(client.grant, 60)
     change = EtcdChange(((b"/argosy/a", 0),), ((b"/argosy/a", b"\xff\0", lease), (b"/argosy/b", b"", 0)))
     revision = answer(client.change, change)
@@ -132,7 +132,7 @@ def test_a_change_is_made_only_if_nothing_has_changed(client: EtcdClient) -> Non
     assert answer(client.read, ranges[:1]) == [[]]
 
 
-def test_its_user_may_use_no_other_keys(client: EtcdClient) -> None:
+def test_the_etcd_user_is_limited_to_its_prefix(client: EtcdClient) -> None:
     with pytest.raises(EtcdError, match="permission denied"):
         answer(client.read, [EtcdRange(b"/other")])
 

@@ -111,7 +111,7 @@ def test_a_cluster_whose_log_is_in_etcd_can_be_recovered_from_one_host(tmp_path:
         assert cluster.http(1, "GET", "/v2/keys/kept").status == 200
 
 
-def test_status_shows_a_full_etcd_until_it_has_room_again(tmp_path: Path) -> None:
+def test_status_shows_a_full_etcd_until_space_is_freed(tmp_path: Path) -> None:
     with cluster_with_etcd(tmp_path, "--quota-backend-bytes=4000000") as (cluster, etcd):
         filler = {"key": "b3RoZXI=", "value": "AAAA" * 100_000}
         wait_until("etcd to be full", lambda: etcd.server.v3("kv/put", filler).status != 200)

@@ -96,7 +96,7 @@ def test_one_host_is_enough(cluster: Cluster) -> None:
     cluster.destroy_all()
 
 
-def test_keys_are_keys_of_etcd(cluster: Cluster, store: servers.Server) -> None:
+def test_keys_are_stored_in_etcd(cluster: Cluster, store: servers.Server) -> None:
     prefix = f"/argosy/{cluster.ask('cluster.status')['name']}/keys".encode()
     cluster.http(1, "PUT", "/v2/keys/services/api", {"value": "10.0.0.1:80"})
     copy = prefix + b"/services/api"

@@ -90,7 +90,7 @@ def _change_database(cluster: Cluster, client: failover.Client, address: str) ->
 
 
 @pytest.mark.parametrize("name", OWN_ACTORS)
-def test_own_actor_is_killed_on_every_machine(cluster: Cluster, picture: failover.Client, name: str) -> None:
+def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: failover.Client, name: str) -> None:
     """The actor comes back on each machine, the leader's last; not one request fails; no unit is
     touched; and what the actor is for works afterwards."""
     pids = _begin(cluster, picture)

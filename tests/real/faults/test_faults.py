@@ -142,7 +142,7 @@ def _reads(members: Members, number: int, key: str, count: int, seconds: float) 
     return out
 
 
-def test_leader_stands_still_for_five_seconds(members: Members) -> None:
+def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
     """Nothing that is asked of it meanwhile, or right after it wakes, is answered from the past."""
     key = "/still"
     leader = members.leader()
@@ -428,7 +428,7 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
 
 
 @pytest.mark.thorough
-def test_a_snapshot_finds_no_room(folder: Path, disks: _Disks) -> None:
+def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
     """A member with a full disk falls so far behind that it is sent a snapshot: it goes on answering,
     the others go on, and with room it is whole again without a restart."""
     full = 2
@@ -463,7 +463,7 @@ def test_a_snapshot_finds_no_room(folder: Path, disks: _Disks) -> None:
         members.assert_unbroken()
 
 
-def test_a_start_on_a_full_disk_says_where(folder: Path, disks: _Disks) -> None:
+def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> None:
     """A start that finds no room at all ends with a message that names the file."""
     with members_up(folder, founders=1, homes={0: disks.homes()[0]}) as members:
         assert members.put(0, "/read/me", "1").status == 201

@@ -150,14 +150,14 @@ def victim(request: pytest.FixtureRequest, victims: list[Victim]) -> Victim:
     return found
 
 
-def test_none_is_doubled(victim: Victim) -> None:
+def test_no_unit_runs_twice(victim: Victim) -> None:
     """Each unit holds a lock while it runs; nobody ever found it held."""
     assert [path.name for path in victim.folder.glob("*.double")] == []
     assert victim.asked, "no command of the operator reached a host"
 
 
 @pytest.mark.parametrize("unit", ["steady", "kept"])
-def test_what_was_left_alone_is_left_alone(victim: Victim, unit: str) -> None:
+def test_untouched_units_keep_their_process(victim: Victim, unit: str) -> None:
     """One process from the beginning to the end, and no gap in what it printed.
 
     Where the machine could not renew its lease in time, what must end then did end, and no more than that.
@@ -175,19 +175,19 @@ def test_what_was_left_alone_is_left_alone(victim: Victim, unit: str) -> None:
     assert len(numbers) > 100
 
 
-def test_what_ran_once_ran_once(victim: Victim) -> None:
+def test_oneshot_units_ran_exactly_once(victim: Victim) -> None:
     """A oneshot that has ended, and remains, is not run again."""
     wait_until("it is known again", lambda: victim.cluster.row("once")["sub"] == "exited")
     assert len(victim.runs("once")) == 1
 
 
-def test_what_crashes_goes_on_crashing(victim: Victim) -> None:
+def test_crashing_units_keep_being_restarted(victim: Victim) -> None:
     """It is restarted under a new host process as it was under the old one."""
     before = len(victim.runs("crashing"))
     wait_until("more runs", lambda: len(victim.runs("crashing")) >= before + 5)
 
 
-def test_none_is_lost(victim: Victim) -> None:
+def test_no_unit_is_lost(victim: Victim) -> None:
     """What an operator wants at the end is what is, with one process of each."""
     victim.cluster.ask("unit.stop", 30.0, units=["slow", "busy"], within=25.0)
     for unit in ("slow", "busy"):

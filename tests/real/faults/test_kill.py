@@ -77,7 +77,7 @@ def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
     assert cluster.ask("cluster.status")["term"] > term
 
 
-def test_a_host_that_comes_back_does_not_show_the_past(cluster: Cluster) -> None:
+def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
     """The first answer of a door that opens again knows every acknowledged write, also without
     ``quorum``: its log is read, but how much of it is decided it must have heard from the leader."""
     cluster.await_whole()

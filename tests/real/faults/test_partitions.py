@@ -116,7 +116,7 @@ def _leader(fleet: Fleet) -> str:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["the leader, cut off", "stopped", "the agent, cut off", "cut off", "deaf", "mute"])
-def test_units_move_and_none_is_doubled(fleet: Fleet, fault: str) -> None:
+def test_units_move_and_none_runs_twice(fleet: Fleet, fault: str) -> None:
     """The copy on the machine that is not heard has ended before another begins; then the machine is used again."""
     fleet.await_whole()
     homes = fleet.homes()

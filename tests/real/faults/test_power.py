@@ -120,7 +120,7 @@ def test_power_cut(cluster: Cluster, book: Book, who: str) -> None:
         book.assert_never_two(unit)
 
 
-def test_host_process_stands_still(cluster: Cluster, book: Book) -> None:
+def test_host_process_is_frozen(cluster: Cluster, book: Book) -> None:
     """SIGSTOP to a host process: its shims end its units before they start elsewhere, even those
     that ignore SIGTERM; after SIGCONT the machine takes units again and runs no old ones."""
     victim = next(m for m in cluster.names() if m != cluster.leader())

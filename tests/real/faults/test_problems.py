@@ -51,7 +51,9 @@ def _metrics(hosts: Hosts, number: int) -> list[str]:
 
 
 @pytest.mark.parametrize(("full", "other", "margin"), [(1, 2, -1), (2, 1, 0)], ids=["voter", "agent"])
-def test_a_full_disk_shows_everywhere_until_there_is_room(pair: Hosts, full: int, other: int, margin: int) -> None:
+def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
+    pair: Hosts, full: int, other: int, margin: int
+) -> None:
     name = f"h{full}"
     with filled(pair.folder / name):
         (text,) = wait_until("the problem", lambda: _problems(pair).get(name))

@@ -96,7 +96,7 @@ def test_http_that_needs_a_quorum_is_503(answers: dict[str, Any], name: str) -> 
     assert (reply.status, reply.json()["errorCode"]) == (503, 300)
 
 
-def test_what_is_known_here_is_still_said(cluster: Cluster, alone: Alone) -> None:
+def test_local_state_is_still_served(cluster: Cluster, alone: Alone) -> None:
     """A local read, the listings, the metrics and the status answer, and say how it is."""
     reply = cluster.http(alone.number, "GET", "/v2/keys/before")
     assert (reply.status, reply.json()["node"]["value"]) == (200, "kept")
@@ -111,7 +111,7 @@ def test_what_is_known_here_is_still_said(cluster: Cluster, alone: Alone) -> Non
     assert "\netcd_server_has_leader 0.0\n" in page
 
 
-def test_units_do_as_their_partition_policy_says(cluster: Cluster, alone: Alone) -> None:
+def test_units_follow_their_partition_policy(cluster: Cluster, alone: Alone) -> None:
     """The default is to go on; an exclusive one stops, so that another machine may start it."""
     obedient, keeper = alone.pids["obedient.service"], alone.pids["keeper.service"]
     wait_until("the obedient unit to end", lambda: not alive(obedient))
@@ -121,7 +121,7 @@ def test_units_do_as_their_partition_policy_says(cluster: Cluster, alone: Alone)
     assert "the cluster has had no leader for" in listed.stderr and "passing" not in listed.stdout
 
 
-def test_with_the_others_back_everything_goes_on(cluster: Cluster, alone: Alone) -> None:
+def test_the_cluster_resumes_when_the_quorum_returns(cluster: Cluster, alone: Alone) -> None:
     """Writes are taken, the stopped unit runs again, and the one that was kept was never touched."""
     wait_until("the obedient unit to end", lambda: not alive(alone.pids["obedient.service"]))
     for name in cluster.names():

@@ -42,7 +42,7 @@ def play(program: Path, folder: Path, *words: str, **variables: str) -> subproce
         )
 
 
-def test_the_founding_picture(installed: Path, tmp_path: Path) -> None:
+def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
     """Two load balancers, six servers, a machine lost, the quorum lost: every step held, nothing is left."""
     done = play(installed, tmp_path, "demo")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -55,7 +55,7 @@ def test_the_founding_picture(installed: Path, tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(bool(missing()), reason=missing())
-def test_the_founding_picture_in_containers(installed: Path, tmp_path: Path) -> None:
+def test_the_demo_runs_in_containers(installed: Path, tmp_path: Path) -> None:
     """The same eight units as containers, which read the store at the engine's bridge; nothing is left."""
     done = play(installed, tmp_path, "demo", "--engine", "docker", DOCKER_HOST=f"unix://{tmp_path}/no-engine-yet")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -67,7 +67,7 @@ def test_the_founding_picture_in_containers(installed: Path, tmp_path: Path) -> 
 
 
 @pytest.mark.thorough
-def test_machines_renew_themselves_and_return_from_a_broken_version(installed: Path, tmp_path: Path) -> None:
+def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Path, tmp_path: Path) -> None:
     """Signed, chunk by chunk, one at a time under the lock, while a client asks: not one request fails."""
     (tmp_path / CLUSTER).mkdir()
     (tmp_path / CLUSTER / "notes").write_text("a file of the user's")
@@ -86,7 +86,7 @@ def files_below(folder: Path) -> dict[Path, tuple[bytes, bool]]:
     return {path.relative_to(folder): (path.read_bytes(), bool(path.stat().st_mode & 0o100)) for path in found}
 
 
-def test_an_installation_hands_out_the_examples_and_overwrites_nothing(installed: Path, tmp_path: Path) -> None:
+def test_an_installation_copies_the_examples_and_overwrites_nothing(installed: Path, tmp_path: Path) -> None:
     subprocess.run([installed, "examples"], cwd=tmp_path, capture_output=True, check=True)
     original = {path: file for path, file in files_below(ROOT / "examples").items() if path.suffix != ".pyc"}
     assert files_below(tmp_path / "examples") == original

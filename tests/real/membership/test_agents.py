@@ -66,7 +66,7 @@ def _run_pinned(hosts: AgentHosts) -> None:
     wait_until("the unit to run on the agent", lambda: hosts.runs_on("pinned") == "h4")
 
 
-def test_an_agent_is_a_machine_like_any_other_but_votes_nowhere(hosts: AgentHosts) -> None:
+def test_an_agent_is_a_regular_machine_without_a_vote(hosts: AgentHosts) -> None:
     """It is listed, takes units, shows their logs; the store has three members."""
     rows = {row["name"]: row for row in hosts.json("machine", "list")}
     assert [rows[f"h{n}"]["voter"] for n in range(1, 6)] == [True, True, True, False, False]
@@ -138,7 +138,7 @@ def test_the_socket_of_an_agent_administers_that_machine_only(hosts: AgentHosts)
     assert refused.returncode == 1 and "has no vote" in refused.stderr
 
 
-def test_the_gateway_of_an_agent_is_a_voters(hosts: AgentHosts) -> None:
+def test_an_agent_relays_requests_to_the_gateway_of_a_voter(hosts: AgentHosts) -> None:
     """Calls, refusals and a watch, which a voter answers."""
     with (
         client(f"127.0.0.1:{2378 + hosts.offset + 4}") as agent,
@@ -182,7 +182,7 @@ def test_an_operator_who_asks_an_agent_is_answered_by_a_voter(hosts: AgentHosts)
 
 
 @pytest.mark.thorough
-def test_the_actors_that_an_agent_stands_on_are_killed(hosts: AgentHosts) -> None:
+def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentHosts) -> None:
     """The desks and relays of all voters, and the agent's own: its unit runs on, its door answers, it takes other units."""
     _run_pinned(hosts)
     before = hosts.unit("pinned")["pid_or_container"]
@@ -200,7 +200,7 @@ def test_the_actors_that_an_agent_stands_on_are_killed(hosts: AgentHosts) -> Non
 
 
 @pytest.mark.thorough
-def test_a_voter_dies_and_the_agents_notice_nothing_else(hosts: AgentHosts) -> None:
+def test_agents_are_unaffected_by_the_death_of_a_voter(hosts: AgentHosts) -> None:
     """SIGKILL of each voter in turn, the leader among them: units stay, the door goes on."""
     hosts.submit("steady", "MachineID=h5")
     wait_until("the unit", lambda: hosts.runs_on("steady") == "h5")
@@ -240,7 +240,7 @@ def test_a_lost_agents_units_move_and_it_comes_back(hosts: AgentHosts) -> None:
 
 
 @pytest.mark.thorough
-def test_an_agent_that_was_removed_is_told_and_cannot_ask_any_more(hosts: AgentHosts) -> None:
+def test_a_removed_agent_is_notified_and_refused(hosts: AgentHosts) -> None:
     """Its certificate is still good; the desk knows that it is none of ours."""
     hosts.argosy("unit", "destroy", "steady")
     hosts.kill(5)

@@ -38,7 +38,7 @@ def start(hosts: Apart, name: str, text: str) -> None:
     hosts.ok("unit", "start", str(path))
 
 
-def test_an_interface_stands_for_its_ipv6_address(hosts: Apart) -> None:
+def test_an_interface_name_resolves_to_its_ipv6_address(hosts: Apart) -> None:
     assert [row["address"] for row in hosts.json("machine", "list")] == ["[fd77::1]:7001", "[fd77::2]:7001"]
 
 

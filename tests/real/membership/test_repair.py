@@ -158,7 +158,7 @@ def test_a_host_with_a_damaged_log_is_rebuilt_from_the_others(cluster: Cluster) 
 
 
 @pytest.mark.thorough
-def test_the_last_survivor_begins_anew(fresh_cluster: Cluster) -> None:
+def test_a_cluster_is_recovered_from_its_last_host(fresh_cluster: Cluster) -> None:
     """Refused while a majority can be reached, and without the host's name; then nothing known is lost."""
     cluster = fresh_cluster
     cluster.await_whole()

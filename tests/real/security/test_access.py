@@ -30,7 +30,7 @@ def _as(cluster: Cluster, context: Path, *words: str) -> subprocess.CompletedPro
     return run_argosy(cluster.home, "--context", str(context), *words)
 
 
-def test_a_colleague_reads_and_changes_nothing(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_reader_can_read_but_not_write(cluster: Cluster, tmp_path: Path) -> None:
     """With one file, which works wherever it is put; and no longer than wanted."""
     cluster.submit("web", "[Service]\nExecStart=/bin/true\nEnvironment=A=1\n")
     context = tmp_path / "bob.toml"

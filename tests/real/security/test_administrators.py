@@ -80,7 +80,9 @@ def test_a_caller_that_hangs_up_is_not_root(cluster: Cluster) -> None:
         ("POST", "/v3/maintenance/alarm", {"action": "DEACTIVATE"}),
     ],
 )
-def test_open_doors_operate_nothing(cluster: Cluster, method: str, path: str, body: object) -> None:
+def test_unauthenticated_listeners_refuse_administration(
+    cluster: Cluster, method: str, path: str, body: object
+) -> None:
     """Refused with the way in, also for root: a TCP connection names nobody."""
     refused = _ask(cluster, method, path, body)
     assert refused.status == 403
@@ -96,7 +98,7 @@ def _ask(cluster: Cluster, method: str, path: str, body: object, **headers: str)
         connection.close()
 
 
-def test_open_doors_show_what_applications_need(cluster: Cluster) -> None:
+def test_unauthenticated_listeners_serve_what_applications_need(cluster: Cluster) -> None:
     """Keys, members, status, alarms, the fleet's states and machines, health, metrics and the web page."""
     for path in ("/v2/members", "/v2/machines", "/fleet/v1/state", "/fleet/v1/machines", "/health", "/metrics", "/"):
         assert request(cluster.client_port(1), "GET", path).status == 200, path
@@ -104,7 +106,7 @@ def test_open_doors_show_what_applications_need(cluster: Cluster) -> None:
         assert _ask(cluster, "POST", f"/v3/{path}", {}).status == 200, path
 
 
-def test_the_socket_opens_again_with_its_actor(cluster: Cluster) -> None:
+def test_the_socket_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
     """As the doors beside it do."""
 
     def answers() -> bool:
@@ -164,7 +166,7 @@ def test_the_command_line_uses_the_socket(cluster: Cluster) -> None:
 
 
 @as_root
-def test_the_kernel_names_the_caller() -> None:
+def test_the_caller_is_identified_by_peer_credentials() -> None:
     """Somebody else is no administrator even where the socket's mode would let him in."""
 
     async def ask(*prefix: str) -> bytes:
@@ -207,7 +209,7 @@ def _lock(cluster: Cluster, verb: str, machine: str, group: str) -> tuple[int, s
     return answer.status, answer.text
 
 
-def test_locks_of_machines_that_update_themselves_are_theirs(tmp_path: Path) -> None:
+def test_locks_of_self_updating_machines_are_protected(tmp_path: Path) -> None:
     """FleetLock's clients prove nothing: they could hold up every update."""
     with running(tmp_path, 1, slots=True, locksmith_clients=True) as cluster:
         wait_until("the machine's updater to report", lambda: cluster.ask("release.status")["machines"])

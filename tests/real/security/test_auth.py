@@ -108,7 +108,7 @@ def three(_three: Guarded) -> Iterator[Guarded]:
         yield _three
 
 
-def test_what_etcd_2_answered(two: Guarded) -> None:
+def test_auth_answers_match_etcd_2(two: Guarded) -> None:
     """The transcript: users, roles, guest, enable, disable."""
     ask, keys = two.admin, two.peers.v2
 
@@ -176,7 +176,7 @@ def test_what_etcd_2_answered(two: Guarded) -> None:
     _assert_no_secrets(two.peers)
 
 
-def test_nobody_in_particular_rewrites_the_book(two: Guarded) -> None:
+def test_anonymous_callers_cannot_change_users_or_roles(two: Guarded) -> None:
     """Not even where a guest may write every key."""
     assert two.admin("PUT", "auth/users/root", {"user": "root", "password": ROOT[1]}).status == 201
     assert two.admin("PUT", "auth/enable").status == 200
@@ -300,7 +300,7 @@ FORBIDDEN: tuple[tuple[str, dict[str, Any]], ...] = (
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_a_token_of_one_peer_opens_every_peer(three: Guarded, number: int) -> None:
+def test_a_token_is_valid_on_every_peer(three: Guarded, number: int) -> None:
     """To what its user may do, and to nothing else."""
     for path, message in ALLOWED:
         answer = three.peers.v3(number, path, message, three.tokens["al"])
@@ -346,7 +346,7 @@ def test_without_a_token_or_with_a_wrong_one(three: Guarded) -> None:
         assert answer.json()["error"] == "etcdserver: authentication failed, invalid user ID or password"
 
 
-def test_a_token_ends(three: Guarded) -> None:
+def test_a_token_expires(three: Guarded) -> None:
     """Signed with the right secret: one that is still good opens, one that is not any more does not."""
     secret = three.secret()
 
@@ -368,7 +368,7 @@ def test_a_signature_that_is_not_ascii_is_wrong(three: Guarded) -> None:
     three.refused("kv/range", {"key": b64("/app/x")}, f"{body}.\xe9\xe9", code=16)
 
 
-def test_watches_and_leases_keep_to_the_rules(three: Guarded) -> None:
+def test_watches_and_leases_enforce_permissions(three: Guarded) -> None:
     """A watch shows what its user may read; a lease with others' keys cannot be ended or looked into."""
     peers, al, root = three.peers, three.tokens["al"], three.tokens["root"]
     with peers.watch(1, create("/app/"), token=al) as watch:
@@ -389,7 +389,7 @@ def test_watches_and_leases_keep_to_the_rules(three: Guarded) -> None:
     peers.did(0, "lease/revoke", {"ID": lease}, root)
 
 
-def test_an_open_stream_keeps_to_the_rules(three: Guarded) -> None:
+def test_an_open_stream_enforces_permissions(three: Guarded) -> None:
     """Each creation on it is looked at by itself, with the rights and the token of that moment."""
     peers, root = three.peers, three.tokens["root"]
     refused = {"created": True, "canceled": True, "watch_id": "-1"}
@@ -455,7 +455,7 @@ def test_a_role_is_shown_to_those_who_have_it(three: Guarded) -> None:
     three.refused("auth/role/get", {"role": "hidden"}, three.tokens["al"])
 
 
-def test_v3s_rules_hold_at_the_v2_door(three: Guarded) -> None:
+def test_v3_permissions_apply_to_the_v2_api(three: Guarded) -> None:
     """The same users and ranges, by name and password, at every peer."""
     peers = three.peers
     for number in range(3):
@@ -494,7 +494,7 @@ def test_v3s_rules_hold_at_the_v2_door(three: Guarded) -> None:
     assert peers.ask(0, "GET", "/v2/keys/app/x", None, {"Authorization": three.tokens["al"]}).status == 401
 
 
-def test_changes_are_felt_at_once_and_everywhere(three: Guarded) -> None:
+def test_permission_changes_apply_at_once_on_every_peer(three: Guarded) -> None:
     """A role that is taken away, a password that is changed, a user that is removed."""
     peers, root = three.peers, three.tokens["root"]
     peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
@@ -514,7 +514,7 @@ def test_changes_are_felt_at_once_and_everywhere(three: Guarded) -> None:
 
 
 @pytest.mark.parametrize("change", ["password", "another user"])
-def test_a_token_ends_with_its_password(three: Guarded, change: str) -> None:
+def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> None:
     """Whoever stole one is out when the password is changed."""
     peers, root = three.peers, three.tokens["root"]
     peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
@@ -532,7 +532,7 @@ def test_a_token_ends_with_its_password(three: Guarded, change: str) -> None:
 
 
 @pytest.mark.parametrize("password", [7, ["x"], "\ud800"])
-def test_a_password_that_is_no_text_is_refused(two: Guarded, password: Any) -> None:
+def test_a_password_that_is_not_a_string_is_refused(two: Guarded, password: Any) -> None:
     """By both doors; nobody is made."""
     assert two.admin("PUT", "auth/users/root", {"user": "root", "password": password}).status == 400
     if isinstance(password, str):
@@ -540,7 +540,7 @@ def test_a_password_that_is_no_text_is_refused(two: Guarded, password: Any) -> N
     assert "users" not in two.peers.did(0, "auth/user/list", {})
 
 
-def test_half_a_letter_is_refused(three: Guarded) -> None:
+def test_a_lone_surrogate_is_refused(three: Guarded) -> None:
     """As a message that cannot be read."""
     root = three.tokens["root"]
     for path, message in (
@@ -560,7 +560,7 @@ def test_a_name_may_need_quoting_in_a_url(three: Guarded) -> None:
     assert three.admin("DELETE", "auth/users/a%20b", login=ROOT).status == 200
 
 
-def test_the_book_survives_restarts(three: Guarded) -> None:
+def test_users_and_roles_survive_restarts(three: Guarded) -> None:
     """Killed and started again, a peer knows the same users, and old tokens."""
     peers = three.peers
     peers.kill(2)

@@ -91,7 +91,7 @@ def test_the_watches_of_a_connection_are_bounded(cluster: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_idle_connections_leave_a_host_its_descriptors(tmp_path: Path) -> None:
+def test_idle_connections_do_not_exhaust_file_descriptors(tmp_path: Path) -> None:
     """Finding 6: 1,100 of them ended a host that may have 1,024; units get the limit that the host was given."""
     unit = tmp_path / "limit.service"
     unit.write_text("[Service]\nExecStart=/bin/sh -c 'ulimit -n; exec sleep 999'\n")

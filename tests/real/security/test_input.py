@@ -65,7 +65,7 @@ def test_refusals(cluster: Cluster, arguments: list[str], status: int, part: str
     assert revision(cluster) == before
 
 
-def test_nobody_there_is_exit_3(tmp_path: Path) -> None:
+def test_an_unreachable_cluster_gives_exit_status_3(tmp_path: Path) -> None:
     """The endpoint and the reason are named."""
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -102,7 +102,7 @@ def start(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_start_refuses_what_cannot_work(cluster: Cluster, tmp_path: Path) -> None:
+def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> None:
     """Every problem of a configuration at once; taken ports and directories; open doors."""
     done = start(tmp_path, "--transport", "nonsense", "--role", "votter", "--token", "x")
     assert done.returncode == 2
@@ -153,7 +153,7 @@ def talk(cluster: Cluster, data: bytes) -> bytes:
         return out
 
 
-def test_broken_http_is_refused_and_harms_nobody(cluster: Cluster) -> None:
+def test_malformed_http_is_refused_without_harm(cluster: Cluster) -> None:
     """Not HTTP, endless headers, a body beyond the limit: told, disconnected."""
     assert talk(cluster, b"\x00\x01garbage\r\n\r\n").startswith(b"HTTP/1.1 400")
     assert talk(cluster, b"GET / HTTP/1.1\r\nX: " + b"a" * 70_000 + b"\r\n\r\n").startswith(b"HTTP/1.1 431")
@@ -162,7 +162,7 @@ def test_broken_http_is_refused_and_harms_nobody(cluster: Cluster) -> None:
     assert cluster.http(1, "GET", "/version").status == 200
 
 
-def test_garbage_at_the_transport_door(cluster: Cluster) -> None:
+def test_garbage_at_the_transport_port(cluster: Cluster) -> None:
     """Neither TLS nor frames: the link ends, the host goes on."""
     host, _, port = cluster.transport(1).rpartition(":")
     with socket.create_connection((host, int(port)), 10) as raw:

@@ -84,7 +84,7 @@ def key(text: str, end: str = "") -> dict[str, str]:
 
 
 @pytest.mark.parametrize(("name", "machine"), [("web", "voter"), ("job", "agent")])
-def test_a_unit_touches_the_keys_of_its_file_at_every_door(hosts: ClosedHosts, name: str, machine: str) -> None:
+def test_a_unit_accesses_only_its_declared_keys_through_every_api(hosts: ClosedHosts, name: str, machine: str) -> None:
     environment = hosts.launch(name, machine)
     token = environment["ARGOSY_TOKEN"]
     wait_until("what the unit read by itself", lambda: '"value":"hello"' in hosts.log(name))
@@ -132,7 +132,7 @@ def test_grpc_asks_for_the_token_as_well(hosts: ClosedHosts) -> None:
                 assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
-def test_without_a_token_no_key_is_open(hosts: ClosedHosts) -> None:
+def test_without_a_token_no_key_is_accessible(hosts: ClosedHosts) -> None:
     """Nor a lease, a lock, or a watch; health, members and the fleet's states stay open."""
     for door in (1, 2):
         for method in ("GET", "PUT", "DELETE"):

@@ -114,7 +114,7 @@ def test_the_log_of_a_container_is_read_from_its_files(machine: Cluster) -> None
 
 
 @there
-def test_readers_are_told_what_the_journal_has_rotated_away(machine: Cluster, tmp_path: Path) -> None:
+def test_readers_are_notified_of_journal_rotation(machine: Cluster, tmp_path: Path) -> None:
     said = tmp_path / "said"
     machine.submit("old", talker(said))
     machine.start("old")

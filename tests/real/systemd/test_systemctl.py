@@ -198,7 +198,7 @@ def test_a_restart_together_with_the_host_process_is_completed_by_the_next_one(m
 
 
 @pytest.mark.parametrize("verb", ["restart", "stop"])
-def test_the_fence_comes_back(machine: Cluster, verb: str) -> None:
+def test_the_fence_is_restored(machine: Cluster, verb: str) -> None:
     """Without it, exclusive units would outlive the lease.  A stop may be canceled before the process gets its signal."""
 
     def runs() -> bool:

@@ -62,13 +62,13 @@ def test_a_unit_runs_again_after_systemctl_restart(machine: Cluster) -> None:
 
 
 @there
-def test_systemd_runs_the_units_where_it_can(machine: Cluster) -> None:
+def test_systemd_is_used_where_it_is_available(machine: Cluster) -> None:
     """The cluster's configuration says only ``auto``."""
     assert machine.json("machine", "show", "m1")["supervisor"] == "systemd"
 
 
 @there
-def test_the_sandbox_of_a_unit_has_its_effect(machine: Cluster) -> None:
+def test_the_sandbox_of_a_unit_is_applied(machine: Cluster) -> None:
     script = "id -un; touch /usr/x || echo read-only; ls /tmp | wc -l; cat $CREDENTIALS_DIRECTORY/word; unshare -U true || echo filtered"
     keys = "DynamicUser=yes\nProtectSystem=strict\nPrivateTmp=yes\nSetCredential=word:secret\nSystemCallFilter=~unshare\nSystemCallErrorNumber=EPERM\n"
     machine.submit(
@@ -81,13 +81,13 @@ def test_the_sandbox_of_a_unit_has_its_effect(machine: Cluster) -> None:
 
 
 @there
-def test_keys_that_have_their_effect_are_not_warned_of(machine: Cluster) -> None:
+def test_supported_keys_cause_no_warning(machine: Cluster) -> None:
     path = machine.write_unit("boxed-too.service", f"{SLEEPS}PrivateTmp=yes\n")
     assert "without effect" not in machine.ok("unit", "verify", str(path)) + machine.ok("unit", "submit", str(path))
 
 
 @there
-def test_a_new_system_bus_is_connected_to(machine: Cluster) -> None:
+def test_the_host_reconnects_to_a_restarted_system_bus(machine: Cluster) -> None:
     """What ended meanwhile is noticed, and what runs goes on."""
     machine.submit("steady.service", SLEEPS)
     machine.submit("short.service", SLEEPS)
@@ -102,7 +102,7 @@ def test_a_new_system_bus_is_connected_to(machine: Cluster) -> None:
 
 
 @there
-def test_the_process_that_fences_is_replaced(machine: Cluster) -> None:
+def test_the_fence_process_is_replaced(machine: Cluster) -> None:
     before = systemctl("show", "--property=MainPID", "--value", "argosy-fence")
     os.kill(int(before), signal.SIGKILL)
     wait_until(
@@ -112,7 +112,7 @@ def test_the_process_that_fences_is_replaced(machine: Cluster) -> None:
 
 
 @there
-def test_messages_wait_while_that_process_is_replaced(machine: Cluster) -> None:
+def test_messages_wait_while_the_fence_process_is_replaced(machine: Cluster) -> None:
     machine.submit(
         "talks.service",
         '[Service]\nNotifyAccess=all\nExecStart=/bin/sh -c \'trap "systemd-notify --no-block --status=late; echo sent" USR1; '
@@ -201,7 +201,7 @@ def test_systemd_passes_the_cases_of_all_runners(booted: Booted) -> None:
 
 @here
 @pytest.mark.thorough
-def test_units_do_the_same_as_under_systemd_alone(booted: Booted) -> None:
+def test_units_behave_as_under_plain_systemd(booted: Booted) -> None:
     run_there(booted, "tests/conformance/test_systemd.py")
 
 

@@ -113,7 +113,7 @@ def test_a_directory_is_planned_applied_changed_and_pruned(cluster: Cluster, fol
 
 
 @pytest.mark.thorough
-def test_a_version_that_answers_500_is_taken_back_and_others_never_stopped(cluster: Cluster, folder: Path) -> None:
+def test_a_version_that_answers_500_is_rolled_back_while_other_instances_run(cluster: Cluster, folder: Path) -> None:
     """By its health check; then by hand from a good one; events tell it all."""
     file = folder / "api@.service"
     cluster.ok("unit", "submit", str(file))
@@ -136,7 +136,7 @@ def test_a_version_that_answers_500_is_taken_back_and_others_never_stopped(clust
 
 
 @pytest.mark.thorough
-def test_a_drained_machine_serves_no_more_and_says_what_could_not_leave(cluster: Cluster, folder: Path) -> None:
+def test_a_drain_empties_a_machine_and_names_units_that_cannot_move(cluster: Cluster, folder: Path) -> None:
     """While another always answers; metadata and big units are told of in why."""
     cluster.argosy("--timeout", "3", "unit", "apply", str(folder))
     wait_until("three run", lambda: sum(unit.startswith("api@") for unit in running(cluster)) == 3)

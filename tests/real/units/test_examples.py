@@ -41,7 +41,7 @@ def _files(folder: str) -> list[str]:
     return sorted(str(path) for path in (EXAMPLES / folder).iterdir())
 
 
-def test_they_are_accepted(cluster: Cluster) -> None:
+def test_the_examples_are_accepted(cluster: Cluster) -> None:
     """With nothing wrong in any of them."""
     files = _files("fleet") + _files("quadlet")
     assert len(files) >= 9
@@ -49,7 +49,7 @@ def test_they_are_accepted(cluster: Cluster) -> None:
     assert [row["problems"] for row in found] == [[] for _ in files]
 
 
-def test_what_fleets_users_wrote(cluster: Cluster) -> None:
+def test_the_fleet_examples_run(cluster: Cluster) -> None:
     """One of a kind on each machine, sidekicks beside their partners, everywhere where it may be, and time."""
     cluster.ok("unit", "submit", *_files("fleet"))
     cluster.ok("unit", "start", "hello", "web@{1..3}", "web-sidekick@{1..3}", "monitor", "tick.timer")
@@ -72,7 +72,7 @@ def test_what_fleets_users_wrote(cluster: Cluster) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(bool(missing()), reason=missing())
-def test_what_quadlets_users_wrote(cluster: Cluster) -> None:
+def test_the_quadlet_examples_run(cluster: Cluster) -> None:
     """A sleeper, a web server with few rights and a health of its own, and a job."""
     for path in _files("quadlet"):
         text = Path(path).read_text()

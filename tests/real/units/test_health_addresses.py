@@ -53,6 +53,6 @@ def test_a_wrong_address_is_refused(check: str, told: str) -> None:
         probe_of(check)
 
 
-def test_a_check_that_cannot_be_made_fails() -> None:
+def test_a_check_that_cannot_be_started_fails() -> None:
     passed, told = asyncio.run(Prober(lambda _: None).run(probe_of("tcp://:PORT", 70_000)))
     assert not passed and "port" in told

@@ -44,7 +44,7 @@ def test_the_socket_that_answers_is_found(at: str, asked: str) -> None:
     assert not listeners.listening(asked, port)
 
 
-def test_whose_socket_it_is() -> None:
+def test_the_owner_of_a_socket_is_found() -> None:
     """One of the unit's own processes, somebody else, or an engine, which listens for containers."""
     with socket.create_server(("127.0.0.1", 0)) as door:
         sockets = frozenset({inode(door)})
@@ -57,7 +57,7 @@ def test_whose_socket_it_is() -> None:
         proxy.kill()
 
 
-def test_a_container_answers_at_what_it_publishes(tmp_path: Path) -> None:
+def test_a_container_answers_on_its_published_ports(tmp_path: Path) -> None:
     """Not at another port, and not where a process of the machine listens."""
 
     async def ask(port: int, published: set[int]) -> tuple[bool, str]:

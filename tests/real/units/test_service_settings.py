@@ -87,7 +87,7 @@ def test_a_service_is_active_when_it_says_that_it_is_ready(cluster: Cluster, tmp
     assert "up" in shown(cluster, "ready")
 
 
-def test_words_of_others_do_not_count(cluster: Cluster, tmp_path: Path) -> None:
+def test_notifications_of_other_processes_are_ignored(cluster: Cluster, tmp_path: Path) -> None:
     """With NotifyAccess=main a child cannot say that the service is ready; with all it can."""
     child = f"{UNIT} notify READY=1 mark {tmp_path}/said"
     for access, wanted in (("main", "activating/start"), ("all", "active/running")):
@@ -124,7 +124,7 @@ def test_readiness_outlives_the_host_process(cluster: Cluster, tmp_path: Path) -
     assert "here" in shown(cluster, "patient")
 
 
-def test_a_watchdog_that_is_not_fed(cluster: Cluster) -> None:
+def test_watchdog_timeout(cluster: Cluster) -> None:
     """SIGABRT, result watchdog, and a restart as Restart= says."""
     submit(
         cluster,
@@ -158,7 +158,7 @@ def test_daemons(cluster: Cluster, tmp_path: Path) -> None:
 # -- conditions ------------------------------------------------------------------------------------
 
 
-def test_conditions_pass_a_unit_over_and_asserts_fail_it(cluster: Cluster, tmp_path: Path) -> None:
+def test_conditions_skip_a_unit_and_asserts_fail_it(cluster: Cluster, tmp_path: Path) -> None:
     """Before anything is run; what does not hold is said."""
     there, missing = tmp_path, tmp_path / "missing"
     submit(
@@ -240,7 +240,7 @@ def test_directories(cluster: Cluster, tmp_path: Path) -> None:
             state.rmdir()
 
 
-def test_a_directory_that_is_a_link_is_not_given_away(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_directory_that_is_a_symlink_keeps_its_owner(cluster: Cluster, tmp_path: Path) -> None:
     """What it points to keeps its owner and mode."""
     link = Path("/run", f"argosy-link-{os.getpid()}")
     link.symlink_to(tmp_path)
@@ -293,7 +293,7 @@ def test_streams(cluster: Cluster, tmp_path: Path) -> None:
         ("StandardOutput=file:/no/such/place", "No such file"),
     ],
 )
-def test_what_cannot_be_set_up_is_said(cluster: Cluster, line: str, words: str) -> None:
+def test_setup_failures_are_reported(cluster: Cluster, line: str, words: str) -> None:
     """The unit fails with systemd's exit status for it, and with the reason."""
     submit(cluster, "impossible", line, "ExecStart=/bin/true")
     begin(cluster, "impossible")
@@ -320,7 +320,7 @@ def test_control_groups(cluster: Cluster, tmp_path: Path) -> None:
 
 
 @needs_groups
-def test_a_service_that_eats_too_much(cluster: Cluster) -> None:
+def test_a_service_exceeds_its_memory_limit(cluster: Cluster) -> None:
     """The kernel ends it, the result says why, and nothing else suffers."""
     submit(cluster, "greedy", "MemoryMax=50M", f"ExecStart={UNIT} eat 200 sleep")
     begin(cluster, "greedy")
@@ -332,7 +332,7 @@ def test_a_service_that_eats_too_much(cluster: Cluster) -> None:
 # -- logs ------------------------------------------------------------------------------------------
 
 
-def test_a_unit_that_shouts_is_stopped_as_any_other(cluster: Cluster) -> None:
+def test_a_unit_that_floods_its_log_can_be_stopped(cluster: Cluster) -> None:
     """Endless output holds up neither its shim nor the host."""
     submit(cluster, "loud", "ExecStart=/usr/bin/yes")
     cluster.start("loud")

@@ -80,7 +80,7 @@ def _left(cluster: Cluster) -> list[Path]:
     return list((cluster.dir / "m3" / "units" / "u.service").glob("exec.*"))
 
 
-def test_a_command_runs_as_one_of_the_unit(cluster: Cluster) -> None:
+def test_a_command_runs_in_the_context_of_its_unit(cluster: Cluster) -> None:
     """Its user, directory and environment; its output apart, its exit status."""
     script = 'echo "$COLOUR $ARGOSY_MACHINE $(pwd) $(id -un)"; echo wrong >&2; exit 7'
     done = cluster.argosy("unit", "exec", "u", "--", "/bin/sh", "-c", script)
@@ -102,7 +102,7 @@ def test_input_goes_in_and_all_of_the_output_comes_out(cluster: Cluster) -> None
     assert done.stdout == data
 
 
-def test_what_cannot_run_says_why(cluster: Cluster) -> None:
+def test_a_command_that_cannot_run_reports_why(cluster: Cluster) -> None:
     """No such program, no such unit, a unit that does not run."""
     done = cluster.argosy("unit", "exec", "u", "--", "no-such-program")
     assert (done.returncode, "no such program" in done.stderr) == (127, True), done.stderr
@@ -144,7 +144,7 @@ def test_a_session_does_not_hold_up_its_unit(cluster: Cluster) -> None:
 
 
 @pytest.mark.thorough
-def test_nothing_is_left_of_a_session_whose_operator_is_gone(cluster: Cluster) -> None:
+def test_a_session_is_removed_when_its_client_is_gone(cluster: Cluster) -> None:
     """It is ended when nobody has fetched from it for a while."""
     words = [
         argosy_command(),
@@ -243,7 +243,7 @@ def test_a_session_of_a_host_that_was_killed_is_ended_by_the_next(cluster: Clust
     wait_until("the unit to be active", lambda: cluster.row("u.service")["active"] == "active")
 
 
-def test_what_is_no_session_is_refused_with_a_sentence(cluster: Cluster) -> None:
+def test_invalid_session_requests_are_refused_with_a_message(cluster: Cluster) -> None:
     """A size, words and input of a wrong kind; a command that a shim would not read; an integer for a secret."""
     asked = {"unit": "u.service", "argv": ["/bin/true"], "size": None}
     wrong = [

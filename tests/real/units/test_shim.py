@@ -127,7 +127,7 @@ def write_lease(base: Path, stop_in: float, kill_in: float) -> None:
     new.replace(base / "lease")
 
 
-def test_a_shim_that_let_go_of_its_host_is_not_taken_for_dead(base: Path) -> None:
+def test_a_disconnected_shim_is_not_considered_dead(base: Path) -> None:
     """The link is made again, and the process is the same."""
     unit = Unit(base)
     unit.run(SLEEP)
@@ -147,7 +147,7 @@ def guard_of(unit: Unit) -> int:
     return parent_of(unit.shim)
 
 
-def test_a_shim_that_died_is_said_to_be_lost_when_nothing_of_it_runs(base: Path) -> None:
+def test_a_dead_shim_is_reported_lost_once_its_processes_are_gone(base: Path) -> None:
     """With its guard; also what its main process had started, in a session of its own, and nothing of other units."""
     others = Unit(base, "other.service")
     others.run(SLEEP)
@@ -220,7 +220,7 @@ def test_the_guard_of_a_shim_holds_its_fence(base: Path) -> None:
     wait_until("it is gone with it", lambda: not alive(second))
 
 
-def test_a_service_is_heard_after_the_death_of_its_shim(base: Path) -> None:
+def test_notifications_arrive_after_the_death_of_the_shim(base: Path) -> None:
     """At the same socket; also one that daemonised, and a guard that is killed is of no consequence."""
     notify = "import os, socket, time; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"
     code = f"{notify}; os.fork() and os._exit(0)\nwhile True: s.send(b'STATUS=here'); time.sleep(0.05)"
@@ -245,7 +245,7 @@ def test_a_service_is_heard_after_the_death_of_its_shim(base: Path) -> None:
     assert other.await_(Ended).code == 3
 
 
-def test_a_set_up_that_hangs_holds_up_neither_a_stop_nor_the_fence(base: Path) -> None:
+def test_a_hanging_setup_blocks_neither_a_stop_nor_the_fence(base: Path) -> None:
     """Nobody reads the pipe that its output goes to."""
     os.mkfifo(base / "pipe")
     write_lease(base, 1000, 1000)
@@ -262,7 +262,7 @@ def test_a_set_up_that_hangs_holds_up_neither_a_stop_nor_the_fence(base: Path) -
     assert unit.await_(Ended, 3).fenced
 
 
-def test_a_signal_right_after_the_start_is_heard(base: Path) -> None:
+def test_a_signal_right_after_the_start_is_delivered(base: Path) -> None:
     """However far its set-up is."""
     unit = Unit(base)
     for number in range(1, 41):
@@ -271,7 +271,7 @@ def test_a_signal_right_after_the_start_is_heard(base: Path) -> None:
         assert unit.await_(Ended, number).signal == signal.SIGTERM
 
 
-def test_a_shim_that_cannot_write_goes_on(base: Path) -> None:
+def test_a_shim_that_cannot_write_keeps_running(base: Path) -> None:
     """As on a full disk: what it writes down is lost, and the unit is not."""
     unit = Unit(base)
     (unit.folder / "state.json.new").mkdir()
@@ -284,7 +284,7 @@ def test_a_shim_that_cannot_write_goes_on(base: Path) -> None:
     assert pid in again.hello.processes and again.hello.notes == {"invocation": "one"}
 
 
-def test_all_that_the_fence_ends_says_so(base: Path) -> None:
+def test_every_process_that_the_fence_ends_is_reported_as_fenced(base: Path) -> None:
     """Steps too, and what was sent SIGTERM and ended only when the lease was good again."""
     write_lease(base, 1000, 1000)
     unit = Unit(base, fenced=True)
@@ -319,7 +319,7 @@ def test_the_fence_sends_the_kill_signal_of_the_unit(base: Path) -> None:
 
 
 @pytest.mark.parametrize("has_pidfd", [True, False])
-def test_a_main_process_of_another_parent_is_seen_to_end(
+def test_the_exit_of_a_main_process_with_another_parent_is_detected(
     base: Path, monkeypatch: pytest.MonkeyPatch, has_pidfd: bool
 ) -> None:
     """MAINPID= names a grandchild, whose parent hears how it ended, and lives."""
@@ -374,7 +374,7 @@ def test_only_plain_directories_and_files_are_removed(base: Path, tmp_path: Path
 
 
 @pytest.mark.thorough
-def test_a_shim_that_nobody_came_back_to_leaves_word(base: Path) -> None:
+def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     """How its unit ended is known to the next, so that what is over is not begun again.  The unit's secrets go."""
     secrets = base / "secrets"
     secrets.mkdir()
@@ -408,7 +408,7 @@ def test_an_environment_file_that_is_no_plain_file_is_refused_at_once(base: Path
         unit.processes.read_environment(str(base / "pipe"))
 
 
-def test_a_shim_that_cannot_leave_word_stays(base: Path) -> None:
+def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> None:
     """Else what is over would be begun again."""
     folder = base / "units" / "u.service"
     (folder / "left.json.new").mkdir(parents=True)
@@ -424,7 +424,7 @@ def test_a_shim_that_cannot_leave_word_stays(base: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_the_same_word_again_and_again_costs_nothing(base: Path) -> None:
+def test_repeated_notifications_are_coalesced(base: Path) -> None:
     """A main process of another parent that names itself a thousand times takes one descriptor."""
     notify = "import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"
     code = f"{notify}; p = os.fork() or os.execv('/bin/sleep', ['sleep', '1000']); [s.send(f'MAINPID={{p}}'.encode()) for _ in range(1000)]; s.send(b'STATUS=said'); os.waitpid(p, 0)"
@@ -434,7 +434,7 @@ def test_the_same_word_again_and_again_costs_nothing(base: Path) -> None:
     assert len(os.listdir(f"/proc/{unit.shim}/fd")) < 30
 
 
-def test_a_process_that_cannot_be_made_is_told_of(base: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failure_to_spawn_is_reported(base: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As when there are too many: the shim, and what runs in it, stay."""
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
@@ -459,7 +459,7 @@ def test_a_process_that_cannot_be_made_is_told_of(base: Path, monkeypatch: pytes
     assert unit.await_(Ended).signal == signal.SIGTERM
 
 
-def test_a_log_without_room_for_another_file_keeps_what_it_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_log_that_cannot_rotate_keeps_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each attempt to begin a new one would push out an older one."""
     monkeypatch.setattr("runners.shim.log.LOG_BYTES_MAX", 1000)
     log = Log(str(tmp_path / "log"))
@@ -479,7 +479,7 @@ def test_a_log_without_room_for_another_file_keeps_what_it_has(tmp_path: Path, m
     os.close(log.fd)
 
 
-def test_nothing_is_started_when_the_lease_is_over(base: Path) -> None:
+def test_nothing_starts_after_the_lease_has_expired(base: Path) -> None:
     """A host process that stood still asks for what another machine may run by now."""
     write_lease(base, -1, -1)
     unit = Unit(base, fenced=True)

@@ -168,7 +168,7 @@ def test_a_restart_while_the_store_is_asked_is_not_forgotten(base: Path) -> None
     asyncio.run(story())
 
 
-def test_permission_that_was_lost_while_conditions_are_looked_at_is_asked_for_again(base: Path) -> None:
+def test_permission_lost_during_the_condition_checks_is_requested_again(base: Path) -> None:
     """And one look is enough."""
 
     async def story() -> None:
@@ -224,7 +224,7 @@ def test_a_unit_that_is_placed_here_again_while_it_leaves_has_not_failed(base: P
         "[Service]\nKillMode=process\nRestart=always\nExecStart=/bin/sh -c '(trap \"\" TERM; exec sleep 101) & exec sleep 100'\n",
     ],
 )
-def test_what_the_fence_asked_to_end_starts_anew(content: str, base: Path) -> None:
+def test_a_fenced_unit_starts_again(content: str, base: Path) -> None:
     """Also if its end looks like a success, or leaves something behind."""
 
     async def story() -> None:
@@ -245,7 +245,7 @@ def test_what_the_fence_asked_to_end_starts_anew(content: str, base: Path) -> No
     asyncio.run(story())
 
 
-def test_another_word_on_partitions_takes_another_shim(base: Path) -> None:
+def test_changing_on_partition_replaces_the_shim(base: Path) -> None:
     """A unit that was not fenced and now is obeys the lease."""
 
     async def story() -> None:
@@ -266,7 +266,7 @@ def test_another_word_on_partitions_takes_another_shim(base: Path) -> None:
     asyncio.run(story())
 
 
-def test_absurd_words_of_a_service_are_passed_over(base: Path) -> None:
+def test_invalid_notifications_are_ignored(base: Path) -> None:
     """They end neither its shim, nor its supervisor, nor the host; also not the next life of one."""
 
     async def story() -> None:
@@ -287,7 +287,7 @@ def test_absurd_words_of_a_service_are_passed_over(base: Path) -> None:
     asyncio.run(story())
 
 
-def test_a_stop_that_was_over_when_the_host_came_back(base: Path) -> None:
+def test_a_stop_completes_while_the_host_is_down(base: Path) -> None:
     """What was stopped is started when that is wanted; what ended by itself is judged as it would have been."""
 
     async def story() -> None:
@@ -382,7 +382,7 @@ async def _setting_up(base: Path) -> tuple[Host, list[int]]:
     return host, family()
 
 
-def test_a_shim_that_dies_while_a_process_is_set_up_takes_it_along(base: Path) -> None:
+def test_a_process_in_setup_dies_with_its_shim(base: Path) -> None:
     """If its guard dies, too: it must neither be taken for the shim nor run its program later, without a fence."""
 
     async def story() -> None:

@@ -136,7 +136,7 @@ def test_a_move_outlives_its_client_and_the_leader(shop: Shop) -> None:
     wait_until("the old copy to be gone", lambda: not shop.folders("h2"))
 
 
-def test_a_move_to_a_disk_that_fills_up_puts_things_back(shop: Shop) -> None:
+def test_a_move_to_a_disk_that_fills_up_is_rolled_back(shop: Shop) -> None:
     """The volume's place is a mount point there, with too few inodes, which no check foresees."""
     shop.data("h1").mkdir()
     there = ("nsenter", "--mount", f"--target={shop.running[1].pid}")

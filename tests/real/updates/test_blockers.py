@@ -26,7 +26,7 @@ ROWS = [
 ]
 
 
-def test_who_is_logged_in_is_what_who_says(tmp_path: Path) -> None:
+def test_logged_in_users_match_the_output_of_who(tmp_path: Path) -> None:
     """From utmp and from systemd-logind's sessions; one whose process is gone is not there."""
     utmp, sessions = tmp_path / "utmp", tmp_path / "sessions"
     assert reboot_blockers.logged_in(utmp, sessions) == []
@@ -53,7 +53,7 @@ def test_who_is_logged_in_is_what_who_says(tmp_path: Path) -> None:
         reboot_blockers.logged_in(utmp, sessions)
 
 
-def test_what_prometheus_says_or_does_not(tmp_path: Path) -> None:
+def test_prometheus_queries_block_reboots(tmp_path: Path) -> None:
     """A vector that is not empty forbids it, a scalar that is not zero, a query that is none, and silence."""
     if shutil.which("prometheus") is None:
         pytest.skip("prometheus missing; as root: apt-get install prometheus")

@@ -100,7 +100,7 @@ def _fleet_lock(cluster: Cluster, machine: int, path: str, host: str, group_: st
         connection.close()
 
 
-def test_l18_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
+def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
     """Through any door; repeated and unbalanced calls are legal; the record at locksmith's key is the same truth."""
     ask = _fleet_lock
     assert ask(cluster, 1, "pre-reboot", "aa", "z") == (200, {})

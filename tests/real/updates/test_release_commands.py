@@ -21,7 +21,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.mark.thorough
-def test_a_release_from_a_key_to_the_machine(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_release_is_signed_published_and_installed(cluster: Cluster, tmp_path: Path) -> None:
     """Made, signed, refused while nobody is trusted or too few signed, published, listed, rolled out, held, let go."""
     tree = tmp_path / "tree"
     (tree / "bin").mkdir(parents=True)

@@ -77,7 +77,7 @@ def restore(device: str, data: bytes) -> None:
 
 
 @pytest.mark.parametrize("good", [True, False])
-def test_u2_an_end_at_any_point_leaves_a_whole_version_on_a_device(
+def test_a_crash_at_any_point_leaves_a_complete_version_on_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch, good: bool
 ) -> None:
     """The one before or the new one, whatever write, sync or rename was the last."""
@@ -96,7 +96,7 @@ def test_u2_an_end_at_any_point_leaves_a_whole_version_on_a_device(
     check_every_cut(monkeypatch, restored, second, good)
 
 
-def test_u3_only_what_changed_is_fetched_and_written_to_a_device(
+def test_only_changed_chunks_are_fetched_and_written_to_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Pieces come from the device that runs; those that lie there already are not written again."""
@@ -123,7 +123,7 @@ def test_u3_only_what_changed_is_fetched_and_written_to_a_device(
     assert content(devices[place.record().active], len(data)) == bytes(data)
 
 
-def test_a_device_takes_what_fits_and_what_is_for_it(tmp_path: Path, devices: dict[str, str]) -> None:
+def test_a_device_accepts_only_suitable_releases_that_fit(tmp_path: Path, devices: dict[str, str]) -> None:
     """Too large, a tree of files, no device at all, one that is mounted: refused, with the reason, and what runs stays."""
     place = Slots(tmp_path / "home", devices)
     first = offer(place, file_system(tmp_path, "1", {"version": "1"}), "1", 1)
@@ -149,7 +149,7 @@ def test_a_device_takes_what_fits_and_what_is_for_it(tmp_path: Path, devices: di
 
 @pytest.mark.parametrize(("damaged", "expected"), [(False, "B"), (True, "A")])
 @pytest.mark.parametrize("on_device", [True, False])
-def test_the_launcher_starts_what_is_in_a_file_system(
+def test_the_launcher_starts_a_version_from_a_file_system(
     tmp_path: Path, devices: dict[str, str], on_device: bool, damaged: bool, expected: str
 ) -> None:
     """Mounted read-only, from a device or a file; if the active slot cannot be mounted, the other one is started.
@@ -181,7 +181,7 @@ def test_the_launcher_starts_what_is_in_a_file_system(
         (root / "x").touch()
 
 
-def test_one_on_trial_that_cannot_be_mounted_is_given_up_at_once(tmp_path: Path, devices: dict[str, str]) -> None:
+def test_a_trial_version_that_cannot_be_mounted_is_abandoned_at_once(tmp_path: Path, devices: dict[str, str]) -> None:
     """As damaged; what was installed first is started."""
     home = tmp_path / "home"
     place = Slots(home, devices)

@@ -31,7 +31,7 @@ from ..slots import Publisher
 
 #: Seed 14: the claim of an earlier life was carried out after the next one's states.
 @pytest.mark.parametrize("seed", few_of([14, *range(12)], 5))
-def test_the_laws_hold_with_machines_without_a_vote(seed: int) -> None:
+def test_the_invariants_hold_with_agents(seed: int) -> None:
     """Three voters and three agents under crashes, pauses, partitions and operators; see ``fleet.play``."""
     play(seed, agents=3)
 
@@ -79,7 +79,7 @@ def test_a_voter_falls_silent_and_no_unit_of_its_agents_is_touched(how: str) -> 
 
 
 @pytest.mark.parametrize("what", ["the claim", "the end"])
-def test_a_write_that_was_left_behind_changes_nothing(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_abandoned_write_changes_nothing(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A voter carries out what an earlier life of a machine asked for only when the next one has spoken already.
 
     Late, the claim would hide that the unit runs; the end would let another machine start it.
@@ -157,7 +157,7 @@ def test_an_agent_reads_more_than_one_answer_holds(monkeypatch: pytest.MonkeyPat
         assert [key[len(mine) :].decode() for key, _ in answers[0][1]] == sorted(names)
 
 
-def test_what_an_agent_asks_for_beyond_its_rights_is_refused() -> None:
+def test_requests_beyond_an_agents_rights_are_refused() -> None:
     """Over the wire, not only in the rules: the store stays as it was."""
     world = World(1, Faults())
     with world:
@@ -271,7 +271,7 @@ def _store() -> Store:
     return store
 
 
-def test_a_machine_without_a_vote_keeps_the_metadata_it_joined_with() -> None:
+def test_an_agent_keeps_the_metadata_it_joined_with() -> None:
     """Units with secrets may be placed by them; an operator changes them, and the machine cannot change that back."""
     world = World(1, Faults())
     with world:
@@ -441,7 +441,7 @@ STATE_RECORD = json.dumps(STATE).encode()
         ["lock", "default", "acquire", {"machine": "me", "reason": "r", "boot_id": "b", "wait": True}],
     ],
 )
-def test_an_agent_may_change_what_is_its_own(command: list[Any]) -> None:
+def test_an_agent_may_change_its_own_keys(command: list[Any]) -> None:
     check_command(ME, "me", command)
 
 
@@ -496,20 +496,20 @@ def test_an_agent_may_change_nothing_else(command: Any) -> None:
         {**STATE, "last_exit": {}},
     ],
 )
-def test_no_state_of_an_agent_ends_whoever_reads_it(record: dict[str, Any]) -> None:
+def test_no_state_that_an_agent_writes_crashes_its_readers(record: dict[str, Any]) -> None:
     """Without a result, the scheduler beside the leader failed again and again."""
     with pytest.raises(NotAllowed, match="not a record"):
         check_command(ME, "me", ["put", STATES + f"{ME}/u.service".encode(), json.dumps(record).encode(), 7])
 
 
 @pytest.mark.parametrize("drain", ['{"by":"update"}', '{"deadline":"x","reason":""}', '{"deadline":1e999,"reason":""}'])
-def test_no_order_of_an_agent_ends_whoever_reads_it(drain: str) -> None:
+def test_no_order_that_an_agent_writes_crashes_its_readers(drain: str) -> None:
     step = ["put", key_of(ORDERS, ME), f'{{"metadata":{{}},"drain":{drain}}}'.encode()]
     with pytest.raises(NotAllowed, match="not a record"):
         check_command(ME, "me", ["txn", [], [step], []])
 
 
-def test_an_agent_sees_its_own_and_what_all_may_see() -> None:
+def test_an_agent_reads_only_its_own_and_public_keys() -> None:
     mine = PLACES + f"{ME}/".encode()
     check_range(ME, mine, prefix_end(mine))
     check_range(ME, ALIVE, prefix_end(ALIVE))
@@ -525,7 +525,7 @@ def test_an_agent_sees_its_own_and_what_all_may_see() -> None:
             check_range(ME, key, end)
 
 
-def test_a_voter_that_is_cut_off_from_the_others_does_not_keep_news_from_its_agents() -> None:
+def test_agents_of_a_partitioned_voter_still_get_changes() -> None:
     """The agent reaches it still; what it waits for there is asked of another voter at once."""
     world = World(1, Faults())
     with world:
@@ -541,7 +541,7 @@ def test_a_voter_that_is_cut_off_from_the_others_does_not_keep_news_from_its_age
         assert fleet.books.running["u.service"] == {"a1": fleet.books.highest_fence["u.service"]}
 
 
-def test_two_who_follow_one_range_from_different_revisions_do_not_disturb_each_other() -> None:
+def test_watches_of_one_range_from_different_revisions_are_independent() -> None:
     """As when an actor of the agent was started again: each has its own questions, and no voter is given up for it."""
     world = World(1, Faults())
     with world:
@@ -591,7 +591,7 @@ def test_voters_that_cannot_answer_get_no_new_watches() -> None:
         assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentFollow") == before
 
 
-def test_a_watch_that_the_peer_dropped_begins_again() -> None:
+def test_a_watch_that_the_peer_dropped_is_restarted() -> None:
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         world.run(1)

@@ -83,7 +83,7 @@ def test_parallel_uses_of_a_token_admit_one_machine(admission: Admission, role: 
 
 
 @pytest.mark.parametrize("role", ["agent", "voter"])
-def test_whoever_used_a_token_may_ask_again(admission: Admission, role: str) -> None:
+def test_a_machine_may_retry_with_its_used_token(admission: Admission, role: str) -> None:
     """Its answer was lost: it is the same machine, and no other gets in."""
     token = admission.token(role)
     [first] = admission.join(token, "a")
@@ -93,7 +93,7 @@ def test_whoever_used_a_token_may_ask_again(admission: Admission, role: str) -> 
 
 
 @pytest.mark.parametrize("role", ["agent", "voter"])
-def test_what_is_no_signing_request_changes_nothing(admission: Admission, role: str) -> None:
+def test_an_invalid_signing_request_changes_nothing(admission: Admission, role: str) -> None:
     """It used the token up, and left a member that never came."""
     token = admission.token(role)
     [refused] = admission.join(token, "garbage")
@@ -114,7 +114,7 @@ def test_a_token_is_stored_as_a_digest(admission: Admission) -> None:
     assert hashlib.sha256(secret.encode()).hexdigest().encode() in item.value
 
 
-def test_a_removed_machine_is_heard_by_nobody(admission: Admission) -> None:
+def test_a_removed_machine_is_refused_by_every_peer(admission: Admission) -> None:
     """Its certificate is good still: not even as a leader of Raft can it speak; it may ask whether it is a member."""
     fleet, world = admission.fleet, admission.world
     lost, *others = fleet.machines

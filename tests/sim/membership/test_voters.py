@@ -50,7 +50,7 @@ def test_machines_that_join_get_votes_up_to_an_odd_number(fleet: Fleet) -> None:
         _until(fleet, lambda expected=expected: len(_config(fleet).voters) == expected, 10)  # type: ignore[misc]
 
 
-def test_a_lost_voter_gives_its_vote_to_one_that_stands_by_and_comes_back_without(fleet: Fleet) -> None:
+def test_a_standby_replaces_a_lost_voter_which_returns_without_a_vote(fleet: Fleet) -> None:
     """With three voters and one that stands by two losses, one after the other, cost nothing."""
     for name in ("m2", "m3", "m4"):
         fleet.join(name)
@@ -69,7 +69,7 @@ def test_a_lost_voter_gives_its_vote_to_one_that_stands_by_and_comes_back_withou
     assert victim.name in _config(fleet).learners
 
 
-def test_an_operator_states_another_number(fleet: Fleet) -> None:
+def test_an_operator_changes_the_number_of_voters(fleet: Fleet) -> None:
     """Fewer: votes are taken; a number that is even or absurd changes nothing."""
     for name in ("m2", "m3", "m4", "m5"):
         fleet.join(name)
@@ -83,7 +83,7 @@ def test_an_operator_states_another_number(fleet: Fleet) -> None:
     _until(fleet, lambda: len(_config(fleet).voters) == 5, 20)
 
 
-def test_a_machine_that_was_removed_is_not_heard_though_its_certificate_is_good() -> None:
+def test_a_removed_machine_is_refused_despite_its_valid_certificate() -> None:
     """Neither what it asks nor what it tells; it is told that it is no member, and ends."""
     with World(3, Faults()) as world:
         fleet = Fleet(3, 3, world)

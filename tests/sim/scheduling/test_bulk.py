@@ -101,7 +101,7 @@ def test_leases_with_many_keys_end_in_several_entries() -> None:
         assert max(len(event.changes) for event in store.events) == REVOKE_KEYS
 
 
-def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_claim_that_waits_for_the_store_polls_with_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     may_claim, looks = UnitStates._may_claim, []
 
     def counted(states: UnitStates, *claim: Any) -> bool:
@@ -117,7 +117,7 @@ def test_a_claim_that_waits_for_the_store_looks_less_and_less_often(monkeypatch:
     assert looks[10] - looks[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
 
 
-def test_the_scheduler_waits_for_machines_that_are_behind_but_not_for_good(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 2)
     monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 4)
     with World(1, Faults()) as world:

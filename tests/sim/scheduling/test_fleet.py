@@ -36,13 +36,13 @@ def test_no_unit_ever_has_two_copies_and_all_run_in_the_end(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", few_of(range(12), 4))
-def test_extra_copies_of_units_that_run_on_end_soon_after_healing(seed: int) -> None:
+def test_extra_copies_stop_soon_after_a_partition_heals(seed: int) -> None:
     """OnPartition=keep; the others still have one copy at most, at any moment."""
     play(seed, keep=True)
 
 
 @pytest.mark.parametrize("seed", few_of(range(12), 4))
-def test_the_same_holds_where_etcd_keeps_the_log(seed: int) -> None:
+def test_the_invariants_hold_when_etcd_keeps_the_log(seed: int) -> None:
     """Leaders change more slowly, and requests to etcd are lost."""
     play(seed, external=True)
 
@@ -53,7 +53,7 @@ def test_five_machines(seed: int) -> None:
     play(seed, size=5)
 
 
-def test_a_seed_is_one_run() -> None:
+def test_a_seed_determines_its_run() -> None:
     """The same seed gives the same trace, step for step."""
     assert play(7) == play(7)
 
@@ -93,7 +93,7 @@ def test_a_planted_bug_is_caught(
     pytest.fail("a hundred seeds did not notice")
 
 
-def test_what_a_supervisor_says_on_its_way_out_does_not_count() -> None:
+def test_reports_of_a_stopping_supervisor_are_ignored() -> None:
     """A report that comes behind the word that the unit is gone would keep it there for ever."""
     world = World(1, Faults())
     fleet = Fleet(1, 3, world)

@@ -41,7 +41,7 @@ def _rows(stage: Stage, verb: str) -> dict[str, dict[str, Any]]:
     return {row.get("unit") or row["name"]: row for row in stage.fleet.do(verb)}
 
 
-def test_services_run_on_and_restart_without_a_quorum(stage: Stage) -> None:
+def test_services_keep_running_and_restart_without_a_quorum(stage: Stage) -> None:
     """The exclusive one ends with its lease; nothing that ran is started anew when the quorum is back."""
     stage.put(web=f"Restart=always\n{HERE}", db=f"StateDirectory=db\n{HERE}", own=f"{HERE}[X-Argosy]\nOnPartition=stop")
     stage.do("unit.start", "web", "db", "own")
@@ -57,7 +57,7 @@ def test_services_run_on_and_restart_without_a_quorum(stage: Stage) -> None:
     assert stage.log().count("+web") == 2
 
 
-def test_listings_do_not_call_healthy_what_is_unknown(stage: Stage) -> None:
+def test_listings_do_not_show_unknown_units_as_healthy(stage: Stage) -> None:
     """They say how old their knowledge is."""
     stage.put(web=HERE, idle="")
     stage.do("unit.start", "web")
@@ -95,7 +95,7 @@ def test_units_of_an_earlier_version_still_stop(stage: Stage) -> None:
     stage.wait(lambda: not stage.running())
 
 
-def test_what_a_timer_starts_is_exclusive(stage: Stage) -> None:
+def test_units_started_by_a_timer_are_exclusive(stage: Stage) -> None:
     """Also when the timer came after the service: from its next start on."""
     stage.put(report=HERE)
     stage.do("unit.start", "report")

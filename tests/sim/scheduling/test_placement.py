@@ -69,7 +69,7 @@ def test_a_drain_that_cannot_end_says_why_at_once(world: World) -> None:
     assert stage.state(victim) == "draining" and stage.where("free") != victim
 
 
-def test_what_can_run_nowhere_else_stays_until_the_deadline(world: World) -> None:
+def test_a_unit_that_can_run_nowhere_else_stays_until_the_deadline(world: World) -> None:
     """And is placed again when the machine is used again."""
     stage = Stage(world, 1)
     stage.put(pinned="[X-Fleet]\nMachineID=m2")
@@ -105,7 +105,7 @@ def test_metadata_that_an_operator_sets_moves_units(world: World) -> None:
     assert stage.fleet.do("machine.show", machine="m1")["metadata"] == {}
 
 
-def test_reservations_are_kept_and_the_more_important_takes_room(world: World) -> None:
+def test_reservations_are_honoured_and_higher_priority_preempts(world: World) -> None:
     """No overcommitment at any time: who makes room has ended before the other begins."""
     small = {"cpus": 2.0, "memory": 4 * GIB}
     stage = Stage(world, 1, m1=small, m2=small, m3=small)
@@ -135,7 +135,7 @@ def test_reservations_are_kept_and_the_more_important_takes_room(world: World) -
     assert len(stage.running()) == 5, "those of lower priority do not push each other around"
 
 
-def test_replaces_is_fleets(world: World) -> None:
+def test_replaces_works_as_in_fleet(world: World) -> None:
     """fleet's functional tests 25 and 26: the one moves away, and a circle is no loop."""
     stage = Stage(world, 1, 2)
     stage.put(
@@ -179,7 +179,7 @@ def test_lost_after_is_waited_for_and_a_machine_that_returns_keeps_its_unit(worl
     assert stage.where("db") not in ("", home)
 
 
-def test_a_unit_that_fails_is_tried_elsewhere_so_often_as_it_says(world: World) -> None:
+def test_a_failing_unit_is_rescheduled_up_to_its_limit(world: World) -> None:
     """With a pause that grows, counted by what is stored, so that a new leader goes on."""
     stage = Stage(world, 1)
     stage.put(picky="[X-Argosy]\nReschedule=2")
@@ -220,7 +220,7 @@ def test_a_job_that_is_done_is_not_run_again(world: World) -> None:
     assert "brief.service" not in [row["unit"] for row in stage.fleet.do("unit.list")]
 
 
-def test_l9_a_machine_that_is_removed_holds_no_lock_of_any_group(world: World) -> None:
+def test_a_removed_machine_holds_no_lock_of_any_group(world: World) -> None:
     """And the next one in the queue has it."""
     stage = Stage(world, 1)
     stage.wait(lambda: [row["state"] for row in stage.fleet.do("machine.list")] == ["ready"] * 3)
@@ -264,7 +264,7 @@ def test_a_global_unit_that_becomes_a_plain_one_runs_once(world: World) -> None:
     assert len(stage.where("agent")) == 2
 
 
-def test_a_rebalance_whose_machine_is_lost_goes_on(world: World) -> None:
+def test_a_rebalance_continues_when_its_machine_is_lost(world: World) -> None:
     """The scheduler does not stumble over a move from a machine that is not there."""
     stage = Stage(world, 1)
     stage.put(web_="Restart=always\n[X-Argosy]\nLostAfter=1h")
@@ -280,7 +280,7 @@ def test_a_rebalance_whose_machine_is_lost_goes_on(world: World) -> None:
     assert all(machine.failure is None for machine in stage.fleet.machines if machine.alive)
 
 
-def test_followers_are_as_important_as_they_say_and_what_they_follow_with_them(world: World) -> None:
+def test_followers_raise_the_priority_of_the_unit_that_they_follow(world: World) -> None:
     """One that makes room for a follower does not come back before it."""
     small = {"cpus": 2.0, "memory": 4 * GIB}
     stage = Stage(world, 1, m1=small, m2=small, m3=small)
@@ -296,7 +296,7 @@ def test_followers_are_as_important_as_they_say_and_what_they_follow_with_them(w
     assert stage.homes() == {"db": "m1", "side": "m1"} and stage.log().count("+low") == 1
 
 
-def test_two_that_fail_together_start_the_same_mourner_once(world: World) -> None:
+def test_two_simultaneous_failures_start_their_on_failure_unit_once(world: World) -> None:
     """And a preempted unit that is restarted in the same moment holds nothing up."""
     small = {"cpus": 2.0, "memory": 4 * GIB}
     stage = Stage(world, 1, m1=small, m2=small, m3=small)

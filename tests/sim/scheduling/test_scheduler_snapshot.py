@@ -87,12 +87,12 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_under_chaos(seed: int, compared: Compared) -> None:
+def test_the_snapshot_is_exact_under_faults(seed: int, compared: Compared) -> None:
     play(seed, agents=seed % 2)
     assert compared.count > 2 and not compared.differences
 
 
-def test_under_all_that_an_operator_does(compared: Compared) -> None:
+def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> None:
     """Rules, relations, jobs, global units, drains, metadata, other files, names: and each of them taken away again."""
     world = World(5, Faults())
     with world:
@@ -120,7 +120,7 @@ def test_under_all_that_an_operator_does(compared: Compared) -> None:
     assert compared.count > 40 and not compared.differences
 
 
-def test_a_picture_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As the new leader of a large fleet reads it, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
     original, waits = Scheduler._is_ready, []
@@ -136,7 +136,7 @@ def test_a_picture_that_is_read_in_slices_is_the_same(compared: Compared, monkey
     assert any(waits) and not compared.differences
 
 
-def test_a_picture_that_forgets_a_state_is_noticed(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_snapshot_that_misses_a_state_is_detected(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """The comparison fails when one kind of change is passed over."""
     original = Scheduler.on_change
 
@@ -153,7 +153,7 @@ def test_a_picture_that_forgets_a_state_is_noticed(compared: Compared, monkeypat
     pytest.fail(f"no difference in the states was found: {compared.differences[:3]}")
 
 
-def test_what_one_pass_cannot_look_at_has_its_turn_in_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_units_that_one_pass_skips_are_handled_in_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also units that found no machine: with room for a few at a time, all are placed in the end."""
     monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 7)
     monkeypatch.setattr(scheduler, "RETRY_MIN", 3)

@@ -75,7 +75,7 @@ def _refusal(access: Access, verb: str, running: str = "h", **args: Any) -> str:
         ("unit.apply", {"files": []}),
     ],
 )
-def test_only_administrators_touch_the_cluster(verb: str, args: dict[str, Any]) -> None:
+def test_only_administrators_change_the_cluster(verb: str, args: dict[str, Any]) -> None:
     for access in (READER, OPERATOR):
         assert "needs an administrator" in _refusal(access, verb, **args)
     assert not _refusal(Access(Role.ADMINISTRATOR, 0.0), verb, **args)
@@ -88,7 +88,7 @@ def test_readers_read_and_change_nothing() -> None:
         assert "your role is reader" in _refusal(READER, verb, units=["api@1"], unit="api@1", files=[], argv=["id"])
 
 
-def test_operators_have_their_units_only() -> None:
+def test_operators_are_limited_to_their_units() -> None:
     for verb in ("unit.start", "unit.stop", "unit.logs"):
         assert not _refusal(OPERATOR, verb, units=["api@{1..3}"])
         assert "db.service is not one of your units" in _refusal(OPERATOR, verb, units=["api@1", "db"])
@@ -109,7 +109,7 @@ def test_operators_have_their_units_only() -> None:
         ("unit.rollback", {"unit": "db", "units": ["api@1"]}),
     ],
 )
-def test_other_arguments_open_no_units(verb: str, args: dict[str, Any]) -> None:
+def test_other_arguments_grant_no_access_to_units(verb: str, args: dict[str, Any]) -> None:
     """``unit.records`` showed all files to an operator who named a unit where it does not look."""
     assert _refusal(OPERATOR, verb, **args)
 
@@ -189,7 +189,7 @@ def test_operators_run_no_commands_inside_units_of_root() -> None:
     assert "another file" in _refusal(OPERATOR, "unit.enter", running="older", unit="api@1", argv=["id"])
 
 
-def test_operators_return_to_no_version_with_other_rights(office: Office) -> None:
+def test_operators_cannot_roll_back_to_a_version_with_other_rights(office: Office) -> None:
     """What an administrator took from a unit stays taken."""
     bob = office.root("access.grant", name="bob", role="operator", units=["api"], request=b"key")["certificate"]
     wide, narrow = PLAIN + "[X-Argosy]\nKeys=/ write\n", PLAIN + "[X-Argosy]\nKeys=/api/ read\n"
@@ -309,7 +309,7 @@ def test_access_is_granted_used_and_revoked(office: Office) -> None:
         office.client(bob, "certificate.renew", certificate=bob, request=b"key")
 
 
-def test_nobody_is_granted_access_with_what_is_no_signing_request(office: Office) -> None:
+def test_an_invalid_signing_request_is_granted_no_access(office: Office) -> None:
     with pytest.raises(IdentityError):
         office.root("access.grant", name="bob", role="reader", request=b"garbage")
     assert "bob" not in [row["name"] for row in office.root("access.list")]
@@ -325,7 +325,7 @@ def test_nobody_is_granted_access_while_a_voter_knows_no_roles(office: Office) -
         office.root("access.grant", name="bob", role="reader")
 
 
-def test_access_ends(office: Office) -> None:
+def test_access_expires(office: Office) -> None:
     """A certificate that was renewed does not outlive it."""
     bob = office.root("access.grant", name="bob", role="reader", ttl_s=60, request=b"key")["certificate"]
     token = office.root("access.grant", name="ci", role="reader", ttl_s=60)["token"]
@@ -390,7 +390,7 @@ def test_an_entry_is_written_with_the_change(office: Office) -> None:
     assert entry["mod_revision"] == item["mod_revision"]
 
 
-def test_strangers_write_nothing_into_the_audit_log(office: Office) -> None:
+def test_unknown_callers_write_nothing_into_the_audit_log(office: Office) -> None:
     """A machine that joins is in it, a wrong token is not."""
     token = office.root("cluster.token")["token"].rpartition(".")[0]
     about = {"name": "m9", "address": "m9:1", "url": "", "request": b"key"}

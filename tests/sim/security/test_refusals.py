@@ -56,7 +56,7 @@ def test_refused_commands_are_listed_in_order_and_without_contents(shell: Shell)
     assert [row["result"] for row in log(shell, "--no-refused")] == ["done"] * 3
 
 
-def test_whoever_follows_the_log_sees_a_refusal_once(shell: Shell) -> None:
+def test_a_follower_of_the_log_sees_a_refusal_once(shell: Shell) -> None:
     reader = grant(shell, "ann")
     answer = shell.ask("access.log", {})
     refuse(shell, reader, "unit.stop", units=["db"])
@@ -77,7 +77,7 @@ def test_a_refusal_in_the_course_of_a_command_is_among_the_refusals(shell: Shell
     assert not [row for row in log(shell, "--no-refused") if row["who"] == "bob"]
 
 
-def test_a_flood_of_refusals_displaces_only_its_own(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_flood_of_refusals_evicts_only_entries_of_its_caller(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(audit, "ENTRIES_MAX", 5)
     monkeypatch.setattr(audit, "TRIM_EVERY", 1)
     quiet, noisy = grant(shell, "ann"), grant(shell, "bob")

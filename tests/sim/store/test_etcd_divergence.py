@@ -110,7 +110,7 @@ def resync(fleet: Fleet, machine: FleetMachine, leader: FleetMachine) -> None:
     machine.start()
 
 
-def test_diverged_hosts_go_on_once_etcd_has_their_log_again(cluster: Cluster) -> None:
+def test_diverged_hosts_resume_once_etcd_has_their_log_again(cluster: Cluster) -> None:
     behind, others = diverge(cluster)
     start(cluster, others)
     behind.crash()

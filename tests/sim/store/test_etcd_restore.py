@@ -143,7 +143,7 @@ def test_nobody_leads_until_every_host_has_answered(cluster: Cluster) -> None:
     cluster.assert_recovers()
 
 
-def test_a_host_says_so_if_etcd_went_on_without_its_writes(cluster: Cluster) -> None:
+def test_a_host_reports_that_etcd_continued_without_its_writes(cluster: Cluster) -> None:
     """A host that was behind reached the restored etcd first, and no other host."""
     behind = cluster.follower()
     behind.crash()

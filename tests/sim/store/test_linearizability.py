@@ -141,7 +141,7 @@ def test_the_end_of_a_lease_takes_only_its_own_values() -> None:
     assert verdict(other, end, op("get", at=(5, 6), out=b"b")) is Verdict.LEGAL
 
 
-def test_keys_are_judged_alone() -> None:
+def test_keys_are_checked_independently() -> None:
     """One broken key is named; the other stays legal."""
     findings = check(
         [

@@ -67,7 +67,7 @@ def _ends(cluster: SimCluster, path: str) -> float:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("offset_s", [0.0, 60.0])
-def test_keys_end_on_time_after_an_outage(seed: int, offset_s: float) -> None:
+def test_keys_expire_on_time_after_an_outage(seed: int, offset_s: float) -> None:
     """Two of three are off for a while, and nobody writes before a restarted one leads.
 
     With an offset, the machines' own clocks are wrong: then the one that stayed knows the time.

@@ -27,7 +27,7 @@ def test_an_external_store_has_the_only_vote(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [310, 348, 445])
-def test_members_that_came_while_a_peer_was_off(seed: int) -> None:
+def test_members_are_added_while_a_peer_is_down(seed: int) -> None:
     """Their addresses are in no configuration that it has: it could hear a leader and not answer."""
     run_seed(seed, 5)
 
@@ -39,6 +39,6 @@ def test_a_snapshot_is_made_and_another_received_at_the_same_index(seed: int) ->
 
 
 @pytest.mark.parametrize(("seed", "size"), [(2, 3), (3, 5)])
-def test_a_seed_is_one_run(seed: int, size: int) -> None:
+def test_a_seed_determines_its_run(seed: int, size: int) -> None:
     """Twice the same trace, step for step, and the same outcome."""
     assert run_seed(seed, size) == run_seed(seed, size)

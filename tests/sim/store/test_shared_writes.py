@@ -118,6 +118,6 @@ def test_text_that_looks_like_a_large_number_does_not_make_a_state_invalid() -> 
     check_command("a1", "a1", ["put", key_of(STATES, "a1", "u.service"), state.dump()])
 
 
-def test_a_comparison_of_something_that_is_no_key_is_not_allowed() -> None:
+def test_a_comparison_with_an_invalid_key_is_refused() -> None:
     with pytest.raises(NotAllowed):
         check_command("a1", "a1", ["txn", [["a", 1, 1, 1]], [], []])

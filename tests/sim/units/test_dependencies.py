@@ -18,7 +18,7 @@ def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
         yield Stage(world, request.param)
 
 
-def test_a_start_pulls_in_what_is_needed_first_and_a_stop_goes_the_other_way(stage: Stage) -> None:
+def test_dependencies_start_in_order_and_stop_in_reverse(stage: Stage) -> None:
     """Each on a machine of its own."""
     stage.submit(
         web="Requires=db.service\nAfter=db.service", db="Wants=disk.service\nAfter=disk.service network.target", disk=""
@@ -35,7 +35,7 @@ def test_a_start_pulls_in_what_is_needed_first_and_a_stop_goes_the_other_way(sta
     assert stage.log()[5:] == ["+db", "+web", "-web", "-db", "+db", "+web"]
 
 
-def test_a_unit_waits_where_it_is_placed_and_says_for_what(stage: Stage) -> None:
+def test_a_placed_unit_reports_the_dependency_that_it_waits_for(stage: Stage) -> None:
     """Nobody need wait for what will not be."""
     nowhere = "\n[X-Fleet]\nMachineMetadata=disk=ssd"
     stage.submit(
@@ -57,7 +57,7 @@ def test_a_unit_waits_where_it_is_placed_and_says_for_what(stage: Stage) -> None
     stage.until("bad", "sad")
 
 
-def test_what_is_bound_follows(stage: Stage) -> None:
+def test_bound_units_follow_their_target(stage: Stage) -> None:
     """Down when the other fails, and up when that is started again, wherever that is."""
     stage.submit(web="BindsTo=db.service", db="")
     stage.do("unit.start", "web")
@@ -92,7 +92,7 @@ def test_a_failure_is_acted_on_once(stage: Stage) -> None:
         stage.until("web")
 
 
-def test_what_is_upheld_is_started_again(stage: Stage) -> None:
+def test_upheld_units_are_started_again(stage: Stage) -> None:
     """As long as who upholds it is up."""
     stage.submit(keeper="Upholds=kept.service", kept="")
     stage.do("unit.start", "keeper")
@@ -124,7 +124,7 @@ def test_units_that_would_wait_for_each_other_are_refused(stage: Stage) -> None:
     assert "b.service" not in {file["unit"] for file in stage.fleet.do("unit.files")}
 
 
-def test_what_starts_without_an_operator_is_started_as_by_one(stage: Stage) -> None:
+def test_automatic_starts_behave_like_an_operators(stage: Stage) -> None:
     """What it excludes is stopped."""
     stage.submit(web="OnFailure=night.service", night="Conflicts=day.service", day="")
     stage.do("unit.start", "day")

@@ -46,14 +46,14 @@ def _keys(stage: Stage) -> list[bytes]:
     return [key for key in store.live if key.startswith((PLACES, STATES))]
 
 
-def test_06_a_unit_that_is_started_is_active(stage: Stage) -> None:
+def test_a_started_unit_is_active(stage: Stage) -> None:
     stage.put(hello="")
     stage.do("unit.start", "hello")
     row = _rows(stage)["hello"]
     assert (row["desired"], row["load"], row["active"], row["sub"]) == ("launched", "loaded", "active", "running")
 
 
-def test_07_17_nine_units_are_listed_in_order_destroyed_and_submitted_again(stage: Stage) -> None:
+def test_nine_units_are_listed_in_order_destroyed_and_submitted_again(stage: Stage) -> None:
     names = [f"u{n}" for n in range(9, 0, -1)]
     for _ in range(2):
         stage.put(**dict.fromkeys(names, ""))
@@ -62,7 +62,7 @@ def test_07_17_nine_units_are_listed_in_order_destroyed_and_submitted_again(stag
         assert stage.fleet.do("unit.list") == [] and not _keys(stage)
 
 
-def test_08_six_units_are_loaded_unloaded_and_loaded_again(stage: Stage) -> None:
+def test_six_units_are_loaded_unloaded_and_loaded_again(stage: Stage) -> None:
     names = [f"u{n}" for n in range(6)]
     stage.put(**dict.fromkeys(names, ""))
     for _ in range(2):
@@ -72,7 +72,7 @@ def test_08_six_units_are_loaded_unloaded_and_loaded_again(stage: Stage) -> None
         assert {row["machine"] for row in _rows(stage).values()} == {""}
 
 
-def test_09_13_three_units_start_stop_start_and_restart(stage: Stage) -> None:
+def test_three_units_start_stop_start_and_restart(stage: Stage) -> None:
     stage.put(a="", b="", c="")
     stage.do("unit.start", "a", "b", "c")
     stage.until("a", "b", "c")
@@ -87,7 +87,7 @@ def test_09_13_three_units_start_stop_start_and_restart(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("verb", ["unit.submit", "unit.load", "unit.start"])
-def test_10_12_replace_changes_the_content_and_nothing_else(stage: Stage, verb: str) -> None:
+def test_replace_changes_the_content_and_nothing_else(stage: Stage, verb: str) -> None:
     stage.put(a="Environment=V=1", other="Environment=V=1")
     stage.do("unit.start", "other")
     if verb != "unit.submit":
@@ -104,14 +104,14 @@ def test_10_12_replace_changes_the_content_and_nothing_else(stage: Stage, verb: 
     assert after["other"] | {"since_s": 0} == before["other"] | {"since_s": 0}
 
 
-def test_16_a_loaded_unit_has_a_status(stage: Stage) -> None:
+def test_a_loaded_unit_has_a_status(stage: Stage) -> None:
     stage.put(a="")
     stage.do("unit.load", "a")
     [row] = stage.fleet.do("unit.status", unit="a.service")["rows"]
     assert (row["load"], row["active"], row["sub"]) == ("loaded", "inactive", "dead")
 
 
-def test_19_a_sidekick_starts_and_stops_with_its_unit() -> None:
+def test_a_sidekick_starts_and_stops_with_its_unit() -> None:
     world = World(11, Faults())
     with world:
         stage = Stage(world, 11)
@@ -122,7 +122,7 @@ def test_19_a_sidekick_starts_and_stops_with_its_unit() -> None:
         stage.until()
 
 
-def test_21_pairs_that_belong_together_move_together(stage: Stage) -> None:
+def test_pairs_that_belong_together_move_together(stage: Stage) -> None:
     stage.put(ping_="", pong_="[X-Fleet]\nMachineOf=ping@%i.service\nConflicts=pong@*.service")
     names = [f"{kind}@{n}" for kind in ("ping", "pong") for n in (1, 2)]
     stage.do("unit.start", *names)
@@ -135,7 +135,7 @@ def test_21_pairs_that_belong_together_move_together(stage: Stage) -> None:
     assert stage.where("ping@2") == stage.where("pong@2") == other
 
 
-def test_23_a_conflict_of_one_side_blocks_the_other_until_it_is_destroyed(stage: Stage) -> None:
+def test_a_one_sided_conflict_blocks_the_other_unit_until_it_is_destroyed(stage: Stage) -> None:
     stage.fleet.do("machine.metadata", machine="m1", metadata={"x": "1"})
     stage.put(guard="[X-Fleet]\nConflicts=free*\nMachineMetadata=x=1", free="[X-Fleet]\nMachineMetadata=x=1")
     stage.do("unit.start", "guard")
@@ -149,20 +149,20 @@ def test_23_a_conflict_of_one_side_blocks_the_other_until_it_is_destroyed(stage:
     stage.until("free")
 
 
-def test_24_several_names_on_one_line_of_conflicts(stage: Stage) -> None:
+def test_several_names_on_one_line_of_conflicts(stage: Stage) -> None:
     rules = {name: "[X-Fleet]\nConflicts=" + " ".join(f"{o}.service" for o in "abc" if o != name) for name in "abc"}
     stage.put(**rules)
     stage.do("unit.start", "a", "b", "c")
     assert {stage.where(name) for name in "abc"} == {"m1", "m2", "m3"}
 
 
-def test_27_units_go_where_they_are_pinned(stage: Stage) -> None:
+def test_units_go_where_they_are_pinned(stage: Stage) -> None:
     stage.put(**{f"u{n}": f"[X-Fleet]\nMachineID=m{n}" for n in (1, 2, 3)})
     stage.do("unit.start", "u1", "u2", "u3")
     assert [stage.where(f"u{n}") for n in (1, 2, 3)] == ["m1", "m2", "m3"]
 
 
-def test_28_29_global_units_beside_others_and_one_that_conflicts_never_starts(stage: Stage) -> None:
+def test_global_units_run_beside_others_unless_they_conflict(stage: Stage) -> None:
     stage.put(g="[X-Fleet]\nGlobal=yes", h="[X-Fleet]\nGlobal=yes\nConflicts=g.service", a="", b="")
     stage.do("unit.start", "g", "a", "b")
     stage.wait(lambda: stage.where("g") == "m1m2m3")
@@ -173,7 +173,7 @@ def test_28_29_global_units_beside_others_and_one_that_conflicts_never_starts(st
     assert len(stage.fleet.do("unit.status", unit="g.service")["rows"]) == 3
 
 
-def test_30_a_template_in_metadata_goes_to_the_right_host_and_an_impossible_one_says_so(stage: Stage) -> None:
+def test_specifiers_in_metadata_select_a_host_or_report_that_none_matches(stage: Stage) -> None:
     stage.fleet.do("machine.metadata", machine="m2", metadata={"kind": "big"})
     stage.put(t_="[X-Fleet]\nMachineMetadata=kind=%i")
     stage.do("unit.start", "t@big")
@@ -182,7 +182,7 @@ def test_30_a_template_in_metadata_goes_to_the_right_host_and_an_impossible_one_
     assert "MachineMetadata=kind=small" in text and "it is big" in text
 
 
-def test_31_32_only_the_units_of_the_machine_that_leaves_move(stage: Stage) -> None:
+def test_only_the_units_of_a_departing_machine_move(stage: Stage) -> None:
     names = [f"u@{n}" for n in range(6)]
     stage.put(u_="")
     stage.do("unit.start", *names)
@@ -197,7 +197,7 @@ def test_31_32_only_the_units_of_the_machine_that_leaves_move(stage: Stage) -> N
     assert all(_starts(stage, name) == (2 if home == "m3" else 1) for name, home in homes.items())
 
 
-def test_33_a_machine_whose_host_is_stopped_leaves_the_list_with_its_states(stage: Stage) -> None:
+def test_a_stopped_host_leaves_the_list_with_its_states(stage: Stage) -> None:
     stage.put(a="[X-Fleet]\nMachineID=m3")
     stage.do("unit.start", "a")
     _machine(stage, "m3").crash()
@@ -205,7 +205,7 @@ def test_33_a_machine_whose_host_is_stopped_leaves_the_list_with_its_states(stag
     stage.wait(lambda: not [key for key in _keys(stage) if key.startswith(STATES + b"m3/")], 30)
 
 
-def test_35_a_store_that_cannot_be_reached_for_longer_than_a_lease_costs_nothing_that_is_kept(stage: Stage) -> None:
+def test_kept_units_survive_a_store_outage_longer_than_a_lease(stage: Stage) -> None:
     """Loaded, not started and started, single and global: after the whole store's absence all is as it was."""
     keep = "[X-Argosy]\nOnPartition=keep"
     stage.put(single=keep, loaded=keep, idle=keep, everywhere=f"[X-Fleet]\nGlobal=yes\n{keep}")
@@ -227,7 +227,7 @@ def test_35_a_store_that_cannot_be_reached_for_longer_than_a_lease_costs_nothing
 # -- what fleet never wrote --------------------------------------------------------------------------
 
 
-def test_a_replaced_unit_ends_wholly_before_the_new_one_begins(stage: Stage) -> None:
+def test_a_replaced_unit_stops_completely_before_the_new_one_starts(stage: Stage) -> None:
     """The old ExecStopPost= has run before the new ExecStartPre=."""
     stage.put(a="ExecStartPre=/bin/pre\nExecStopPost=/bin/post\nEnvironment=V=1")
     stage.do("unit.start", "a")
@@ -243,7 +243,7 @@ def test_a_replaced_unit_ends_wholly_before_the_new_one_begins(stage: Stage) -> 
     assert steps == ["stop-post", "start-pre", "starts on"]
 
 
-def test_the_majority_goes_on_during_a_partition(stage: Stage) -> None:
+def test_the_majority_keeps_working_during_a_partition(stage: Stage) -> None:
     stage.put(a="[X-Fleet]\nMachineID=m1", b="", c="")
     stage.do("unit.start", "a")
     stage.world.partition({"m1"})
@@ -269,7 +269,7 @@ def test_a_leader_that_dies_in_the_middle_of_many_starts_loses_none(stage: Stage
     assert not stage.fleet.books.violations
 
 
-def test_a_unit_that_kills_every_host_it_meets_meets_only_one(stage: Stage) -> None:
+def test_a_unit_that_crashes_its_host_crashes_only_one(stage: Stage) -> None:
     """A poison unit, whose machine dies whenever it starts: after the first losses it waits, and others run on."""
     stage.put(poison="[X-Argosy]\nReschedule=2", a="", b="")
     stage.do("unit.start", "a", "b")
@@ -289,7 +289,7 @@ def test_a_unit_that_kills_every_host_it_meets_meets_only_one(stage: Stage) -> N
     assert stage.where("poison") != killed[0]
 
 
-def test_866_1073_what_is_destroyed_and_submitted_with_another_content_runs_as_the_new_one(stage: Stage) -> None:
+def test_a_unit_that_is_destroyed_and_resubmitted_runs_its_new_content(stage: Stage) -> None:
     for version in range(4):
         stage.put(a=f"Environment=V={version}")
         stage.do("unit.start", "a")
@@ -299,7 +299,7 @@ def test_866_1073_what_is_destroyed_and_submitted_with_another_content_runs_as_t
     assert _starts(stage, "a") == 4 and not stage.running()
 
 
-def test_a_short_pause_is_no_loss(stage: Stage) -> None:
+def test_a_short_pause_does_not_lose_a_machine(stage: Stage) -> None:
     """A host process that stands still for less than its lease keeps its units untouched."""
     names = [f"a@{number}" for number in range(6)]
     stage.put(a_="Restart=always")

@@ -387,7 +387,7 @@ def test_the_urls_of_a_repository_give_one_name(url: str) -> None:
     assert repository_name(url) == "git.example/acme/blog"
 
 
-def test_long_places_are_shortened_and_stay_distinct(tmp_path: Path) -> None:
+def test_long_origins_are_shortened_and_stay_distinct(tmp_path: Path) -> None:
     files = [tmp_path / f"{number:03}.service" for number in range(100)]
     one, other = origin_of(files, False).place, origin_of(files[:-1], False).place
     assert one != other and len(one) == PLACE_CHARS_MAX

@@ -121,7 +121,7 @@ def test_a_machine_is_lost_as_fast_after_a_planned_restart_as_before() -> None:
         assert world.run_until(lambda: stage.where("web") not in ("", home.name), 4 * LEASE_S)
 
 
-def test_a_machine_without_a_vote_keeps_its_units_over_a_planned_restart() -> None:
+def test_an_agent_keeps_its_units_over_a_planned_restart() -> None:
     """A voter lets it bind its keys to the longer lease."""
     with World(5, Faults()) as world:
         stage = Stage(world, 5, agents=1)

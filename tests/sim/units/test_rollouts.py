@@ -82,7 +82,7 @@ def test_an_update_goes_one_by_one_also_over_a_change_of_leaders(stage: Stage) -
     assert stage.fleet.do("unit.update", files=[file("2")])["units"][0]["change"] == "none"
 
 
-def test_a_version_that_fails_is_taken_back_by_itself(stage: Stage) -> None:
+def test_a_failing_version_is_rolled_back_automatically(stage: Stage) -> None:
     """After the first instance: the others were never touched."""
     begin(stage)
     old = hashes(stage)
@@ -124,7 +124,7 @@ def test_a_canary_waits_to_be_promoted_and_a_rollback_returns(stage: Stage) -> N
     )
 
 
-def test_start_first_has_one_more_while_it_lasts(stage: Stage) -> None:
+def test_start_first_runs_one_extra_instance_during_the_update(stage: Stage) -> None:
     """Never fewer than shall run."""
     begin(stage)
     stage.fleet.do("unit.update", files=[file("2", more="order start-first")])
@@ -199,7 +199,7 @@ def version(stage: Stage, unit: str) -> str:
     return next(line for line in text.splitlines() if line.startswith("Environment=V")).removeprefix("Environment=V=")
 
 
-def test_what_cannot_run_before_an_update_does_not_hold_up_its_return(stage: Stage) -> None:
+def test_instances_that_could_not_run_before_an_update_do_not_block_its_rollback(stage: Stage) -> None:
     """A fourth instance on three machines, and a version that fails on the second."""
     keys = "MaxPerMachine=1"
     stage.fleet.do("unit.submit", files=[file("1", keys=keys)])
@@ -217,7 +217,7 @@ def test_what_cannot_run_before_an_update_does_not_hold_up_its_return(stage: Sta
     assert {version(stage, f"api@{n}") for n in range(1, 5)} == {"1"}
 
 
-def test_a_newer_file_for_units_at_rest_ends_what_was_under_way(stage: Stage) -> None:
+def test_a_newer_file_for_stopped_units_ends_the_update_in_progress(stage: Stage) -> None:
     """Nothing brings the older one back."""
     begin(stage, 3, more="canary 1")
     stage.fleet.do("unit.update", files=[file("2", more="canary 1")])
@@ -229,7 +229,7 @@ def test_a_newer_file_for_units_at_rest_ends_what_was_under_way(stage: Stage) ->
     assert {version(stage, name) for name in ("api@", "api@1", "api@2", "api@3")} == {"3"}
 
 
-def test_a_file_that_is_being_rolled_out_is_not_replaced_behind_its_back(stage: Stage) -> None:
+def test_a_file_cannot_be_replaced_during_its_rollout(stage: Stage) -> None:
     """By submit, which says what to use; a plan of before is void, too."""
     begin(stage, 3)
     plan = stage.fleet.do("unit.plan", files=[file("3")])
@@ -241,7 +241,7 @@ def test_a_file_that_is_being_rolled_out_is_not_replaced_behind_its_back(stage: 
     assert {version(stage, name) for name in ("api@", "api@1", "api@2", "api@3")} == {"2"}
 
 
-def test_what_runs_beside_an_update_goes_with_its_template(stage: Stage) -> None:
+def test_extra_instances_of_an_update_are_destroyed_with_their_template(stage: Stage) -> None:
     """And is no more than twenty, and never begins again while the update is taken back."""
     begin(stage)
     stage.fleet.do("unit.update", files=[file("2", more="order start-first, parallel 150")])
@@ -312,7 +312,7 @@ def containers(world: World) -> Stage:
 
 
 @pytest.mark.parametrize("more", ["", "on-failure continue", "order start-first"])
-def test_a_new_image_that_cannot_be_had_stops_no_instance(containers: Stage, more: str) -> None:
+def test_an_unavailable_image_stops_no_instance(containers: Stage, more: str) -> None:
     """The update fails within seconds, with the engine's reason."""
     begun = len(containers.log())
     containers.fleet.do("unit.update", files=[image("missing", more)])

@@ -64,7 +64,7 @@ def test_a_restart_of_the_host_process_changes_no_time(stage: Stage, is_planned:
     assert histories(stage) == before
 
 
-def test_a_reload_is_no_start(stage: Stage) -> None:
+def test_a_reload_does_not_change_the_start_time(stage: Stage) -> None:
     before = histories(stage)
     stage.do("unit.reload", "process")
     stage.world.run(2)

@@ -164,7 +164,7 @@ def cases() -> Iterator[object]:
 
 
 @pytest.mark.parametrize(("kind", "phase", "fault"), list(cases()))
-def test_an_interrupted_operation_finishes_or_puts_things_back(kind: str, phase: str, fault: str) -> None:
+def test_an_interrupted_operation_finishes_or_rolls_back(kind: str, phase: str, fault: str) -> None:
     with site() as here:
         KINDS[kind][0](here)
         here.reach(phase)
@@ -382,7 +382,7 @@ def test_a_restore_does_not_replace_the_data_of_another_instance() -> None:
 
 
 @pytest.mark.parametrize("kind", ["move", "restore"])
-def test_no_unit_takes_the_place_of_the_stopped_database(kind: str) -> None:
+def test_no_unit_displaces_the_stopped_database(kind: str) -> None:
     """Neither where it was nor where it goes."""
     with site() as here:
         KINDS[kind][0](here)

@@ -19,7 +19,7 @@ def world(request: pytest.FixtureRequest) -> Iterator[World]:
         yield world
 
 
-def test_a_drained_database_does_not_begin_anew_elsewhere(world: World) -> None:
+def test_a_drained_database_does_not_start_empty_elsewhere(world: World) -> None:
     """It stays until the deadline, waits for its machine, and goes on there."""
     stage = Stage(world, 1)
     stage.put(db=DATA)
@@ -113,7 +113,7 @@ def test_a_move_back_to_its_machine_leaves_a_volume_there(world: World) -> None:
     assert stage.where("db") == home
 
 
-def test_volumes_are_noted_when_all_voters_are_upgraded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_volumes_are_recorded_when_all_voters_are_upgraded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Of units that run already, without anything happening to them."""
     monkeypatch.setattr("actors.leader.scheduler.KEEPS_VOLUMES", "999.0.0")
     stage = Stage(world, 1)
@@ -136,7 +136,7 @@ def test_a_job_runs_where_the_volume_of_another_unit_is(world: World) -> None:
     assert stage.where("job") == home
 
 
-def test_units_that_start_together_leave_room_for_one_that_uses_both_their_volumes(world: World) -> None:
+def test_units_that_start_together_are_colocated_for_one_that_uses_both_volumes(world: World) -> None:
     stage = Stage(world, 1)
     stage.put(db=DATA, uploads="StateDirectory=uploads\n", zip="StateDirectory=db uploads\n")
     stage.fleet.do("unit.start", units=["db", "uploads"])

@@ -15,7 +15,7 @@ def _holders(stage: Stage) -> dict[str, dict[str, Any]]:
     return {holder["machine"]: holder for holder in group["holders"]}
 
 
-def test_a_lock_that_is_written_past_the_door_has_an_age_and_keeps_its_token() -> None:
+def test_a_lock_that_is_written_directly_has_an_age_and_keeps_its_token() -> None:
     """Whoever leads takes it over, also in a group that nobody has asked Argosy for."""
     with World(17, Faults()) as world:
         stage = Stage(world, 17)

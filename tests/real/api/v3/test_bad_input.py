@@ -48,7 +48,7 @@ WRONG: tuple[dict[str, Any], ...] = (
 
 
 @pytest.mark.parametrize("path", sorted(PATHS))
-def test_bad_bodies_are_refused_with_a_sentence(peers: Peers, path: str) -> None:
+def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
     """Never a hang, never a broken peer; the JSON of an error names its code three ways."""
     connection = HTTPConnection("127.0.0.1", peers.doors[0], timeout=ANSWER_S)
     try:
@@ -115,7 +115,7 @@ def test_streams_refuse_a_bad_document_among_good_ones(
         assert (answer.status, answer.json()["code"]) == (500, 2), (wrong, answer.text)
 
 
-def test_large_requests_meet_named_limits(peers: Peers) -> None:
+def test_oversized_requests_are_refused_with_the_limit(peers: Peers) -> None:
     """A body beyond the limits is refused; one below them is stored."""
     value = b64(b"x" * 1_500_000)
     peers.did(0, "kv/put", {"key": b64("large"), "value": value})
@@ -147,7 +147,7 @@ def test_methods_and_paths_that_do_not_exist(peers: Peers) -> None:
     assert peers.ask(0, "GET", "/v3/watch", None, upgrade).status in (400, 405, 501)
 
 
-def test_a_limit_beyond_64_signed_bits_harms_nobody(lone: Peers) -> None:
+def test_a_limit_beyond_int64_is_harmless(lone: Peers) -> None:
     """One reader's number is refused, and the peer goes on in the same life."""
     lone.put(0, "a")
     answer = lone.v3(0, "kv/range", {**ALL, "limit": str(2**63)})
@@ -155,7 +155,7 @@ def test_a_limit_beyond_64_signed_bits_harms_nobody(lone: Peers) -> None:
     assert lone.complaints() == []
 
 
-def test_no_transaction_ends_the_cluster(lone: Peers) -> None:
+def test_no_transaction_crashes_the_cluster(lone: Peers) -> None:
     """Whatever is committed can be applied."""
     read = {"request_range": {**ALL, "limit": str(2**63)}}
     try:
@@ -178,14 +178,14 @@ def test_a_deep_path_can_be_listed(lone: Peers) -> None:
     assert lone.complaints() == []
 
 
-def test_the_memory_for_a_key_is_in_proportion(lone: Peers) -> None:
+def test_the_memory_of_a_key_is_proportional_to_its_size(lone: Peers) -> None:
     """A key of 16 kB, all slashes."""
     before = lone.rss_mb(0)
     lone.put(0, "/b" * 8000)
     assert lone.rss_mb(0) - before < 20
 
 
-def test_no_transaction_stops_the_cluster(lone: Peers) -> None:
+def test_no_transaction_stalls_the_cluster(lone: Peers) -> None:
     """Others are answered while a large one is decided."""
 
     def inner(n: int, verb: str) -> dict[str, Any]:
@@ -206,7 +206,7 @@ def test_a_number_of_many_digits_is_refused_as_json(peers: Peers) -> None:
 
 
 @pytest.mark.parametrize("number", ["\N{FULLWIDTH DIGIT ONE}", "1_0", " 1 ", "01", "+1", "1e0", 1.0])
-def test_a_number_is_spelt_in_digits(peers: Peers, number: str) -> None:
+def test_numbers_must_consist_of_digits(peers: Peers, number: str) -> None:
     """As JSON's mapping to protobuf has it."""
     assert peers.v3(0, "kv/range", {"key": "YQ==", "limit": number}).status == 400
 
@@ -244,7 +244,7 @@ def test_leases_with_negative_ids_are_not_found(peers: Peers) -> None:
     assert peers.v3(0, "lease/grant", {"ID": -5, "TTL": 60}).json()["code"] == 3
 
 
-def test_numbers_that_no_enumeration_has(peers: Peers) -> None:
+def test_unknown_enum_values(peers: Peers) -> None:
     """As etcd takes them; where it would fall over, they are refused."""
     made = [peers.put(0, f"enum/{n}", value) for n, value in enumerate("ba")]
     for order in (3, 9, -1):
@@ -279,7 +279,7 @@ def test_numbers_that_no_enumeration_has(peers: Peers) -> None:
     peers.did(0, "auth/role/delete", {"role": "enum"})
 
 
-def test_peer_urls_that_are_none(peers: Peers) -> None:
+def test_invalid_peer_urls(peers: Peers) -> None:
     """In etcd's sentences, different at either door."""
     for urls, sentence in (
         ([], "no valid URLs given"),

@@ -33,7 +33,7 @@ def _raw_lock(peers: Peers, number: int, message: Any) -> socket.socket:
     return raw
 
 
-def test_locks_are_given_in_the_order_of_the_queue(peers: Peers) -> None:
+def test_locks_are_granted_in_queue_order(peers: Peers) -> None:
     """Across peers, one at a time, first come first served."""
     name = b64("lock-order")
     held = peers.did(0, "lock/lock", {"name": name, "lease": _lease(peers)})["key"]
@@ -60,7 +60,7 @@ def test_locks_are_given_in_the_order_of_the_queue(peers: Peers) -> None:
     assert turns == [1, 2, 3] and _await_claims(peers, "lock-order", 0) == []
 
 
-def test_a_waiter_that_hangs_up_loses_its_place(peers: Peers) -> None:
+def test_a_waiter_that_disconnects_leaves_the_queue(peers: Peers) -> None:
     """Its claim goes at once, and the next one behind it is served."""
     name = b64("lock-gone")
     held = peers.did(0, "lock/lock", {"name": name, "lease": _lease(peers)})["key"]
@@ -147,7 +147,7 @@ def test_an_election_from_campaign_to_resignation(peers: Peers) -> None:
 # -- leases ----------------------------------------------------------------------------------------
 
 
-def test_leases_live_on_and_end_under_a_new_leader(peers: Peers) -> None:
+def test_leases_survive_and_expire_under_a_new_leader(peers: Peers) -> None:
     """Never longer than granted once the change is over; a keepalive renews it at any peer."""
     long, short = _lease(peers, 30), _lease(peers, 3)
     peers.put(0, "lease/long", lease=long)

@@ -37,7 +37,7 @@ def test_v2_sees_what_v3_writes(peers: Peers) -> None:
     assert peers.v2(0, "GET", "/two/a?quorum=true").json()["errorCode"] == 100
 
 
-def test_a_directory_is_no_key_to_v3(peers: Peers) -> None:
+def test_v3_does_not_show_directories(peers: Peers) -> None:
     """Directories count revisions and show no key; the keys in them go in one revision."""
     made = peers.v2(0, "PUT", "/three", {"dir": "true"}).json()["node"]["modifiedIndex"]
     found = peers.did(1, "kv/range", {"key": b64("/three")})
@@ -65,7 +65,7 @@ def test_v3_keys_make_directories_for_v2(peers: Peers) -> None:
     assert peers.v2(1, "PUT", "/four/x", {"value": "2"}).json()["errorCode"] == 102
 
 
-def test_keys_that_v2_could_not_write_do_it_no_harm(peers: Peers) -> None:
+def test_keys_that_are_invalid_in_v2_do_not_break_it(peers: Peers) -> None:
     """A file and a directory of one name, empty elements and the like: v2 lists and deletes on."""
     odd = ("/five", "/five/a", "//five", "/", "/five//b", "/five/", "/five/../c", "/five/./", "five", "/_five/a")
     for key in odd:
@@ -80,7 +80,7 @@ def test_keys_that_v2_could_not_write_do_it_no_harm(peers: Peers) -> None:
     assert peers.v2(2, "GET", "/five?quorum=true").status in (200, 404)
 
 
-def test_a_ttl_that_ends_is_a_deletion_to_v3(peers: Peers) -> None:
+def test_v3_sees_an_expired_ttl_as_a_deletion(peers: Peers) -> None:
     """Both doors tell of the same revision: v2 of an expiry, v3 of a deletion."""
     with peers.watch(1, create("/six/", prev_kv=True)) as watch:
         watch.created()
@@ -96,7 +96,7 @@ def test_a_ttl_that_ends_is_a_deletion_to_v3(peers: Peers) -> None:
     assert (gone["/six/k"], gone["/six/d/x"]) == (expired["/six/k"], expired["/six/d"])
 
 
-def test_a_lease_that_ends_is_told_to_v2(peers: Peers) -> None:
+def test_v2_sees_an_expired_lease(peers: Peers) -> None:
     """The keys of a lease end in one revision, as deletions with what was there."""
     lease = peers.did(0, "lease/grant", {"TTL": 2})["ID"]
     with peers.stream(2, "/v2/keys/seven?wait=true&stream=true&recursive=true") as stream:

@@ -82,7 +82,7 @@ def newcomer(peers: Peers) -> Iterator[Callable[[], str]]:
         wait_until("the member to be removed", partial(_is_removed, peers, member))
 
 
-def test_a_change_of_members_is_answered_when_it_holds(peers: Peers, newcomer: Callable[[], str]) -> None:
+def test_a_membership_change_is_answered_once_it_is_applied(peers: Peers, newcomer: Callable[[], str]) -> None:
     """A member list at the same peer has it, and another change may follow."""
     number = (peers.leader() + 1) % 3
     for _ in range(5):
@@ -113,7 +113,7 @@ def test_a_member_that_never_started_gets_no_vote(lone: Peers) -> None:
     lone.put(0, "still", "here")
 
 
-def test_only_the_leader_hands_over_and_only_to_a_voter(peers: Peers) -> None:
+def test_only_the_leader_transfers_leadership_and_only_to_a_voter(peers: Peers) -> None:
     """Everything else is refused and changes nothing."""
     leader = peers.leader()
     follower = (leader + 1) % 3
@@ -127,7 +127,7 @@ def test_only_the_leader_hands_over_and_only_to_a_voter(peers: Peers) -> None:
 
 
 @pytest.mark.parametrize("path", ["/v2/members", "/v3/cluster/member/add"])
-def test_a_peer_url_that_cannot_be_split_is_refused(peers: Peers, path: str) -> None:
+def test_an_unparsable_peer_url_is_refused(peers: Peers, path: str) -> None:
     """With 400, soon."""
     body = json.dumps({"peerURLs": ["http://[::1"]}).encode()
     assert peers.ask(0, "POST", path, body, {"Content-Type": "application/json"}, seconds=2).status == 400

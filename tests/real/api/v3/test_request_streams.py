@@ -85,7 +85,7 @@ def test_documents_are_the_same_however_they_are_cut(
     assert not splitter.partial
 
 
-def test_a_body_that_ends_leaves_its_watches(peers: Peers, opened: Opened) -> None:
+def test_watches_outlive_the_request_body(peers: Peers, opened: Opened) -> None:
     """The last chunk ends the requests, not the answers; hanging up ends both."""
     watch = opened("/v3/watch")
     watch.send(create("half/"))
@@ -164,7 +164,7 @@ def test_a_client_that_never_reads_is_not_read_either(peers: Peers, opened: Open
 
 
 @pytest.mark.parametrize("path", ["watch", "lease/keepalive"])
-def test_no_body_keeps_a_peer_to_itself(peers: Peers, opened: Opened, path: str) -> None:
+def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: str) -> None:
     """Documents without end that ask for nothing: others are answered meanwhile; a whole body has a limit."""
     stream = opened(f"/v3/{path}")
     Background(lambda: [stream.send(b'{"ID":"7"}' * 20_000) for _ in range(10)])  # perhaps it is not read to its end
@@ -187,7 +187,7 @@ def test_garbage_behind_an_open_watch_ends_it(peers: Peers, opened: Opened) -> N
         assert _watchers(peers) == open_now
 
 
-def test_requests_behind_one_another_on_one_connection(peers: Peers, opened: Opened) -> None:
+def test_pipelined_requests(peers: Peers, opened: Opened) -> None:
     """An open body waits for its turn; what comes after it is answered after it."""
     raw = opened("/v3/lease/keepalive")
     raw.send({"ID": "7"})

@@ -37,7 +37,7 @@ def _create_reserved_key(peers: Peers) -> None:
         {"max_mod_revision": 10**9},
     ],
 )
-def test_no_range_shows_own_keys(peers: Peers, more: dict[str, Any]) -> None:
+def test_no_range_shows_reserved_keys(peers: Peers, more: dict[str, Any]) -> None:
     """However it is asked, now or in the past."""
     _create_reserved_key(peers)
     now = peers.did(0, "kv/range", OWN)["header"]["revision"]
@@ -54,7 +54,7 @@ def test_no_range_shows_own_keys(peers: Peers, more: dict[str, Any]) -> None:
     assert int(everything.get("count", "0")) == len(everything.get("kvs", []))
 
 
-def test_no_write_reaches_own_keys(peers: Peers) -> None:
+def test_no_write_reaches_reserved_keys(peers: Peers) -> None:
     """Puts are refused, deletions pass by, comparisons see nothing there."""
     _create_reserved_key(peers)
     put = {"request_put": {**OWN, "value": ""}}
@@ -89,7 +89,7 @@ def test_no_write_reaches_own_keys(peers: Peers) -> None:
     assert peers.v3(0, "election/leader", {"name": b64("/_argosy")}).json()["code"] == 2
 
 
-def test_no_watch_hears_of_own_keys(peers: Peers) -> None:
+def test_no_watch_reports_reserved_keys(peers: Peers) -> None:
     """Neither live nor out of history."""
     _create_reserved_key(peers)
     start = int(peers.did(0, "kv/range", OWN)["header"]["revision"]) + 1
@@ -107,7 +107,7 @@ def test_no_watch_hears_of_own_keys(peers: Peers) -> None:
         assert all(not text(e["kv"]["key"]).startswith("/_argosy/") for e in watch.message()["events"])
 
 
-def test_no_proclamation_reaches_own_keys(lone: Peers) -> None:
+def test_no_proclamation_reaches_reserved_keys(lone: Peers) -> None:
     """An election's key is a key like any other."""
     lone.did(0, "auth/user/add", {"name": "keeper", "password": "x"})
     answer = lone.v3(0, "election/proclaim", {"leader": {**OWN}, "value": b64("{}")})

@@ -10,7 +10,7 @@ from brain import snapshot
 from ...peers import Peers
 
 
-def test_a_snapshot_is_whole_and_for_root(lone: Peers) -> None:
+def test_a_snapshot_is_complete_and_needs_root(lone: Peers) -> None:
     """As with etcd, everybody is root while authentication is off."""
     lone.did(0, "auth/user/add", {"name": "root", "password": "snapshot"})
     lone.did(0, "auth/user/grant", {"user": "root", "role": "root"})

@@ -72,7 +72,7 @@ def test_a_watch_starts_in_the_past_and_in_the_future(peers: Peers) -> None:
         assert [int(e["kv"]["mod_revision"]) for e in watch.events(2)] == later[2:] == [ahead, ahead + 1]
 
 
-def test_a_watch_of_what_was_compacted_says_so(peers: Peers) -> None:
+def test_a_watch_of_a_compacted_revision_says_so(peers: Peers) -> None:
     """Created, then canceled with the revision from which there is history; reads say so, too."""
     old = peers.put(0, "y/a", "1")
     now = peers.put(0, "y/a", "2")
@@ -86,7 +86,7 @@ def test_a_watch_of_what_was_compacted_says_so(peers: Peers) -> None:
     assert peers.v2(0, "GET", f"/y/a?wait=true&waitIndex={old}").json()["errorCode"] == 401
 
 
-def test_progress_is_told_when_asked_for(peers: Peers) -> None:
+def test_progress_is_reported_on_request(peers: Peers) -> None:
     """With a revision that the store has reached, on no watch in particular."""
     now = peers.put(0, "z/a")
     with peers.watch(0, create("z/"), {"progress_request": {}}) as watch:
@@ -95,7 +95,7 @@ def test_progress_is_told_when_asked_for(peers: Peers) -> None:
     assert progress["watch_id"] == "-1" and int(progress["header"]["revision"]) >= now
 
 
-def test_progress_comes_after_the_events_it_speaks_of(peers: Peers) -> None:
+def test_progress_follows_the_events_that_it_covers(peers: Peers) -> None:
     """etcd's promise (bookmarkable): nothing up to that revision is to come any more."""
     made = [peers.put(0, f"p/{n}") for n in range(5)]
     with peers.watch(0, create("p/", start_revision=made[0]), {"progress_request": {}}) as watch:
@@ -146,7 +146,7 @@ def test_a_watch_outlives_leaders_and_crashes_elsewhere(peers: Peers) -> None:
     assert len(written) == count + 1
 
 
-def test_a_watch_goes_on_at_another_peer(peers: Peers) -> None:
+def test_a_watch_resumes_at_another_peer(peers: Peers) -> None:
     """The peer that served it is killed: from the next revision on, another one has the rest."""
     victim = next(n for n in range(3) if n != peers.leader())
     other = (victim + 1) % 3

@@ -34,7 +34,7 @@ def test_failed_start_pre(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start("lenient")
 
 
-def test_program_that_is_not_there(cluster: Cluster) -> None:
+def test_missing_program(cluster: Cluster) -> None:
     """The unit fails with the program and the reason in its log, and the command says so."""
     cluster.submit("nowhere", service_file("ExecStart=/no/such/program"))
     done = cluster.argosy("unit", "start", "nowhere")
@@ -168,9 +168,7 @@ def test_a_stop_that_ends_in_failure_does_not_keep_the_unit_from_its_next_start(
     assert cluster.row("grumpy")["active"] == "active"
 
 
-def test_a_unit_whose_shim_died_goes_on_and_one_that_lost_its_guard_too_comes_back_whole(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_a_unit_survives_its_shim_and_is_restarted_if_its_guard_dies_too(cluster: Cluster, tmp_path: Path) -> None:
     """With its port and its key, and so that the next life of its host leaves it alone."""
     cluster.submit(
         "web@.service",
@@ -201,7 +199,7 @@ def test_a_unit_whose_shim_died_goes_on_and_one_that_lost_its_guard_too_comes_ba
     assert main_pid(cluster, "web@3") == again and alive(again)
 
 
-def test_how_a_unit_ended_is_known_to_the_next_life_of_its_host(cluster: Cluster, tmp_path: Path) -> None:
+def test_the_result_of_a_unit_survives_a_restart_of_its_host(cluster: Cluster, tmp_path: Path) -> None:
     """Timers count from there."""
     cluster.submit("brief", service_file(f"ExecStart={UNIT} mark {tmp_path}/runs exit 5"))
     cluster.ask("unit.start", units=["brief"], no_block=True)
