@@ -57,18 +57,45 @@ FLAGS: tuple[tuple[str, str, str], ...] = (
     ("auto-compaction-mode", "periodic", "periodic or revision"),
     ("log-level", "info", "debug, info, warn, error"),
 )
+#: Flags whose value is optional, as that of Go's boolean flags is.  They are all ignored.
+_BOOLEANS = (
+    "debug",
+    "enable-grpc-gateway",
+    "enable-pprof",
+    "enable-v2",
+    "experimental-initial-corrupt-check",
+    "initial-election-tick-advance",
+    "pre-vote",
+    "strict-reconfig-check",
+    "unsafe-no-fsync",
+)
 #: Accepted without effect: Argosy always does what they ask for, or has nothing that they could change.
 IGNORED = (
-    "enable-v2 enable-grpc-gateway enable-pprof pre-vote strict-reconfig-check logger log-outputs log-output "
-    "debug max-txn-ops max-snapshots max-wals proxy cors host-whitelist metrics listen-metrics-urls initial- "
-    "election-tick-advance wal-dir max-request-bytes backend-batch-limit backend-batch-interval grpc-keepalive- "
-    "min-time grpc-keepalive-interval grpc-keepalive-timeout experimental-initial-corrupt-check experimental- "
-    "corrupt-check-time unsafe-no-fsync discovery-fallback auth-token bcrypt-cost"
-).split()
-_BOOLEANS = (
-    "enable-v2 enable-grpc-gateway enable-pprof pre-vote strict-reconfig-check debug initial-election-tick- "
-    "advance experimental-initial-corrupt-check unsafe-no-fsync"
-).split()
+    *_BOOLEANS,
+    "auth-token",
+    "backend-batch-interval",
+    "backend-batch-limit",
+    "bcrypt-cost",
+    "cors",
+    "discovery-fallback",
+    "experimental-corrupt-check-time",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-min-time",
+    "grpc-keepalive-timeout",
+    "host-whitelist",
+    "listen-metrics-urls",
+    "log-output",
+    "log-outputs",
+    "logger",
+    "max-request-bytes",
+    "max-snapshots",
+    "max-txn-ops",
+    "max-wals",
+    "metrics",
+    "proxy",
+    "wal-dir",
+    *("corrupt-check-time", "election-tick-advance", "min-time"),  # not etcd's, but version 0.2.0 accepts them
+)
 
 
 class _Parser(argparse.ArgumentParser):

@@ -27,7 +27,7 @@ def collect() -> Iterator[str]:
             yield f"default etcd --{flag} {default}"
     # What the parser accepts besides: --version, and flags without effect.
     others = {name.replace("_", "-") for name in vars(etcd.parse([], {}))} - {flag for flag, _, _ in etcd.FLAGS}
-    yield from (f"flag etcd --{flag}" for flag in others if not flag.endswith("-"))
+    yield from (f"flag etcd --{flag}" for flag in others)
 
 
 def walk(name: str = "argosy", command: click.Command = cli) -> Iterator[tuple[str, click.Command]]:
