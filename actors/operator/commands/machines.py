@@ -1,4 +1,4 @@
-"""Commands about machines: list, show, drain, remove, and metadata."""
+"""Commands that list, show and remove machines, and set their metadata."""
 
 from __future__ import annotations
 
@@ -10,22 +10,7 @@ from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import asdict, replace
 
 from brain.store import Item, prefix_end
-from fleet.records import (
-    AGENTS,
-    LOCKS,
-    MACHINES,
-    ORDERS,
-    REMOVED,
-    UPDATES,
-    Drain,
-    MachineRecord,
-    Orders,
-    key_of,
-    name_in,
-)
-from fleet.scheduling import placement
-from fleet.scheduling.placement import Placements
-from fleet.unitfile.spec import UnitSpec
+from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 
@@ -35,21 +20,12 @@ from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import Condition, conditions
 from ..fleet_mirror import FleetMirror
-from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments, MetadataArguments, RemoveArguments
+from ..verbs.machine import MetadataArguments, RemoveArguments
 
-#: The longest deadline of a drain, in seconds.
-DRAIN_DEADLINE_S_MAX = 30 * 86400
 #: Keys of metadata that operators may set on one machine, and characters of a value.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
 #: Seconds for which it is remembered that a machine was removed: its certificate is valid no longer than that.
 REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
-#: Units, and refusals of each, that a message about a drain names.
-UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
-#: Seconds between two checks whether what is left on a machine can leave it.
-STUCK_CHECK_S = 2.0
-
-
-# -- showing -------------------------------------------------------------------------------------------
 
 
 class MachineRow(Struct):
@@ -181,9 +157,6 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     return details
 
 
-# -- removing ------------------------------------------------------------------------------------------
-
-
 async def remove(call: Call, args: RemoveArguments) -> bool:
     """Take a lost machine out of the cluster for good."""
     fleet = call.fleet
@@ -201,92 +174,6 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     gone = [["delete", key_of(prefix, machine)] for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
     await call.transaction([], [*gone, ["put", key_of(REMOVED, machine), b"{}", lease]])
     return True
-
-
-# -- draining ------------------------------------------------------------------------------------------
-
-
-class Drained(Struct):
-    """A machine, and the units that it still has."""
-
-    machine: str
-    left: list[str]
-
-
-async def drain(call: Call, args: DrainArguments) -> Drained:
-    """Move all units off a machine; answers when it is empty, or when no unit that is left can leave."""
-    fleet = call.fleet
-    machine = fleet.find_machine(args.machine)
-    deadline_s = args.deadline_s or DRAIN_DEADLINE_S
-    if not 0 < deadline_s <= DRAIN_DEADLINE_S_MAX:
-        raise BadRequest(f"--deadline: more than nothing and at most 30 days, not {deadline_s:g} s")
-    now = call.wall()
-    order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
-    revision = await _change_orders(call, machine, lambda orders: replace(orders, drain=order))
-    if not args.no_block:
-        check_at = call.actor.now() + STUCK_CHECK_S
-
-        def is_empty() -> bool | None:
-            nonlocal check_at
-            here = fleet.units_on(machine)
-            if not here and fleet.revision(ORDERS) >= revision:
-                return True
-            if call.actor.now() >= check_at:
-                check_at += STUCK_CHECK_S
-                if here == _staying(fleet, machine).keys():
-                    raise Failed(_still_draining(fleet, machine))
-            return None
-
-        await fleet.until(is_empty, args.within, lambda: _still_draining(fleet, machine))
-    return Drained(fleet.machine_name(machine), sorted(fleet.units_on(machine)))
-
-
-async def undrain(call: Call, args: MachineArguments) -> Drained:
-    """Use a machine again; the units that left it do not come back by themselves."""
-    machine = call.fleet.find_machine(args.machine)
-    await _change_orders(call, machine, lambda orders: replace(orders, drain=None))
-    return Drained(call.fleet.machine_name(machine), [])
-
-
-def _staying(fleet: FleetMirror, machine: str) -> dict[str, str]:
-    """Why units cannot leave a machine; global units leave last, so they stay with the others."""
-    picture = fleet.placements()
-    stuck, last = {}, {}
-    for unit in sorted(fleet.units_on(machine)):
-        spec = picture.units.get(unit)
-        if spec is not None and spec.is_global:
-            last[unit] = "leaves after the others"
-        elif spec is not None and (reason := _why_stuck(spec, unit, machine, picture)):
-            stuck[unit] = reason
-    return stuck | last if stuck else {}
-
-
-def _why_stuck(spec: UnitSpec, unit: str, machine: str, picture: Placements) -> str:
-    """Why a unit can run on no other machine; empty if it can."""
-    for volume in spec.volumes:
-        if picture.volumes.home(volume, unit) == machine:
-            how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
-            return f"stays with its volume {volume} ({how})"
-    others = [other for other in picture.machines.values() if other.id != machine]
-    refusals = sorted((other.name, placement.refusal(spec, other, picture)) for other in others)
-    if not all(refusal for _, refusal in refusals):
-        return ""
-    shown = "; ".join(f"{name}: {refusal}" for name, refusal in refusals[:REFUSALS_SHOWN])
-    return f"can run on no other machine ({shown or 'there is none'})"
-
-
-def _still_draining(fleet: FleetMirror, machine: str) -> str:
-    """The units that a machine still has, why they stay, and what an operator may do."""
-    name, staying = fleet.machine_name(machine), _staying(fleet, machine)
-    units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(fleet.units_on(machine))]
-    more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
-    return (
-        f"{name} is still draining: {', '.join(units[:UNITS_SHOWN] + more)}; 'argosy machine undrain {name}' ends the "
-        f"drain, 'argosy machine drain {name} --deadline 1s' stops what is left"
-    )
-
-
-# -- metadata ------------------------------------------------------------------------------------------
 
 
 async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
@@ -307,12 +194,12 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
             raise BadRequest(f"metadata_max: {METADATA_MAX} keys on a machine, these are {len(merged)}")
         return replace(orders, metadata=merged)
 
-    revision = await _change_orders(call, machine, change)
+    revision = await change_orders(call, machine, change)
     await fleet.catch_up(ORDERS, revision)
     return fleet.orders(machine).merged(own)
 
 
-async def _change_orders(call: Call, machine: str, change: Callable[[Orders], Orders]) -> int:
+async def change_orders(call: Call, machine: str, change: Callable[[Orders], Orders]) -> int:
     """Change what is wanted of a machine, as it is stored now; the revision of the change."""
     key = key_of(ORDERS, machine)
     item: Item | None = await call.read(lambda store: store.live.get(key))

@@ -26,7 +26,8 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.deploy import ApplyArguments, PlanArguments
 from .edits import Edits, change_units, check_files, instance, is_timer, refuse_cycles, refuse_other_names
-from .rollouts import Begun, Change, Stored, begin, read_stored, surplus, transact
+from .scaling import surplus
+from .versions import Begun, Change, Stored, begin, read_stored, transact
 
 #: Lines of a difference that a plan shows for one unit.
 DIFF_LINES_MAX = 200

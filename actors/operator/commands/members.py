@@ -1,0 +1,90 @@
+"""Commands that change who votes and who leads."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import Struct
+
+from brain.protocol import EXTERNAL
+from brain.store import Store
+from fleet.cluster import voters as electorate
+from fleet.records import ELECTORATE, MACHINES, VoterCount
+from fleet.version import KNOWS_EXTERNAL_STORE, older_voters
+from kernel.errors import ArgosyError, BadRequest, Failed
+
+from ...leader.voter_manager import size_of
+from ...replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
+from ..arguments import MachineArguments
+from ..call import Call
+from ..verbs.cluster import StoreArguments, TransferArguments, VotersArguments
+
+#: What can keep the log, and seconds in which another store must have caught up.
+STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
+
+
+async def promote(call: Call, args: MachineArguments) -> Any:
+    """Make a learner that has caught up a voter; a joining host asks this for itself."""
+    return await call.ask(call.actor.raft_ref, ChangeConfig("promote", args.machine))
+
+
+def transfer(call: Call, args: TransferArguments) -> bool:
+    """Make another voter the leader."""
+    call.actor.raft_ref.tell(TransferLeadership(call.fleet.find_machine(args.to) if args.to else ""))
+    return True
+
+
+class Voters(Struct):
+    """The names of voters and of learners, and how many may vote."""
+
+    size: int
+    voters: list[str]
+    standby: list[str]
+
+
+async def voters(call: Call, args: VotersArguments) -> Voters:
+    """Show or change how many machines vote, at most."""
+    if args.size is not None:
+        if args.size not in electorate.VOTERS_ACCEPTED:
+            raise BadRequest(f"voters: one of {', '.join(map(str, electorate.VOTERS_ACCEPTED))}, not {args.size}")
+        await call.change(["put", ELECTORATE, VoterCount(args.size).dump()])
+    status = await call.status()
+
+    def size(store: Store) -> int:
+        item = store.live.get(ELECTORATE)
+        return size_of({ELECTORATE: item} if item is not None else {})
+
+    names, standby = (sorted(map(status.name_of, members)) for members in (status.voters, status.learners))
+    return Voters(await call.read(size), names, standby)
+
+
+async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
+    """Let another store keep the log and vote; everything goes on meanwhile."""
+    if args.to not in STORES:
+        raise BadRequest(f"store: one of {', '.join(STORES)}, not {args.to!r}")
+    records = (item.value for item in call.fleet.items(MACHINES).values())
+    if old := older_voters(records, KNOWS_EXTERNAL_STORE):
+        raise Failed(f"machine {', '.join(old)} runs a version that cannot use another store; upgrade it first")
+    status = await call.status()
+    if status.external != (args.to == EXTERNAL):
+        if args.to == EXTERNAL:
+            await _change_members(call, ChangeConfig("add_learner", EXTERNAL, (EXTERNAL, "", "")))
+            await _change_members(call, ChangeConfig("move_out", EXTERNAL))
+        else:
+            await _change_members(call, ChangeConfig("move_in", status.leader))
+    return {"store": args.to}
+
+
+async def _change_members(call: Call, change: ChangeConfig) -> None:
+    """Make a change, as soon as the store that it is about has caught up."""
+    until = call.actor.now() + MOVE_S
+    while True:
+        try:
+            await call.ask(call.actor.raft_ref, change, 10.0)
+            return
+        except ArgosyError as error:
+            if error.code not in ("not_caught_up", "config_busy", NO_LEADER):
+                raise
+            if call.actor.now() > until:
+                raise Failed(f"{error}; do all hosts have --store, and reach it?") from None
+        await call.actor.sleep(0.2)

@@ -1,0 +1,44 @@
+"""The command that evens out the load of the machines."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from fleet.records import REBALANCE, RebalancePlan
+from fleet.scheduling import placement
+from kernel.errors import BadRequest
+
+from ..call import Call
+from ..verbs.cluster import PER_MINUTE, RebalanceArguments
+
+#: Moves a minute of a rebalance, at most and unless it is said.
+PER_MINUTE_MAX = 600
+
+
+class Move(Struct, rename={"source": "from", "target": "to"}):
+    """A unit goes to another machine."""
+
+    unit: str
+    source: str
+    target: str
+
+
+class Rebalance(Struct):
+    """Moves, and whether they are made."""
+
+    moves: list[Move]
+    applied: bool
+
+
+async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
+    """The moves that would even out the load of the machines.
+
+    The scheduler chooses the target of each move when it makes it, by the same rules.
+    """
+    per_minute, name = args.per_minute or PER_MINUTE, call.fleet.machine_name
+    if not 1 <= per_minute <= PER_MINUTE_MAX:
+        raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
+    moves = placement.rebalance(call.fleet.placements())
+    if args.apply and moves:
+        await call.change(["put", REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()])
+    return Rebalance([Move(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

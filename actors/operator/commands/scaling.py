@@ -1,0 +1,68 @@
+"""The command that sets the number of instances of a template."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet.records import UNITS, Desired, key_of
+from fleet.unitfile import names
+from kernel.errors import BadRequest, Missing
+
+from ...leader.stored_units import StoredUnits
+from ..call import Call
+from ..verbs.deploy import ScaleArguments
+from .edits import UNITS_MAX, Edits, change_units, instance
+
+
+class Scaled(Struct, frozen=True):
+    """The instances of a template after ``unit scale``."""
+
+    template: str
+    running: list[str]
+    destroyed: list[str]
+
+
+async def scale(call: Call, args: ScaleArguments) -> Scaled:
+    """Give a template so many instances: 1 to N are started, those with higher numbers destroyed."""
+    stored = call.fleet.stored_units()
+    template, count = call.fleet.unit_name(args.unit), args.count
+    if not names.parse(template).is_template:
+        raise BadRequest(f"{template} is no template: only NAME@ can be scaled")
+    if not 0 <= count <= UNITS_MAX - 1:
+        raise BadRequest(f"units_max: 0 to {UNITS_MAX - 1} instances, not {count}")
+    wanted = [instance(template, number) for number in range(1, count + 1)]
+    gone = surplus(stored, template, count)
+    units = [template, *wanted, *gone]
+    revision = await change_units(call, units, lambda known, left: _scaled(known, template, count, left))
+    await call.fleet.catch_up(UNITS, revision)
+    return Scaled(template, wanted, gone)
+
+
+def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) -> Edits:
+    """The steps that give a template so many instances, as far as they are about ``units``."""
+    if template not in stored:
+        raise Missing(f"no unit is called {template}; submit its file first")
+    edits: Edits = {}
+    for unit in units:
+        if unit == template:
+            record = replace(stored[template].record, replicas=count)
+            if record != stored[template].record:
+                edits[unit] = ["put", key_of(UNITS, unit), record.dump()]
+        elif _number(unit) > count:
+            if unit in stored:
+                edits[unit] = ["delete", key_of(UNITS, unit)]
+        elif (step := stored.change(unit, Desired.LAUNCHED, again=False)) is not None:
+            edits[unit] = step
+    return edits
+
+
+def surplus(stored: StoredUnits, template: str, count: int) -> list[str]:
+    """Instances with numbers above so many."""
+    return [unit for unit in stored.instances(template) if _number(unit) > count]
+
+
+def _number(unit: str) -> int:
+    """The number of an instance; 0 for one that is called otherwise, and so is not counted."""
+    text = names.parse(unit).instance
+    return int(text) if text.isdigit() and len(text) < 6 else 0

@@ -1,0 +1,65 @@
+"""Commands about the store as a whole: snapshots, and how much history it retains."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from brain.store import Store
+from kernel.errors import BadRequest
+
+from ...replica.messages import Save
+from ..call import Call
+from ..verbs.cluster import HistoryArguments, SnapshotArguments
+
+#: Seconds that a snapshot is kept for the operator who fetches it.
+SNAPSHOT_KEPT_S = 120.0
+
+
+class SavedSnapshot(Struct):
+    """A snapshot that is ready to be fetched."""
+
+    token: str
+    chunks: int
+    bytes: int
+
+
+async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | dict[str, bytes]:
+    """The whole store, chunk by chunk: the first question makes the snapshot, the others name it."""
+    saved = call.host.snapshots
+    if not args.token:
+        chunks = await call.ask(call.actor.raft_ref, Save(), 60.0)
+        token = call.host.ports.rng.token()
+        saved.clear()  # one at a time
+        saved[token] = chunks
+        call.actor.after(SNAPSHOT_KEPT_S, lambda: saved.pop(token, None))
+        return SavedSnapshot(token, len(chunks), sum(map(len, chunks)))
+    chunks = saved.get(args.token)
+    if chunks is None:
+        raise BadRequest("that snapshot is not kept any more; begin anew")
+    if not 0 <= args.chunk < len(chunks):
+        raise BadRequest(f"that snapshot has the chunks 0 to {len(chunks) - 1}, not {args.chunk}")
+    if args.chunk == len(chunks) - 1:
+        del saved[args.token]
+    return {"data": chunks[args.chunk]}
+
+
+class History(Struct):
+    """The limits, the revisions that are kept, and the last one that is not."""
+
+    revisions: int
+    age_s: int
+    kept: int
+    compacted: int
+
+
+def _history(store: Store) -> History:
+    return History(store.history_revisions, store.history_age_ms // 1000, len(store.events), store.compacted)
+
+
+async def keep_history(call: Call, args: HistoryArguments) -> History:
+    """Show or change how much of its past the store keeps."""
+    known = await call.read(_history)
+    if not args.revisions and not args.age_s:
+        return known
+    await call.change(["history", args.revisions or known.revisions, (args.age_s or known.age_s) * 1000])
+    return await call.read(_history)
