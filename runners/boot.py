@@ -1,8 +1,8 @@
 """``argosy-boot``: the launcher, which is installed outside the slots and starts the image in one of them.
 
 A new version is on trial: when it crashes, hangs, or loses power before the updater has found it
-healthy, the launcher returns to the version before.  Nothing but the standard library is imported,
-because the launcher must work whatever an image contains.
+healthy, the launcher returns to the version before.  It imports only the standard library, and modules
+that do the same, because the launcher must work whatever an image contains.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from kernel.atomic_file import write_atomically
 from kernel.boot_record import TRIES, BootRecord
 
 #: Exit status of a host process that asks to be restarted from the slot that the boot record names.
@@ -56,12 +57,8 @@ def save(folder: Path, record: BootRecord) -> None:
     record.seq += 1
     body = record.dump()
     path = _copies(folder)[record.seq % 2]
-    temporary = path.with_suffix(".part")
-    with open(temporary, "w", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-        json.dump({"record": body, "sum": _sum(body)}, file)
-        file.flush()
-        os.fsync(file.fileno())
-    os.replace(temporary, path)
+    data = json.dumps({"record": body, "sum": _sum(body)}).encode()
+    write_atomically(path, data, mode=0o600, sync=True, temporary=path.with_suffix(".part"))
     sync_folder(folder)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fleet.updates import release
 from fleet.updates.release import Entry, Envelope, Extent, ReleaseError, Statement
+from kernel.atomic_file import AtomicFile
 
 from . import chunking, store
 
@@ -103,14 +103,7 @@ def sign(path: Path, private: bytes) -> Envelope:
 
 
 def _write(path: Path, envelope: Envelope, manifest: bytes, chunks: Iterable[bytes]) -> None:
-    temporary = path.with_name(path.name + ".part")
-    try:
-        with open(temporary, "wb") as file:
-            header = release.canonical(msgspec.to_builtins(_Header(envelope, len(manifest))))
-            file.write(_MAGIC + header + b"\n" + manifest)
-            file.writelines(chunks)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
-    finally:
-        temporary.unlink(missing_ok=True)
+    header = release.canonical(msgspec.to_builtins(_Header(envelope, len(manifest))))
+    with AtomicFile(path, sync=True, temporary=f"{path}.part") as file:
+        file.write(_MAGIC + header + b"\n" + manifest)
+        file.writelines(chunks)

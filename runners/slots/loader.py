@@ -13,6 +13,8 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from kernel.atomic_file import write_atomically
+
 from .verity import HashTree
 
 #: Where the entries are on the EFI system partition, and what else the boot loader reads.
@@ -126,12 +128,8 @@ class Loader:
         self.remove(slot)
         number = 1 + max((entry.number for entry in self.entries()), default=0)
         folder = self.efi / ENTRIES
-        new = folder / "new.part"  # the boot loader reads only *.conf
-        with open(new, "w") as file:
-            file.write(text(slot, number, title, tree))
-            file.flush()
-            os.fsync(file.fileno())
-        new.rename(folder / f"argosy-{slot}-{number}+{TRIES}.conf")
+        path, entry = folder / f"argosy-{slot}-{number}+{TRIES}.conf", text(slot, number, title, tree)
+        write_atomically(path, entry.encode(), sync=True, temporary=folder / "new.part")  # only *.conf is read
         self._sync()
 
     def keep(self, slot: str) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fleet.updates import release
 from fleet.updates.release import CHUNK_BYTES, Entry, Extent, ReleaseError
+from kernel.atomic_file import write_atomically
 from kernel.boot_record import BootRecord, SlotImage
 from kernel.ports import Image
 
@@ -65,9 +66,7 @@ class Chunks:
         if shutil.disk_usage(self.folder).free < RESERVE_BYTES + len(data):
             raise OSError(28, f"less than {RESERVE_BYTES // 1024**2} MiB would be free", str(self.folder))
         path.parent.mkdir(exist_ok=True)
-        temporary = path.with_suffix(f".{os.getpid()}.part")
-        temporary.write_bytes(data)
-        os.replace(temporary, path)
+        write_atomically(path, data, temporary=path.with_suffix(f".{os.getpid()}.part"))
 
     def keep_only(self, names: set[str]) -> int:
         """Remove all others, except new ones; returns how many."""
@@ -110,12 +109,7 @@ class Slots:
 
     def keep_trusted_keys(self, keys: bytes) -> None:
         """Replace them."""
-        temporary = self.folder / "trust.part"
-        with open(temporary, "wb") as file:
-            file.write(keys)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, self.folder / "trust.json")
+        write_atomically(self.folder / "trust.json", keys, sync=True, temporary=self.folder / "trust.part")
         boot.sync_folder(self.folder)
 
     def missing(self, manifest: str) -> list[str]:
