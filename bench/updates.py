@@ -78,7 +78,7 @@ def _verification(cluster: ArgosyCluster, files: int) -> Row:
     ours, theirs = [], []
     for _ in range(5):
         begun = time.perf_counter()
-        assert not place.place("A", entries).difference(entries)
+        assert not place.backend("A", entries).difference(entries)
         ours.append(files * MIB / 1e6 / (time.perf_counter() - begun))
         begun = time.perf_counter()
         names = [str(place.folder / "A" / entry.path) for entry in entries]

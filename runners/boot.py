@@ -22,12 +22,12 @@ from kernel.boot_record import TRIES, BootRecord
 
 #: Exit status of a host process that asks to be restarted from the slot that the boot record names.
 REBOOT = 79
-#: Tries that are given back, at most: a version that asks for restarts without end does not work.
+#: The most tries that are refunded: a version that keeps asking for restarts does not work.
 REFUNDS_MAX = 10
 SLOTS = ("A", "B")
-#: The one file of an image that is a file system.
+#: The name of the only file of an image that is a file system.
 IMAGE = "image"
-#: How it is mounted, and the seconds that may take.
+#: Its mount options, and the timeout of mounting in seconds.
 MOUNT_OPTIONS, MOUNT_S = "ro,nodev,nosuid", 60.0
 
 
@@ -36,7 +36,7 @@ def _copies(folder: Path) -> list[Path]:
 
 
 def load(folder: Path) -> BootRecord:
-    """The newest whole copy of the boot record; a new record if there is none."""
+    """The newest intact copy of the boot record; a new record if there is none."""
     found = []
     for path in _copies(folder):
         try:
@@ -53,7 +53,7 @@ def _sum(body: Any) -> str:
 
 
 def save(folder: Path, record: BootRecord) -> None:
-    """Write the record over its older copy: the newer one stays whole whatever happens."""
+    """Write the record over its older copy: the newer one stays intact whatever happens."""
     record.seq += 1
     body = record.dump()
     path = _copies(folder)[record.seq % 2]
@@ -63,7 +63,7 @@ def save(folder: Path, record: BootRecord) -> None:
 
 
 def sync_folder(folder: Path) -> None:
-    """Make names in a folder last."""
+    """Make the entries of a directory durable."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(handle)
@@ -72,7 +72,7 @@ def sync_folder(folder: Path) -> None:
 
 
 def choose(folder: Path) -> tuple[str, BootRecord]:
-    """The slot to start now (empty: what was installed first).  A slot on trial loses one of its tries."""
+    """The slot to start now (empty: the initial installation).  A slot on trial loses one of its tries."""
     record = load(folder)
     if record.trial:
         if not record.image(record.trial).is_whole:
@@ -101,7 +101,7 @@ def mount(folder: Path, slot: str, record: BootRecord) -> None:
     if not source:
         return
     target.mkdir(exist_ok=True, mode=0o755)
-    if os.path.ismount(target):  # an earlier image
+    if os.path.ismount(target):  # an earlier image is still mounted
         run("umount", "--lazy", str(target))
     run("mount", "-o", MOUNT_OPTIONS, source, str(target))
 
@@ -143,7 +143,7 @@ class Launcher:
                 continue
             status = self._run_host(slot, record)
             if self._stopping or status == REBOOT:
-                self._refund(slot)  # it ended on purpose
+                self._refund(slot)  # a deliberate exit
                 continue
             now = load(self.folder)
             if slot and now.trial == slot:
@@ -165,7 +165,7 @@ class Launcher:
             return record.active if record.image(record.active).is_whole else "", record
 
     def _unreadable(self, slot: str, error: OSError) -> None:
-        """Do not start this slot again before it is written anew, because it cannot be mounted."""
+        """Mark a slot that cannot be mounted, so that it is not started again until it is rewritten."""
         _log(f"slot {slot} cannot be mounted: {error}")
         now = load(self.folder)
         if now.trial == slot:
@@ -194,7 +194,7 @@ class Launcher:
             self._child.send_signal(number)
 
     def _run_host(self, slot: str, record: BootRecord) -> int:
-        """Run the host process until it ends, or its trial has lasted too long; returns its exit status."""
+        """Run the host process until it exits or its trial times out; returns its exit status."""
         environment = {**os.environ, "ARGOSY_SLOT": slot or "-"}
         if slot:
             environment["PYTHONPATH"] = str(root_of(self.folder, slot, record))

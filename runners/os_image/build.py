@@ -11,9 +11,9 @@ from pathlib import Path
 from . import debian, disk, installer
 from .tools import DISK_TOOLS, FORMAT_TOOLS, SYSTEM_TOOLS, ImageError, require, run
 
-#: The format of an image by the end of its name.
+#: The format of an image by the suffix of its name.
 FORMATS = {".img": "raw", ".raw": "raw", ".qcow2": "qcow2", ".iso": "iso", ".pxe": "pxe"}
-#: The time of all files, unless SOURCE_DATE_EPOCH says another one: the same input gives the same image.
+#: The time of all files, unless SOURCE_DATE_EPOCH sets another: the same input gives the same image.
 EPOCH = 1767225600  # 2026-01-01
 
 

@@ -90,7 +90,7 @@ def build(folder: Path, additions: Additions, epoch: int) -> None:
         f'chroot "$1" python3 -m venv --without-pip /{payload.HOME}',
         'chroot "$1" env PYTHONHASHSEED=0 python3 -m compileall -qf --invalidation-mode unchecked-hash '
         f"/{payload.HOME} /usr/lib/python3 /usr/lib/python{PYTHON[0]}.{PYTHON[1]}",
-        f'chroot "$1" /{payload.HOME}/bin/python3 -c "import cli.host"',  # fails if a package is missing
+        f'chroot "$1" /{payload.HOME}/bin/python3 -c "import host.process"',  # fails if a package is missing
         f'chroot "$1" systemctl --quiet enable {" ".join(SERVICES)}',
         f'chroot "$1" systemctl --quiet mask {MASKED}',
         f'chroot "$1" dpkg-query --show > "$1/{payload.HOME}/packages"',

@@ -18,7 +18,7 @@ from .tools import ImageError, run
 
 MIB = 1024 * 1024
 SECTOR_BYTES = 512
-#: Room for two kernels with their initrds.
+#: Space for two kernels with their initrds.
 EFI_BYTES = 256 * MIB
 #: What GPT needs at both ends.
 MARGIN_BYTES = MIB
@@ -80,8 +80,8 @@ def _table(tree: verity.HashTree, sizes: Sizes) -> str:
         (loader.SYSTEMS["B"], _LINUX_TYPE, sizes.system),
         (loader.DATA, _LINUX_TYPE, sizes.data),
     ):
-        place = f"start={start // SECTOR_BYTES}, size={size // SECTOR_BYTES}"
-        lines.append(f"{place}, type={kind}, name={name}, uuid={_id(tree, name)}")
+        extent = f"start={start // SECTOR_BYTES}, size={size // SECTOR_BYTES}"
+        lines.append(f"{extent}, type={kind}, name={name}, uuid={_id(tree, name)}")
         start += size
     return "\n".join(lines) + "\n"
 

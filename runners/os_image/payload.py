@@ -22,7 +22,7 @@ _REQUIREMENT = re.compile(r"([\w.-]+)[^;]*(?:;\s*(.*))?")
 
 
 def write(path: Path, epoch: int) -> None:
-    """Write a tar archive of it, the same for the same files; ``epoch`` is the time of all of them."""
+    """Write the payload as a reproducible tar archive; ``epoch`` is the time of all of them."""
     files = dict(_files_below(Path(__file__).parent / "tree", ""))
     packages = f"{HOME}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/"
     for name, source in _installed_files("argosy"):

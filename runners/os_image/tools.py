@@ -1,4 +1,4 @@
-"""Starts the programs that make an image."""
+"""Runs the programs that build an image."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FORMAT_TOOLS = {"qcow2": {"qemu-img": "qemu-utils"}, "iso": {"xorriso": "xorriso
 
 
 class ImageError(Exception):
-    """An image that cannot be made."""
+    """An image cannot be built."""
 
 
 def _search_path() -> str:
@@ -41,7 +41,7 @@ def require(tools: Mapping[str, str]) -> None:
         raise ImageError(f"{', '.join(missing)} not found; as root: apt-get install {packages}")
 
 
-def run(*words: str | Path, stdin: str | BinaryIO = "", folder: Path | None = None, epoch: int = 0) -> str:
+def run(*command: str | Path, stdin: str | BinaryIO = "", folder: Path | None = None, epoch: int = 0) -> str:
     """Run a program in ``folder``; returns what it printed, and raises :class:`ImageError` if it fails.
 
     ``epoch`` is the time that it writes into files, if it is not 0.
@@ -49,8 +49,10 @@ def run(*words: str | Path, stdin: str | BinaryIO = "", folder: Path | None = No
     times = {"SOURCE_DATE_EPOCH": str(epoch), "E2FSPROGS_FAKE_TIME": str(epoch)} if epoch else {}
     text, file = (stdin.encode(), None) if isinstance(stdin, str) else (None, stdin)
     environment = {**os.environ, **times, "PATH": _search_path(), "TZ": "UTC"}
-    done = subprocess.run(words, input=text, stdin=file, capture_output=True, cwd=folder, env=environment, check=False)
+    done = subprocess.run(
+        command, input=text, stdin=file, capture_output=True, cwd=folder, env=environment, check=False
+    )
     if done.returncode:
         lines = done.stderr.decode(errors="replace").strip().splitlines()[-8:]
-        raise ImageError("\n".join([f"{words[0]} failed with exit status {done.returncode}:", *lines]))
+        raise ImageError("\n".join([f"{command[0]} failed with exit status {done.returncode}:", *lines]))
     return done.stdout.decode(errors="replace")

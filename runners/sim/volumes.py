@@ -143,5 +143,5 @@ class SimVolumes(Volumes):
 
     def _stream(self, session: str) -> _Stream:
         if session not in self._streams:
-            raise VolumeError("this copy was given up; begin it again")
+            raise VolumeError("this copy was abandoned; start it again")
         return self._streams[session]

@@ -21,20 +21,20 @@ HEADER_BYTES_MAX = 64 * 1024
 
 
 class _Header(msgspec.Struct):
-    """The first line after the magic one."""
+    """The line after the magic string."""
 
     envelope: Envelope
     manifest_bytes: Annotated[int, msgspec.Meta(gt=0, le=release.MANIFEST_BYTES_MAX)]
 
 
 def make_key() -> tuple[bytes, str]:
-    """Make a key to sign with: (private key, public key in hexadecimal)."""
+    """Generate a signing key: (private key, public key in hexadecimal)."""
     private = Ed25519PrivateKey.generate().private_bytes_raw()
     return private, release.public_of(private)
 
 
 class Artefact:
-    """A release that was read from a file; raises :class:`ReleaseError` if the file is none."""
+    """A release that was read from a file; raises :class:`ReleaseError` if the file is not a release."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -1,4 +1,4 @@
-"""What a slot consists of: a directory, or a block device.  Everything here blocks, so it runs in a thread."""
+"""The storage of a slot: a directory or a block device.  Everything here blocks, so it runs in a thread."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RESERVE_BYTES = 64 * 1024 * 1024
 Fetch = Callable[[str], bytes | None]
 
 
-class Place(Protocol):
+class Backend(Protocol):
     """Where the image of a slot is written."""
 
     source: str  #: the file system to mount before the image can be started; empty for a directory
@@ -33,10 +33,10 @@ class Place(Protocol):
         """
 
     def difference(self, entries: list[Entry]) -> str:
-        """Read an image back; returns the first thing that differs, or nothing."""
+        """Read an image back; returns the first difference, or an empty string."""
 
-    def piece(self, entry: Entry, extent: Extent) -> bytes:
-        """A chunk of a file as it is here, not verified; empty if it cannot be read."""
+    def read_chunk(self, entry: Entry, extent: Extent) -> bytes:
+        """A chunk of a file as it is stored, unverified; empty if it cannot be read."""
 
 
 def is_file_system(entries: list[Entry]) -> bool:
@@ -84,10 +84,10 @@ class Tree:
 
     def difference(self, entries: list[Entry]) -> str:
         """Compare names, kinds, modes and contents."""
-        there = {str(path.relative_to(self.root)) for path in self.root.rglob("*")} if self.root.is_dir() else set()
+        present = {str(path.relative_to(self.root)) for path in self.root.rglob("*")} if self.root.is_dir() else set()
         known = {entry.path for entry in entries}
-        if there != known:
-            return f"{sorted(there ^ known)[0]} is missing, or does not belong to the image"
+        if present != known:
+            return f"{sorted(present ^ known)[0]} is missing, or does not belong to the image"
         for entry in entries:
             path = self.root / entry.path
             if entry.kind == "link":
@@ -100,12 +100,14 @@ class Tree:
                     entry.mode,
                     entry.size,
                 )
-                same = same and all(digest(self.piece(entry, extent)) == extent.chunk for extent in entry.extents())
+                same = same and all(
+                    digest(self.read_chunk(entry, extent)) == extent.chunk for extent in entry.extents()
+                )
             if not same:
                 return f"{entry.path} is not as it was signed"
         return ""
 
-    def piece(self, entry: Entry, extent: Extent) -> bytes:
+    def read_chunk(self, entry: Entry, extent: Extent) -> bytes:
         """Read from the file."""
         return chunking.read(self.root / entry.path, extent)
 
@@ -127,9 +129,9 @@ class Device:
         try:
             if not stat.S_ISBLK(os.fstat(handle).st_mode):
                 raise OSError(errno.ENOTBLK, "not a block device", self.source)
-            room = os.lseek(handle, 0, os.SEEK_END)
-            if room < entry.size:
-                raise OSError(errno.ENOSPC, f"an image of {entry.size} bytes does not fit into {room}", self.source)
+            capacity = os.lseek(handle, 0, os.SEEK_END)
+            if capacity < entry.size:
+                raise OSError(errno.ENOSPC, f"an image of {entry.size} bytes does not fit into {capacity}", self.source)
             for chunk, offset, size in entry.extents():
                 data = _fetched(fetch, chunk, entry)
                 if os.pread(handle, size, offset) != data:
@@ -150,7 +152,7 @@ class Device:
                     return f"piece {number} on {self.source} is not as it was signed"
         return ""
 
-    def piece(self, entry: Entry, extent: Extent) -> bytes:
+    def read_chunk(self, entry: Entry, extent: Extent) -> bytes:
         """Read from the device."""
         return chunking.read(Path(self.source), extent)
 

@@ -1,6 +1,6 @@
 """Cuts files into the chunks of a release.
 
-A change in a compressed file system shifts everything behind it.  Such a file is therefore cut where its compressed
+A change in a compressed file system shifts everything after it.  Such a file is therefore cut where its compressed
 blocks begin, so that unchanged blocks give the same chunks at any offset.  Other files are cut at fixed offsets.
 """
 

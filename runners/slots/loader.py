@@ -25,7 +25,7 @@ SYSTEMS, DATA, EFI = {"A": "system-a", "B": "system-b"}, "var", "efi"
 LABELS = Path("/dev/disk/by-partlabel")
 #: A kernel that panics restarts the machine, which costs the entry a try.
 OPTIONS = "root=/dev/mapper/system rootfstype=squashfs ro quiet panic=5 fsck.repair=yes console=tty0 console=ttyS0"
-#: The words of the kernel's command line that name the slot, and the root hash of its system.
+#: The kernel parameters that name the slot, and the root hash of its system.
 SLOT, HASH = "argosy.slot=", "argosy.hash="
 #: Starts that a new system has before the boot loader returns to the other one.
 TRIES = 3
@@ -35,7 +35,7 @@ _NAME = re.compile(r"argosy-([AB])-(\d+)(?:\+(\d+)(?:-\d+)?)?\.conf")
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An entry, as its name tells."""
+    """A boot entry, parsed from its file name."""
 
     path: Path
     slot: str
@@ -49,7 +49,7 @@ def options(source: str, tree: HashTree) -> str:
 
 
 def text(slot: str, number: int, title: str, tree: HashTree) -> str:
-    """What the entry of a slot says; the one with the highest number is started first."""
+    """The content of a slot's entry; the one with the highest number is started first."""
     return (
         f"title {title}\nsort-key argosy\nversion {number}\n"
         f"linux /{kernel(slot)}\ninitrd /{initrd(slot)}\n"
@@ -63,12 +63,12 @@ def kernel(slot: str) -> str:
 
 
 def initrd(slot: str) -> str:
-    """Where its initrd is."""
+    """Where a slot's initrd is on the EFI system partition."""
     return f"argosy/{slot}/initrd"
 
 
 def running_slot(command_line: str) -> str:
-    """The slot that the kernel was started from, by its command line; empty if that does not say it."""
+    """The slot that the kernel was started from, by its command line; empty if that names none."""
     slot = _option(command_line, SLOT)
     return slot if slot in SYSTEMS else ""
 
@@ -79,11 +79,11 @@ def running_hash(command_line: str) -> str:
 
 
 def _option(command_line: str, start: str) -> str:
-    return next((word.removeprefix(start) for word in reversed(command_line.split()) if word.startswith(start)), "")
+    return next((item.removeprefix(start) for item in reversed(command_line.split()) if item.startswith(start)), "")
 
 
 class Loader:
-    """Changes the entries.  After a power cut between any two writes, the machine starts a whole system."""
+    """Changes the entries.  After a power cut between any two writes, the machine starts an intact system."""
 
     def __init__(self, efi: Path) -> None:
         """``efi`` is where the EFI system partition is mounted."""
@@ -102,7 +102,7 @@ class Loader:
         return next((entry for entry in self.entries() if entry.slot == slot), None)
 
     def remove(self, slot: str) -> None:
-        """Do not start a slot any more."""
+        """Remove a slot's entry, so that it is no longer started."""
         for entry in self.entries():
             if entry.slot == slot:
                 entry.path.unlink()
@@ -133,12 +133,12 @@ class Loader:
         self._sync()
 
     def keep(self, slot: str) -> None:
-        """Count no more starts of a slot: its system is good."""
+        """Mark a slot's system as good, which ends the boot counting."""
         entry = self.entry(slot)
         if entry is not None and entry.tries is not None:
             entry.path.rename(entry.path.with_name(f"argosy-{slot}-{entry.number}.conf"))
             self._sync()
 
     def _sync(self) -> None:
-        """Make names last: a directory of FAT can only be synced with its file system."""
+        """Make the entries durable: a FAT directory can only be synced with its file system."""
         os.sync()

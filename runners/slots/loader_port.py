@@ -21,7 +21,7 @@ from .port import HostSlots
 
 
 class LoaderSlots(HostSlots):
-    """See :class:`kernel.ports.Slots`."""
+    """Implements :class:`kernel.ports.Slots` with two partitions and the entries of systemd-boot."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, home: Path, efi: Path, running: str, reboot: Callable[[], None]
@@ -35,7 +35,7 @@ class LoaderSlots(HostSlots):
         self._follow_loader()
 
     def _follow_loader(self) -> None:
-        """Note in the boot record what the boot loader decided."""
+        """Update the boot record with the boot loader's choice."""
         record = self.record()
         if record.trial == self._running:
             return
@@ -90,7 +90,7 @@ class LoaderSlots(HostSlots):
         self._searched = absent
 
     def write(self, image: Image) -> str:
-        """Write an image to the slot that does not run, verify it, and copy its kernel to where the loader finds it."""
+        """Write an image to the inactive slot, verify it, and copy its kernel to where the loader finds it."""
         slot = self.record().other
         if slot == self._running:
             raise ReleaseError("bad", f"slot {slot} runs")

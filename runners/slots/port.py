@@ -1,4 +1,4 @@
-"""The slots port of a real host: work on the disk happens in a thread, one piece after another."""
+"""The slots port of a real host: disk operations run in one thread, one at a time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class HostSlots(Slots):
-    """See :class:`kernel.ports.Slots`."""
+    """Implements :class:`kernel.ports.Slots` for a host that ``argosy-boot`` starts."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, home: Path, devices: Mapping[str, str], reboot: Callable[[], None]
@@ -29,7 +29,7 @@ class HostSlots(Slots):
         self._thread = ThreadPoolExecutor(1, "slots")
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """Do something in the thread; ``done(value, error)`` follows on the loop's."""
+        """Run ``work`` in the thread, then ``done(value, error)`` on the event loop."""
 
         def ended(future: asyncio.Future[T]) -> None:
             if not future.cancelled():
@@ -60,5 +60,5 @@ class HostSlots(Slots):
         return sorted(shlex.quote(str(path)) for path in folder.glob("*") if os.access(path, os.X_OK))
 
     def close(self) -> None:
-        """Begin no more work."""
+        """Cancel the work that has not started."""
         self._thread.shutdown(wait=False, cancel_futures=True)

@@ -31,17 +31,17 @@ def logged_in(utmp: Path = UTMP, sessions: Path = SESSIONS) -> list[str]:
         data = b""
     for at in range(0, len(data) - _RECORD.size + 1, _RECORD.size):
         kind, pid, line, _, user, *_ = _RECORD.unpack_from(data, at)
-        if kind == _USER_PROCESS and _lives(pid):
+        if kind == _USER_PROCESS and _is_running(pid):
             found.add(f"{_text(user)} on {_text(line)}")
     for path in sessions.glob("*") if sessions.is_dir() else ():
         if not path.name.endswith(".ref"):
-            about = dict(line.partition("=")[::2] for line in path.read_text().splitlines())
-            if about.get("CLASS") == "user" and about.get("STATE") in ("active", "online"):
-                found.add(f"{about.get('USER', '?')} on {about.get('TTY') or 'session ' + path.name}")
+            session = dict(line.partition("=")[::2] for line in path.read_text().splitlines())
+            if session.get("CLASS") == "user" and session.get("STATE") in ("active", "online"):
+                found.add(f"{session.get('USER', '?')} on {session.get('TTY') or 'session ' + path.name}")
     return sorted(found)
 
 
-def _lives(pid: int) -> bool:
+def _is_running(pid: int) -> bool:
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -1,4 +1,4 @@
-"""Slots and chunks on the disk: an image is written to the slot that does not run, and the boot record switches.
+"""Slots and chunks on the disk: an image is written to the inactive slot, and the boot record switches.
 
 A slot is marked unbootable before its first byte changes, and bootable only after every file was
 read back and verified.  Everything here blocks, so it runs in a thread.
@@ -21,9 +21,9 @@ from kernel.ports import Image
 
 from .. import boot
 from . import chunking
-from .backends import RESERVE_BYTES, Device, Place, Tree
+from .backends import RESERVE_BYTES, Backend, Device, Tree
 
-#: Seconds for which a chunk is kept that no release needs yet: one may just be published here.
+#: Seconds to keep an unreferenced chunk: its release may be about to be published here.
 FRESH_S = 3600.0
 
 
@@ -37,7 +37,7 @@ class Chunks:
     def path(self, name: str) -> Path:
         """The file of a chunk, or of a manifest; raises ``ValueError`` unless ``name`` is a hash."""
         if len(name) != 64 or not set(name) <= set("0123456789abcdef"):
-            raise ValueError(f"{name[:80]!r} is no hash")
+            raise ValueError(f"{name[:80]!r} is not a hash")
         return self.folder / name[:2] / name
 
     def has(self, name: str) -> bool:
@@ -56,9 +56,9 @@ class Chunks:
         return data
 
     def put(self, name: str, data: bytes) -> None:
-        """Keep a chunk; raises :class:`ReleaseError` if its hash differs, ``OSError`` if there is no room."""
+        """Store a chunk; raises :class:`ReleaseError` if its hash differs, ``OSError`` if the disk is full."""
         if release.digest(data) != name:
-            raise ReleaseError("damaged", f"a chunk is not the one that was asked for ({name[:12]})")
+            raise ReleaseError("damaged", f"a chunk does not match its hash ({name[:12]})")
         path = self.path(name)
         if path.exists():
             os.utime(path)  # a release that needs it is being published
@@ -69,7 +69,7 @@ class Chunks:
         write_atomically(path, data, temporary=path.with_suffix(f".{os.getpid()}.part"))
 
     def keep_only(self, names: set[str]) -> int:
-        """Remove all others, except new ones; returns how many."""
+        """Remove all other chunks, except recent ones; returns how many."""
         removed = 0
         oldest = time.time() - FRESH_S
         for path in self.folder.glob("??/*"):
@@ -80,7 +80,7 @@ class Chunks:
 
 
 class Slots:
-    """The files of :class:`kernel.ports.Slots`, whose docstrings hold here."""
+    """The file operations of :class:`kernel.ports.Slots`, which documents the methods."""
 
     def __init__(self, home: Path, devices: Mapping[str, str] | None = None) -> None:
         """``devices``: the block device of each slot; a slot without one is a directory."""
@@ -108,7 +108,7 @@ class Slots:
             return None
 
     def keep_trusted_keys(self, keys: bytes) -> None:
-        """Replace them."""
+        """Replace the trusted keys, atomically and durably."""
         write_atomically(self.folder / "trust.json", keys, sync=True, temporary=self.folder / "trust.part")
         boot.sync_folder(self.folder)
 
@@ -130,20 +130,20 @@ class Slots:
             if data is None:
                 continue
             entries = release.manifest(data, image.manifest)
-            place = self.place(slot, entries)
+            backend = self.backend(slot, entries)
             for entry in entries:
                 for extent in entry.extents():
                     if extent.chunk in wanted and not self.chunks.has(extent.chunk):
-                        piece = place.piece(entry, extent)
-                        if release.digest(piece) == extent.chunk:
-                            self.chunks.put(extent.chunk, piece)
+                        chunk = backend.read_chunk(entry, extent)
+                        if release.digest(chunk) == extent.chunk:
+                            self.chunks.put(extent.chunk, chunk)
 
-    def place(self, slot: str, entries: list[Entry]) -> Place:
+    def backend(self, slot: str, entries: list[Entry]) -> Backend:
         """Where a slot's image is written: its device, or its directory."""
         return Device(self.devices[slot]) if slot in self.devices else Tree(self.folder / slot, entries)
 
     def write(self, image: Image) -> str:
-        """Write an image to the slot that does not run, and verify it.
+        """Write an image to the inactive slot, and verify it.
 
         Raises :class:`ReleaseError` (``damaged``) if a chunk is missing or the slot reads back
         differently; the slot is unbootable then.
@@ -156,16 +156,16 @@ class Slots:
         slot = record.other
         if record.trial == slot:
             raise ReleaseError("bad", f"slot {slot} is on trial")
-        place = self.place(slot, entries)
-        whole = SlotImage("ok", image.version, image.sequence, image.manifest, place.source)
-        if record.image(slot) == whole and not place.difference(entries):
+        backend = self.backend(slot, entries)
+        complete = SlotImage("ok", image.version, image.sequence, image.manifest, backend.source)
+        if record.image(slot) == complete and not backend.difference(entries):
             return slot
-        record.slots[slot] = replace(whole, state="writing")
+        record.slots[slot] = replace(complete, state="writing")
         boot.save(self.folder, record)
-        place.write(entries, self.chunks.get)
-        if difference := place.difference(entries):
+        backend.write(entries, self.chunks.get)
+        if difference := backend.difference(entries):
             raise ReleaseError("damaged", f"slot {slot} reads back differently than it was written: {difference}")
-        record.slots[slot] = whole
+        record.slots[slot] = complete
         boot.save(self.folder, record)
         return slot
 
@@ -208,6 +208,6 @@ def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, Extent]]]:
         elif path.is_file():
             entries.append(file_entry(name, path.stat().st_mode & 0o777, path))
         else:
-            raise ReleaseError("malformed", f"{path} is no file, directory or link")
+            raise ReleaseError("malformed", f"{path} is not a file, directory or link")
     release.check_tree(entries)  # fail here, not on the machines that install it
     return entries, where

@@ -23,8 +23,8 @@ _PRIVATE = "private"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """The open directory of a volume, the open directory above, and its name there."""
+class VolumeDirectory:
+    """Descriptors of a volume's directory and of its parent, and its name in the parent."""
 
     folder: int
     parent: int
@@ -33,22 +33,22 @@ class Place:
 
     @property
     def is_fixed(self) -> bool:
-        """Whether its parent is out of reach: it is a mount point or a subvolume, or this user cannot write there."""
+        """Whether it cannot be renamed: it is a mount point or a subvolume, or its parent is not writable."""
         return _mount(self.folder) != _mount(self.parent) or not os.access(path_of(self.parent), os.W_OK)
 
     @property
     def identity(self) -> str:
-        """What tells this directory from all others, on any machine."""
-        about = os.fstat(self.folder)
+        """An identifier of this directory that is unique across machines."""
+        info = os.fstat(self.folder)
         boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-        return f"{boot}:{about.st_dev}:{about.st_ino}"
+        return f"{boot}:{info.st_dev}:{info.st_ino}"
 
 
 class NoVolume(VolumeError):
     """The machine does not have the volume."""
 
 
-class Places:
+class VolumeLocator:
     """Finds, creates and removes state directories and the engine's volumes."""
 
     def __init__(self, engine: Engine, state_root: str) -> None:
@@ -60,8 +60,8 @@ class Places:
         return volume if volume.startswith("/") else self._directory(volume)[0]
 
     @contextmanager
-    def open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[Place]:
-        """A volume's directory; raises :class:`NoVolume`.  ``is_private``: where one is created."""
+    def open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[VolumeDirectory]:
+        """A volume's directory; raises :class:`NoVolume`.  ``is_private``: create it in private/."""
         check_name(volume)
         is_new = False
         try:
@@ -76,30 +76,30 @@ class Places:
             parent, folder = _open_both(root, parts, create=True)
             is_new = True
         try:
-            yield Place(folder, parent, parts[-1], is_new)
+            yield VolumeDirectory(folder, parent, parts[-1], is_new)
         finally:
             os.close(folder)
             os.close(parent)
 
-    def remove(self, volume: str, place: Place) -> None:
+    def remove(self, volume: str, directory: VolumeDirectory) -> None:
         """Remove a volume that is empty, or the engine's with its data; a mount point stays."""
         if not volume.startswith("/"):
             self._engine.call(CHANGE_S_MAX, lambda client: client.remove_volume(volume))
-        elif not place.is_fixed:
+        elif not directory.is_fixed:
             public = self._state_root / Path(volume).relative_to(STATE_ROOT)
             if public.is_symlink():  # systemd's: no other would have been opened
                 public.unlink()
-            os.rmdir(place.name, dir_fd=place.parent)
+            os.rmdir(directory.name, dir_fd=directory.parent)
 
     def check_unused(self, volume: str) -> None:
-        """Raises :class:`VolumeError` if a container has a volume mounted; one that is no unit may."""
+        """Raises :class:`VolumeError` if a container has the volume mounted, even one that is not a unit."""
         if not volume.startswith("/"):
             found = self._engine.call(QUESTION_S_MAX, lambda client: client.containers(filters={"volume": volume}))
             if found:
                 raise VolumeError(f"volume {volume} is used by the container {found[0]['Names'][0].lstrip('/')}")
 
     def _locate(self, volume: str, is_private: bool = False) -> tuple[Path, tuple[str, ...]]:
-        """A directory that is trusted, and the way from there to a volume."""
+        """A trusted directory, and the path components from there to a volume."""
         if not volume.startswith("/"):
             directory, is_local = self._directory(volume)
             if not is_local:
@@ -120,17 +120,17 @@ class Places:
     def _directory(self, volume: str) -> tuple[str, bool]:
         """Where the engine has a volume's data, and whether that is there while no container runs."""
         try:
-            about = self._engine.call(QUESTION_S_MAX, lambda client: client.inspect_volume(volume))
+            info = self._engine.call(QUESTION_S_MAX, lambda client: client.inspect_volume(volume))
         except Missing:
             raise NoVolume(f"the engine has no volume {volume}") from None
-        options = about.get("Options") or {}
-        if about["Driver"] == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")):
+        options = info.get("Options") or {}
+        if info["Driver"] == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")):
             return str(options["device"]), True
-        return str(about["Mountpoint"]), about["Driver"] == "local" and not options.get("device")
+        return str(info["Mountpoint"]), info["Driver"] == "local" and not options.get("device")
 
 
 def open_folder(name: str, parent: int) -> int:
-    """A directory that is no link."""
+    """Open a directory without following a symbolic link."""
     return os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
 
 
@@ -156,18 +156,18 @@ def size_of(folder: int) -> int:
     for _, _, files, at in os.fwalk(".", dir_fd=folder):
         for file in files:
             try:
-                about = os.lstat(file, dir_fd=at)
+                info = os.lstat(file, dir_fd=at)
             except FileNotFoundError:
                 continue
-            if about.st_ino not in linked:
-                size += about.st_blocks * 512
-            if about.st_nlink > 1:
-                linked.add(about.st_ino)
+            if info.st_ino not in linked:
+                size += info.st_blocks * 512
+            if info.st_nlink > 1:
+                linked.add(info.st_ino)
     return size
 
 
 def _open_both(root: Path, parts: tuple[str, ...], create: bool) -> tuple[int, int]:
-    """The last two directories on a way."""
+    """Open the last two directories of a path."""
     folder = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     for number, part in enumerate(parts, 1):
         parent = folder

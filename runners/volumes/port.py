@@ -30,15 +30,15 @@ from kernel.ports import Room, VolumeError
 
 from ..containers.engine import Engine, EngineAway, Refused
 from . import restic
-from .paths import NoVolume, Place, Places, path_of, remove_entry, size_of
+from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
 
 T = TypeVar("T")
 #: Bytes of one piece of a stream.
 PIECE_BYTES = 4 * 1024 * 1024
-#: Streams of a machine at a time, and seconds after which one that nobody uses is closed.
+#: The most open streams on a machine, and the seconds after which an idle one is closed.
 STREAMS_MAX, ABANDONED_S = 8, 120.0
-#: The staging directory of copies that a client drives; each takes over what the one before has left.
+#: The staging directory of copies that a client drives; each replaces what the previous one left.
 _BY_CLIENT = "client"
 _TAR = ("tar", "--numeric-owner", "--sparse", "--acls", "--xattrs", "--xattrs-include=user.*", "--file=-")
 
@@ -49,27 +49,27 @@ class _Stream:
 
     volume: str
     process: subprocess.Popen[bytes]
-    said: IO[bytes]
+    stderr: IO[bytes]
     operation: str = ""  # only of one that is written,
     part: str = ""  # to this entry of the staging directory
     used: float = field(default_factory=time.monotonic)
 
-    def check(self, machine_does: str) -> None:
-        """Wait for its end; raises :class:`VolumeError` if that was not a good one."""
+    def check(self, action: str) -> None:
+        """Wait for tar to exit; raises :class:`VolumeError` if it failed."""
         if self.process.wait():
-            self.said.seek(0)
-            text = self.said.read(500).decode(errors="replace").strip()
-            raise VolumeError(f"the volume could not be {machine_does}: {text or 'tar was ended'}")
+            self.stderr.seek(0)
+            text = self.stderr.read(500).decode(errors="replace").strip()
+            raise VolumeError(f"the volume could not be {action}: {text or 'tar was killed'}")
 
     def close(self) -> None:
-        """End what runs of it."""
+        """Kill tar, and close its files."""
         self.process.kill()
         self.process.wait()
         for pipe in (self.process.stdin, self.process.stdout):
             if pipe is not None:
                 with suppress(BrokenPipeError):
                     pipe.close()
-        self.said.close()
+        self.stderr.close()
 
 
 @dataclass(slots=True)
@@ -80,8 +80,8 @@ class _Fetch:
     is_interrupted: bool = False
     measure_at: float = 0.0
 
-    def goes_on(self, folder: int) -> bool:
-        """Measure what has arrived, in a tenth of the time at most."""
+    def keep_going(self, folder: int) -> bool:
+        """Whether to continue.  Also measures what has arrived, using at most a tenth of the time."""
         began = time.monotonic()
         if began >= self.measure_at:
             self.size = size_of(folder)
@@ -90,10 +90,10 @@ class _Fetch:
 
 
 class MachineVolumes:
-    """The port of the same name; see ``kernel/ports.py``.  Its methods are for threads."""
+    """Implements :class:`kernel.ports.Volumes`.  Its methods block, so ``call`` runs them in threads."""
 
     def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
-        self._places = Places(engine, state_root)
+        self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
         self._fetches: dict[str, _Fetch] = {}  # by volume
@@ -101,7 +101,7 @@ class MachineVolumes:
         self._threads = ThreadPoolExecutor(2 * STREAMS_MAX, "volumes")
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """Do something in a thread; ``done(value, error)`` follows on the loop's thread."""
+        """Run ``work`` in a thread, then ``done(value, error)`` on the event loop."""
 
         def ended(future: asyncio.Future[T]) -> None:
             if not future.cancelled():
@@ -120,22 +120,22 @@ class MachineVolumes:
 
     def path(self, volume: str) -> str:
         with _reported(volume):
-            return self._places.path(volume)
+            return self._locator.path(volume)
 
     # -- streams --------------------------------------------------------------------------------
 
     def measure(self, volume: str) -> tuple[int, str]:
-        with self._open(volume) as place:
-            return size_of(place.folder), place.identity
+        with self._open(volume) as directory:
+            return size_of(directory.folder), directory.identity
 
     def send(self, volume: str, session: str) -> tuple[int, str]:
-        self._make_room()
-        with self._open(volume) as place:
-            self._places.check_unused(volume)
-            size = size_of(place.folder)
+        self._reserve_stream()
+        with self._open(volume) as directory:
+            self._locator.check_unused(volume)
+            size = size_of(directory.folder)
             arguments = ("--create", "--anchored", f"--exclude=./{STAGING_PREFIX}*", ".")
-            self._streams[session] = _Stream(volume, *_tar(place.folder, *arguments))
-            return size, place.identity
+            self._streams[session] = _Stream(volume, *_tar(directory.folder, *arguments))
+            return size, directory.identity
 
     def read(self, session: str) -> bytes:
         stream = self._stream(session)
@@ -160,11 +160,11 @@ class MachineVolumes:
     def stage(self, volume: str, operation: str, session: str) -> None:
         with self._staging(volume, operation) as staging:
             self._end_streams(volume, operation)
-            self._make_room()
+            self._reserve_stream()
             part = staging.begin(uuid4().hex)
             with staging.entry(part) as folder:
-                process, said = _tar(folder, "--extract", "--preserve-permissions")
-            self._streams[session] = _Stream(volume, process, said, operation, part)
+                process, stderr = _tar(folder, "--extract", "--preserve-permissions")
+            self._streams[session] = _Stream(volume, process, stderr, operation, part)
 
     def write(self, session: str, piece: bytes) -> None:
         stream = self._stream(session)
@@ -207,11 +207,11 @@ class MachineVolumes:
     def _stream(self, session: str) -> _Stream:
         stream = self._streams.get(session)
         if stream is None:
-            raise VolumeError("this copy was given up; begin it again")
+            raise VolumeError("this copy was abandoned; start it again")
         stream.used = time.monotonic()
         return stream
 
-    def _make_room(self) -> None:
+    def _reserve_stream(self) -> None:
         for session, stream in list(self._streams.items()):
             if time.monotonic() - stream.used > ABANDONED_S:
                 self._end(session)
@@ -236,7 +236,7 @@ class MachineVolumes:
                 part = staging.begin(uuid4().hex)
                 with staging.entry(part) as folder:
                     target = f"{path_of(staging.folder)}/{part}"
-                    restic.restore(repository, backup.id, target, lambda: fetch.goes_on(folder))
+                    restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder))
                     _set_root(folder, backup.root, staging)
                 staging.seal(part)
         finally:
@@ -251,17 +251,17 @@ class MachineVolumes:
         for stream in list(self._streams.values()):
             if stream.volume == volume:
                 stream.process.kill()
-                stream.used = -ABANDONED_S  # the next stream makes room
+                stream.used = -ABANDONED_S  # it is closed when the next stream is opened
 
-    # -- the place of the data --------------------------------------------------------------------
+    # -- replacing the data -----------------------------------------------------------------------
 
     def prepare(self, volume: str, operation: str, room: Room) -> bool:
-        with self._open(volume, create=True, is_private=room.is_private) as place:
-            if place.identity == room.source:
+        with self._open(volume, create=True, is_private=room.is_private) as directory:
+            if directory.identity == room.source:
                 return False
             if not room.replaces:
-                check_empty(place)
-            with Staging.open(place, operation, create=True) as staging:
+                check_empty(directory)
+            with Staging.open(directory, operation, create=True) as staging:
                 free = shutil.disk_usage(path_of(staging.folder)).free
             if free < room.size:
                 raise VolumeError(f"volume {volume} needs {readable(room.size)}, and {readable(free)} are free")
@@ -269,7 +269,7 @@ class MachineVolumes:
 
     def switch(self, volume: str, operation: str, replaces: bool) -> None:
         with self._staging(volume, operation) as staging:
-            self._places.check_unused(volume)
+            self._locator.check_unused(volume)
             staging.switch(replaces)
 
     def undo(self, volume: str, operation: str) -> None:
@@ -286,34 +286,34 @@ class MachineVolumes:
             staging.undo()
             is_ours = staging.has_created_volume
             staging.remove()
-            if is_ours and not os.listdir(staging.place.folder):
-                self._places.remove(volume, staging.place)
+            if is_ours and not os.listdir(staging.directory.folder):
+                self._locator.remove(volume, staging.directory)
 
     def delete(self, volume: str) -> None:
-        with suppress(NoVolume), self._open(volume) as place:
-            self._places.check_unused(volume)
-            for name in os.listdir(place.folder):
-                remove_entry(name, place.folder)
-            self._places.remove(volume, place)
+        with suppress(NoVolume), self._open(volume) as directory:
+            self._locator.check_unused(volume)
+            for name in os.listdir(directory.folder):
+                remove_entry(name, directory.folder)
+            self._locator.remove(volume, directory)
 
     def _locked(self, volume: str) -> threading.RLock:
         """One thread at a time works on a volume."""
         return self._locks.setdefault(volume, threading.RLock())
 
     @contextmanager
-    def _open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[Place]:
-        with self._locked(volume), _reported(volume), self._places.open(volume, create, is_private) as place:
-            yield place
+    def _open(self, volume: str, create: bool = False, is_private: bool = False) -> Iterator[VolumeDirectory]:
+        with self._locked(volume), _reported(volume), self._locator.open(volume, create, is_private) as directory:
+            yield directory
 
     @contextmanager
     def _staging(self, volume: str, operation: str) -> Iterator[Staging]:
-        with self._open(volume) as place, Staging.open(place, operation) as staging:
+        with self._open(volume) as directory, Staging.open(directory, operation) as staging:
             yield staging
 
 
 @contextmanager
 def _reported(volume: str) -> Iterator[None]:
-    """Whatever goes wrong with a volume is a :class:`VolumeError` that names it."""
+    """Convert errors to a :class:`VolumeError` that names the volume."""
     try:
         yield
     except OSError as error:
@@ -323,10 +323,10 @@ def _reported(volume: str) -> Iterator[None]:
 
 
 def _tar(folder: int, *arguments: str) -> tuple[subprocess.Popen[bytes], IO[bytes]]:
-    """tar(1) in a directory, and where its complaints are."""
-    said = tempfile.TemporaryFile()  # noqa: SIM115 - it is closed with the stream
+    """Start tar(1) in a directory; returns the process, and the file that receives its standard error."""
+    stderr = tempfile.TemporaryFile()  # noqa: SIM115 - it is closed with the stream
     pipe = subprocess.PIPE
-    return subprocess.Popen([*_TAR, *arguments], cwd=path_of(folder), stdin=pipe, stdout=pipe, stderr=said), said
+    return subprocess.Popen([*_TAR, *arguments], cwd=path_of(folder), stdin=pipe, stdout=pipe, stderr=stderr), stderr
 
 
 def _set_root(folder: int, root: str, staging: Staging) -> None:
@@ -334,7 +334,7 @@ def _set_root(folder: int, root: str, staging: Staging) -> None:
 
     If the backup has no tag for them, the present ones stay; a new volume belongs to whoever owns most of its entries.
     """
-    copy_attributes(staging.place.folder, folder)
+    copy_attributes(staging.directory.folder, folder)
     if found := re.fullmatch(r"(\d+):(\d+):([0-7]+)", root):
         owner, mode = (int(found[1]), int(found[2])), int(found[3], 8)
     elif staging.has_created_volume and (stats := [os.lstat(name, dir_fd=folder) for name in entries(folder)]):

@@ -23,8 +23,8 @@ from kernel.ports import VolumeError
 OPEN_S = 40.0
 #: Seconds to add up the files of a backup.
 SIZE_S = 600.0
-#: Characters of restic's complaints that are passed on.
-_SAID_MAX = 400
+#: Characters of restic's standard error that are passed on.
+_STDERR_CHARS_MAX = 400
 
 
 class _Snapshot(msgspec.Struct):
@@ -63,13 +63,13 @@ def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
 
 def size(repository: Repository, snapshot: str) -> int:
     """The bytes of a backup's files."""
-    said = _run(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
-    return msgspec.json.decode(said.splitlines()[-1], type=_Stats).total_size
+    output = _run(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
+    return msgspec.json.decode(output.splitlines()[-1], type=_Stats).total_size
 
 
-def restore(repository: Repository, snapshot: str, folder: str, goes_on: Callable[[], bool]) -> None:
-    """Write a backup to a directory; ``goes_on`` is asked twice a second."""
-    _run(repository, ["restore", "--no-lock", "--quiet", "--target", folder, snapshot], None, goes_on)
+def restore(repository: Repository, snapshot: str, folder: str, keep_going: Callable[[], bool]) -> None:
+    """Write a backup to a directory; ``keep_going`` is called twice a second."""
+    _run(repository, ["restore", "--no-lock", "--quiet", "--target", folder, snapshot], None, keep_going)
 
 
 def _root(tags: list[str]) -> str:
@@ -77,34 +77,34 @@ def _root(tags: list[str]) -> str:
 
 
 def _run(
-    repository: Repository, words: list[str], seconds: float | None, goes_on: Callable[[], bool] = lambda: True
+    repository: Repository, arguments: list[str], seconds: float | None, keep_going: Callable[[], bool] = lambda: True
 ) -> bytes:
-    """The output of a command, which may take so long (None: any time)."""
+    """The output of a command, with a timeout in seconds (None: no timeout)."""
     if shutil.which("restic") is None:
         raise VolumeError("restic is not installed (Debian: apt-get install restic)")
     inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
     environment = {**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}
-    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *words]  # it ends with the host process
-    with tempfile.TemporaryFile() as said:
+    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments]  # it ends with the host process
+    with tempfile.TemporaryFile() as stderr:
         with subprocess.Popen(
-            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=said
+            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
         ) as process:
-            output = _wait(process, seconds, goes_on)
+            output = _wait(process, seconds, keep_going)
         if output is not None and not process.returncode:
             return output
-        said.seek(max(0, said.tell() - 4 * _SAID_MAX))
-        complaint = " ".join(without_password(said.read().decode(errors="replace")).split())[-_SAID_MAX:]
+        stderr.seek(max(0, stderr.tell() - 4 * _STDERR_CHARS_MAX))
+        message = " ".join(without_password(stderr.read().decode(errors="replace")).split())[-_STDERR_CHARS_MAX:]
     if output is None:
         ended = "was interrupted" if seconds is None else f"got no answer from the repository within {seconds:.0f} s"
-        raise VolumeError(f"restic {ended}" + (f": {complaint}" if complaint else ""))
-    remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in complaint else ""
-    raise VolumeError(f"restic: {complaint or f'exit status {process.returncode}'}{remedy}")
+        raise VolumeError(f"restic {ended}" + (f": {message}" if message else ""))
+    remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in message else ""
+    raise VolumeError(f"restic: {message or f'exit status {process.returncode}'}{remedy}")
 
 
-def _wait(process: subprocess.Popen[bytes], seconds: float | None, goes_on: Callable[[], bool]) -> bytes | None:
+def _wait(process: subprocess.Popen[bytes], seconds: float | None, keep_going: Callable[[], bool]) -> bytes | None:
     """The output of a process; None if it had to be killed."""
     try:
-        while goes_on():
+        while keep_going():
             try:
                 return process.communicate(timeout=seconds or 0.5)[0]
             except subprocess.TimeoutExpired:

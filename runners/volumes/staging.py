@@ -1,7 +1,7 @@
-"""The staging directory of an operation: new data waits there until it is complete, and old data until it may go.
+"""The staging directory of an operation: it holds new data until that is complete, then the data that was replaced.
 
-It lies beside the volume, or else inside, so that files change places by rename(2).  The names of its entries record
-how far a switch has come, so each method can be repeated after a crash::
+It lies beside the volume, or else inside, so that files are exchanged by rename(2).  The names of its entries record
+the progress of a switch, so each method can be repeated after a crash::
 
     part-*            being written
     ready             complete, and on the disk
@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
-from .paths import Place, open_folder, path_of, remove_entry
+from .paths import VolumeDirectory, open_folder, path_of, remove_entry
 
 _PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
 #: Marks a volume that was created for this operation.
@@ -36,19 +36,22 @@ class NotStaged(VolumeError):
 class Staging:
     """The open staging directory of one operation on one volume."""
 
-    def __init__(self, place: Place, folder: int, parent: int, name: str) -> None:
-        self.place = place
+    def __init__(self, directory: VolumeDirectory, folder: int, parent: int, name: str) -> None:
+        self.directory = directory
         self.folder = folder
         self._parent = parent
         self._name = name
 
     @classmethod
     @contextmanager
-    def open(cls, place: Place, operation: str, create: bool = False) -> Iterator[Staging]:
-        """Raises :class:`NotStaged`."""
+    def open(cls, directory: VolumeDirectory, operation: str, create: bool = False) -> Iterator[Staging]:
+        """Open the staging directory, or create it; raises :class:`NotStaged`."""
         if not operation.isalnum():
             raise VolumeError(f"{operation!r} is not the id of an operation")
-        parent, name = (place.folder if place.is_fixed else place.parent), f"{STAGING_PREFIX}{operation}-{place.name}"
+        parent, name = (
+            (directory.folder if directory.is_fixed else directory.parent),
+            f"{STAGING_PREFIX}{operation}-{directory.name}",
+        )
         if name not in os.listdir(parent):
             if not create:
                 raise NotStaged(f"the staging directory {name} is missing")
@@ -57,9 +60,9 @@ class Staging:
         try:
             if os.fstat(folder).st_uid != os.geteuid():
                 raise VolumeError(f"the staging directory {name} belongs to another user")
-            if place.is_new:
+            if directory.is_new:
                 os.mkdir(_CREATED, dir_fd=folder)
-            yield cls(place, folder, parent, name)
+            yield cls(directory, folder, parent, name)
         finally:
             os.close(folder)
 
@@ -82,7 +85,7 @@ class Staging:
         return _PART + attempt
 
     def seal(self, part: str) -> None:
-        """An attempt has written everything."""
+        """Mark an attempt as complete, once its data is on the disk."""
         if not self.is_complete:
             subprocess.run(["sync", "--file-system", path_of(self.folder)], check=True)
             self._rename(part, _READY)
@@ -96,31 +99,31 @@ class Staging:
         if not self._has(_REPLACED):
             if not self._has(_OLD):
                 if not replaces:
-                    check_empty(self.place)
+                    check_empty(self.directory)
                 part = self.begin(_OLD)
                 with self.entry(part) as old:
-                    copy_attributes(self.place.folder, old)
+                    copy_attributes(self.directory.folder, old)
                 self._rename(part, _OLD)
             with self.entry(_OLD) as old:
-                _move_entries(self.place.folder, old)
+                _move_entries(self.directory.folder, old)
             self._rename(_OLD, _REPLACED)
         with self.entry(_READY) as ready:
-            _move_entries(ready, self.place.folder)
-            copy_attributes(ready, self.place.folder)
+            _move_entries(ready, self.directory.folder)
+            copy_attributes(ready, self.directory.folder)
         self._rename(_READY, _DONE)
 
     def undo(self) -> None:
-        """Take back as much of :meth:`switch` as was done."""
+        """Revert :meth:`switch`, however far it got."""
         if self._has(_DONE):
             self._rename(_DONE, _READY)
         if self._has(_REPLACED):
             with self.entry(_READY) as ready:
-                _move_entries(self.place.folder, ready)
+                _move_entries(self.directory.folder, ready)
             self._rename(_REPLACED, _OLD)
         if self._has(_OLD):
             with self.entry(_OLD) as old:
-                _move_entries(old, self.place.folder)
-                copy_attributes(old, self.place.folder)
+                _move_entries(old, self.directory.folder)
+                copy_attributes(old, self.directory.folder)
             os.rmdir(_OLD, dir_fd=self.folder)
             os.fsync(self.folder)
 
@@ -130,7 +133,7 @@ class Staging:
 
     @contextmanager
     def entry(self, name: str) -> Iterator[int]:
-        """An open directory in it."""
+        """Open a subdirectory."""
         folder = open_folder(name, self.folder)
         try:
             yield folder
@@ -150,10 +153,10 @@ def entries(folder: int) -> list[str]:
     return [name for name in os.listdir(folder) if not name.startswith(STAGING_PREFIX)]
 
 
-def check_empty(place: Place) -> None:
+def check_empty(directory: VolumeDirectory) -> None:
     """Raises :class:`VolumeError` if a volume has data; a new file system has none."""
-    if set(entries(place.folder)) - {"lost+found"}:
-        path = os.readlink(path_of(place.folder))
+    if set(entries(directory.folder)) - {"lost+found"}:
+        path = os.readlink(path_of(directory.folder))
         raise VolumeError(
             f"there is other data in its place, {path}; move that away first, or restore with --overwrite"
         )
@@ -161,8 +164,8 @@ def check_empty(place: Place) -> None:
 
 def copy_attributes(source: int, target: int) -> None:
     """Give a directory the owner, mode and access control lists of another."""
-    about = os.fstat(source)
-    os.fchown(target, about.st_uid, about.st_gid)
+    info = os.fstat(source)
+    os.fchown(target, info.st_uid, info.st_gid)
     shutil.copystat(path_of(source), path_of(target))
     os.fsync(target)
 
@@ -170,11 +173,11 @@ def copy_attributes(source: int, target: int) -> None:
 def _move_entries(source: int, target: int) -> None:
     for name in entries(source):
         mode = os.lstat(name, dir_fd=source).st_mode
-        is_closed = stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and os.geteuid() != 0
-        if is_closed:  # rename(2) has to change its entry ".."
+        is_read_only = stat.S_ISDIR(mode) and not mode & stat.S_IWUSR and os.geteuid() != 0
+        if is_read_only:  # rename(2) has to change its entry ".."
             os.chmod(name, mode | stat.S_IWUSR, dir_fd=source)
         os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
-        if is_closed:
+        if is_read_only:
             os.chmod(name, mode, dir_fd=target)
     os.fsync(target)
     os.fsync(source)

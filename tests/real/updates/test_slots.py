@@ -52,7 +52,7 @@ def started(place: Slots) -> str:
     about = record.slots[slot]
     assert about.source == place.devices.get(slot, "")
     entries = release.manifest(place.chunks.get(about.manifest) or b"", about.manifest)
-    assert not place.place(slot, entries).difference(entries), f"slot {slot} is not whole"
+    assert not place.backend(slot, entries).difference(entries), f"slot {slot} is not whole"
     return about.version
 
 
@@ -162,7 +162,7 @@ def test_u3_only_what_changed_is_fetched_and_a_damaged_piece_is_fetched_again(tm
     place.chunks.put(second.manifest, other.chunks.get(second.manifest) or b"")
     missing = place.missing(second.manifest)
     assert len(missing) == 2, "the changed piece of the big file, and the version"
-    with pytest.raises(ReleaseError, match="not the one that was asked for"):
+    with pytest.raises(ReleaseError, match="does not match its hash"):
         place.chunks.put(missing[0], b"something else")
     for name in missing:
         place.chunks.put(name, other.chunks.get(name) or b"")

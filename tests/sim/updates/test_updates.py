@@ -519,7 +519,7 @@ def test_a_release_is_offered_when_all_of_it_can_be_fetched(world: World, tmp_pa
     envelope = to_builtins(release.sign(release.unsigned(made), publisher.private))
     with pytest.raises(FleetFailure, match="1 pieces of version 2.0 are missing on this machine"):
         stage.fleet.do("release.publish", envelope=envelope, seconds=2.0)
-    with pytest.raises(FleetFailure, match="is no hash"):
+    with pytest.raises(FleetFailure, match="is not a hash"):
         stage.fleet.do("release.missing", manifest="zz", seconds=2.0)
     again = replace(first, sequence=2)
     envelope = to_builtins(release.sign(release.unsigned(again), publisher.private))

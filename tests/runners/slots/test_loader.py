@@ -50,7 +50,7 @@ def begin_trial(slots: LoaderSlots) -> None:
 
 
 def test_a_version_on_trial_is_started_next_and_kept_when_it_is_good(boot: Boot, tmp_path: Path) -> None:
-    """The entry of the version before stays, to return to."""
+    """The entry of the previous version stays, for a rollback."""
     begin_trial(boot("A"))
     assert entries(tmp_path) == ["argosy-A-1.conf", "argosy-B-2+3.conf"]
     text = (tmp_path / loader.ENTRIES / "argosy-B-2+3.conf").read_text()
@@ -64,14 +64,14 @@ def test_a_version_on_trial_is_started_next_and_kept_when_it_is_good(boot: Boot,
 
 
 def test_an_unhealthy_version_is_not_started_again(boot: Boot, tmp_path: Path) -> None:
-    """The updater found that, at the first start."""
+    """The updater rolls it back at its first start."""
     begin_trial(boot("A"))
     _count_a_start(tmp_path)
-    boot("B").change_record(lambda record: record.roll_back("B", "it is ill"))
+    boot("B").change_record(lambda record: record.roll_back("B", "it is unhealthy"))
     assert entries(tmp_path) == ["argosy-A-1.conf"]
     record = boot("A").record()
     assert (record.active, record.trial) == ("A", "")
-    assert [image.reason for image in record.bad.values()] == ["it is ill"]
+    assert [image.reason for image in record.bad.values()] == ["it is unhealthy"]
 
 
 def test_a_version_without_tries_is_remembered_as_bad(boot: Boot, tmp_path: Path) -> None:

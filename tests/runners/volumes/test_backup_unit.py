@@ -18,8 +18,7 @@ from kernel.ports import Room, VolumeError
 from runners.containers.engine import Engine
 from runners.volumes import restic
 from runners.volumes.port import MachineVolumes
-
-from .waiting import wait_until
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic")]
 
@@ -40,9 +39,9 @@ class Repository:
         """Run the service's command as its supervisor would."""
         text = backups.Backup(name, str(self.volume(name)), str(self.path)).unit(keep)
         [command] = parser.load("backup.service", text)[0].exec_start
-        words = command.expand({})
+        arguments = command.expand({})
         return subprocess.run(
-            words, cwd=self.folder / name, env=self.environment, capture_output=True, text=True, check=False
+            arguments, cwd=self.folder / name, env=self.environment, capture_output=True, text=True, check=False
         )
 
     def hosts(self) -> list[str]:
@@ -50,7 +49,7 @@ class Repository:
         return sorted(snapshot["hostname"] for snapshot in json.loads(listed))
 
     def lock(self) -> subprocess.Popen[bytes]:
-        """A backup that does not end."""
+        """Start a backup that holds its lock forever."""
         process = subprocess.Popen(
             ["restic", "backup", "--stdin", "--quiet"], env=self.environment, stdin=subprocess.PIPE
         )
@@ -82,7 +81,7 @@ def test_volumes_share_a_repository(repository: Repository) -> None:
 
 
 def test_a_file_that_vanishes_does_not_fail_the_backup(repository: Repository) -> None:
-    """Files come and go without a pause, until restic has missed one."""
+    """Files are created and deleted continuously, until restic has missed one."""
     data = repository.volume("db")
     churn = "while :; do seq 300 | xargs touch; seq 300 | xargs rm; done"
     with subprocess.Popen(["sh", "-c", churn], cwd=data, start_new_session=True) as writer:
@@ -99,7 +98,7 @@ def test_a_file_that_vanishes_does_not_fail_the_backup(repository: Repository) -
 
 def test_a_file_that_cannot_be_read_fails_the_backup(repository: Repository) -> None:
     (repository.volume("db") / "closed").touch(0)
-    if os.geteuid() == 0:  # root reads everything, unless it gives that up
+    if os.geteuid() == 0:  # root reads everything, unless it drops these capabilities
         (repository.folder / "bin").mkdir()
         wrapper = repository.folder / "bin/restic"
         drop = "--bounding-set=-dac_override,-dac_read_search"
@@ -118,8 +117,8 @@ def test_a_restore_needs_no_lock_and_names_a_wrong_password(repository: Reposito
     data = repository.volume("db")
     owner = 1234 if os.geteuid() == 0 else os.geteuid()
     os.chown(data / "rows", owner, -1)
-    for words in (["init"], ["backup", "--host=/var/lib/db", "."]):
-        subprocess.run(["restic", *words], cwd=data, env=repository.environment, check=True, capture_output=True)
+    for arguments in (["init"], ["backup", "--host=/var/lib/db", "."]):
+        subprocess.run(["restic", *arguments], cwd=data, env=repository.environment, check=True, capture_output=True)
     (tmp_path / "lib").mkdir()
     with asyncio.Runner() as runner:
         machine = MachineVolumes(Engine("unix:///nowhere"), runner.get_loop(), str(tmp_path / "lib"))

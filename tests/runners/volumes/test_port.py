@@ -47,7 +47,7 @@ def copy(source: MachineVolumes, target: MachineVolumes, session: str = "copy") 
 
 
 def test_modes_owners_links_and_holes_arrive(tmp_path: Path, machines: tuple[MachineVolumes, MachineVolumes]) -> None:
-    """A link out of the volume stays a link: what it names is not copied."""
+    """A link out of the volume stays a link: its target is not copied."""
     data, secret = tmp_path / "a/shop/data", tmp_path / "secret"
     secret.write_text("not yours")
     data.chmod(0o750)
@@ -61,10 +61,10 @@ def test_modes_owners_links_and_holes_arrive(tmp_path: Path, machines: tuple[Mac
     if os.geteuid() == 0:
         os.chown(data / "rows", 1234, 4321)
     assert 5_000_000 <= copy(*machines) < 20_000_000
-    there = tmp_path / "b/shop/data"
-    assert stat.S_IMODE(there.stat().st_mode) == 0o750
-    assert (there / "rows").read_bytes() == (data / "rows").read_bytes()
-    old, new = (data / "rows").stat(), (there / "rows").stat()
+    copied = tmp_path / "b/shop/data"
+    assert stat.S_IMODE(copied.stat().st_mode) == 0o750
+    assert (copied / "rows").read_bytes() == (data / "rows").read_bytes()
+    old, new = (data / "rows").stat(), (copied / "rows").stat()
     assert (new.st_mode, new.st_uid, new.st_gid, new.st_mtime_ns // 10**9, new.st_nlink) == (
         old.st_mode,
         old.st_uid,
@@ -72,15 +72,15 @@ def test_modes_owners_links_and_holes_arrive(tmp_path: Path, machines: tuple[Mac
         old.st_mtime_ns // 10**9,
         2,
     )
-    assert os.readlink(there / "out") == str(secret) and (there / "folder").is_symlink()
-    assert (there / "sparse").stat().st_size == 200_000_000 and (there / "sparse").stat().st_blocks < 1000
+    assert os.readlink(copied / "out") == str(secret) and (copied / "folder").is_symlink()
+    assert (copied / "sparse").stat().st_size == 200_000_000 and (copied / "sparse").stat().st_blocks < 1000
     assert os.listdir(tmp_path / "b/shop") == ["data"]
     machines[0].delete(VOLUME)
     assert not data.exists() and secret.read_text() == "not yours"
 
 
 def test_a_volume_that_is_a_link_is_refused(tmp_path: Path, machines: tuple[MachineVolumes, MachineVolumes]) -> None:
-    """The user of a unit may have put it there to have another directory read, or deleted."""
+    """The user of a unit may have put it copied to have another directory read, or deleted."""
     (tmp_path / "a/shop/data").rmdir()
     (tmp_path / "other").mkdir()
     (tmp_path / "a/shop/data").symlink_to(tmp_path / "other")
@@ -92,7 +92,7 @@ def test_a_volume_that_is_a_link_is_refused(tmp_path: Path, machines: tuple[Mach
 
 
 def test_other_data_is_not_overwritten(tmp_path: Path, machines: tuple[MachineVolumes, MachineVolumes]) -> None:
-    """An empty directory is no data."""
+    """An empty directory does not count as data."""
     (tmp_path / "b/shop/data").mkdir(parents=True)
     copy(*machines)
     (tmp_path / "b/shop/data/rows").touch()
@@ -106,10 +106,10 @@ def test_machines_that_share_a_directory_copy_nothing(machines: tuple[MachineVol
     assert not machines[0].receive(VOLUME, "s", identity)
 
 
-def test_a_copy_that_is_broken_off_leaves_nothing_in_place(
+def test_an_interrupted_copy_leaves_nothing_behind(
     tmp_path: Path, machines: tuple[MachineVolumes, MachineVolumes]
 ) -> None:
-    """What arrived of it does not count, and the next attempt begins anew."""
+    """Partial data is discarded, and the next attempt starts from the beginning."""
     (tmp_path / "a/shop/data/rows").write_text("1")
     source, target = machines
     _, identity = source.send(VOLUME, "s")
@@ -154,10 +154,10 @@ def cut_power_at(monkeypatch: pytest.MonkeyPatch, renames: int) -> None:
 
 @pytest.mark.parametrize("then", ["switch", "undo"])
 @pytest.mark.parametrize("renames", range(8))
-def test_a_switch_that_is_cut_off_can_be_finished_or_undone(
+def test_an_interrupted_switch_can_be_finished_or_undone(
     tmp_path: Path, machines, monkeypatch: pytest.MonkeyPatch, renames: int, then: str
 ) -> None:
-    """At every rename; the next attempts are cut off, too, after one rename each."""
+    """At every rename; the next attempts are interrupted, too, after one rename each."""
     source, target = machines
     new, old = tmp_path / "a/shop/data", tmp_path / "b/shop/data"
     old.mkdir(0o710, parents=True)
@@ -224,8 +224,8 @@ def test_a_name_cannot_lead_out_of_the_state_directories(machines, name: str) ->
 AS_ANOTHER_USER = """
 import asyncio, ctypes, os, sys
 from kernel.ports import Room
-from runners.engine import Engine
-from runners.volumes import MachineVolumes
+from runners.containers.engine import Engine
+from runners.volumes.port import MachineVolumes
 source, target = (MachineVolumes(Engine("unix:///nowhere"), asyncio.new_event_loop(), root) for root in sys.argv[1:])
 if os.geteuid() == 0:
     os.setresuid(1234, 1234, 1234)
@@ -244,7 +244,7 @@ source.delete(volume)
 
 
 def test_a_host_that_is_not_root_handles_directories_that_it_cannot_write() -> None:
-    """The one above the volume, and read-only ones in it."""
+    """The volume's parent, and read-only directories inside it."""
     with tempfile.TemporaryDirectory() as name:
         roots = [Path(name, machine) for machine in "ab"]
         for root in roots:

@@ -1,4 +1,4 @@
-"""What a system image has of Argosy."""
+"""The files of Argosy in a system image."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ import tomllib
 from pathlib import Path
 
 from runners.os_image import payload
-
-from .test_tidy import ROOT
+from tests.test_tidy import ROOT
 
 
 def test_an_image_has_argosy_and_what_it_requires(tmp_path: Path) -> None:
-    """And neither tools of its developers nor paths of this machine; the same files give the same archive."""
+    """It has no development tools and no paths of this machine, and the archive is reproducible."""
     first, second = tmp_path / "first", tmp_path / "second"
     payload.write(first, 1767225600)
     payload.write(second, 1767225600)
