@@ -1,64 +1,48 @@
-"""Runs the commands of a unit, as processes of this machine or in the unit's container, with their environment."""
+"""Builds the environment of a unit's commands, and passes the commands to its shim or container."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
-from fleet.container import arguments, section
-from fleet.recovery import is_start
-from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
 from fleet.service_types import Run
-from fleet.unitfile import execution, parser
-from fleet.unitfile.spec import ExecCommand, UnitSpec
-from fleet.workloads import Inside, Instance, Process, Processes, Session
+from fleet.unitfile import execution
+from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import Instance, Processes, Session
 
+from .drivers import CommandContext, driver_of
+from .hooks.hook import Hook
 from .messages import Here
 from .secrets import UnitSecrets
 from .workload import Workload
 
 
 class Commands:
-    """See the module docstring.  Every method raises ``OSError`` and ``ValueError`` for what cannot be run."""
+    """The commands of one unit.  Every method raises ``OSError`` or ``ValueError`` if a command cannot be run."""
 
-    def __init__(self, unit: str, here: Here, processes: Processes, workload: Workload, secrets: UnitSecrets) -> None:
+    def __init__(
+        self,
+        unit: str,
+        here: Here,
+        processes: Processes,
+        workload: Workload,
+        secrets: UnitSecrets,
+        hooks: Sequence[Hook] = (),
+    ) -> None:
         self._unit = unit
         self._here = here
         self._processes = processes
         self._workload = workload
         self._secrets = secrets
-        self._group = f"argosy/{here.id}/{unit}"  # the unit's control group, if it needs one
+        self._hooks = hooks
 
-    def secret_names(self, spec: UnitSpec, step: str) -> list[str]:
-        """The secrets that must be read before this command can run."""
-        if spec.container is not None:
-            return section.secret_names(spec.container) if step.startswith("start.") else []
-        if not spec.secrets or not self._needs_secrets(step):
-            return []
-        return parser.secret_names(spec)
-
-    def _needs_secrets(self, step: str) -> bool:
-        return is_start(step) and not self._secrets.are_of(self._workload.notes.invocation)
-
-    def run(self, service: Service, action: Run, secrets: dict[str, bytes]) -> None:
-        """Start a command of the service; ``secrets``: those that :meth:`secret_names` asked for."""
-        spec, step, notes = service.spec, action.step, self._workload.notes
-        if spec.container is None:
-            if self._needs_secrets(step):
-                self._secrets.give(spec, notes.invocation, secrets)
-            environment = {**self.environment(spec), **_variables_of(service, step)}
-            setup = execution.arguments(spec, action.command, action.main, self._group)
-            native = execution.native(spec, step, action.command.privileged)
-            process = Process(action.command.expand(environment), environment, action.main, setup, native)
-            self._workload.handle.run(step, process)
-            return
-        environment = {**self.environment(spec), **self._read_files(spec.container.environment_files)}
-        if step.startswith("start."):
-            labels = {"argosy.generation": str(notes.fence)}
-            made = arguments.run_arguments(spec.container, self._unit, environment, labels, notes.ports, secrets)
-            self._workload.handle.run(step, made)
-        else:
-            self._workload.handle.run(step, Inside(action.command.expand(environment), environment))
+    def run(self, service: Service, action: Run) -> None:
+        """Start a command of the service."""
+        driver = driver_of(service.spec)
+        command = driver.command(service, action, self._context(self.environment(service.spec)))
+        self._workload.handle.run(action.step, command)
+        if driver.creates_in_background and action.step.startswith("start."):
+            self._workload.empty = False
 
     def enter(
         self,
@@ -68,34 +52,33 @@ class Commands:
         size: tuple[int, int] | None,
         on_news: Callable[[], None],
     ) -> Session:
-        """Run an operator's command as one of the unit: with its user, directory, limits and environment."""
+        """Run an operator's command with the unit's user, directory, limits and environment."""
         environment = self.environment(spec)
         if size is not None:
             environment.setdefault("TERM", "xterm-256color")
-        command: Process | Inside = Inside(argv, environment)
-        if spec.container is None:
-            setup = execution.arguments(spec, ExecCommand(argv), False, self._group)
-            command = Process(argv, environment, False, setup, execution.native(spec, name))
+        command = driver_of(spec).session_command(name, argv, self._context(environment))
         return self._workload.handle.enter(name, command, size, on_news)
+
+    def _context(self, environment: dict[str, str]) -> CommandContext:
+        control_group = f"argosy/{self._here.id}/{self._unit}"
+        return CommandContext(
+            self._unit, control_group, self._workload.notes, environment, self._secrets.for_container, self._read_files
+        )
 
     def environment(self, spec: UnitSpec) -> dict[str, str]:
         """systemd's environment for a service, and Argosy's variables (docs/units.md)."""
-        here, notes = self._here, self._workload.notes
-        endpoint = here.container_endpoint if spec.container is not None else ""
+        notes = self._workload.notes
         out = {
             **execution.variables(spec),
             "INVOCATION_ID": notes.invocation,
-            "ARGOSY_MACHINE": here.name,
+            "ARGOSY_MACHINE": self._here.name,
             "ARGOSY_UNIT": self._unit,
-            "ARGOSY_ENDPOINT": endpoint or here.endpoint,
+            "ARGOSY_ENDPOINT": driver_of(spec).endpoint(self._here),
             "ARGOSY_FENCE": str(notes.fence),
         }
-        if self._secrets.token:
-            out["ARGOSY_TOKEN"] = self._secrets.token
-        for name, port in notes.ports.items():
-            out[f"PORT_{name.upper()}"] = str(port)
-        if notes.ports:
-            out["PORT"] = str(next(iter(notes.ports.values())))
+        for hook in self._hooks:
+            if hook.applies_to(spec):
+                out |= hook.variables(spec, notes)
         for name in spec.pass_environment:
             value = self._processes.variable(name)
             if value is not None:
@@ -103,8 +86,8 @@ class Commands:
         out |= spec.environment
         out |= self._read_files(spec.environment_files)
         out |= self._secrets.variables(spec, notes.invocation)
-        for word in spec.unset_environment:
-            name, equals, value = word.partition("=")
+        for entry in spec.unset_environment:
+            name, equals, value = entry.partition("=")
             if not equals or out.get(name) == value:
                 out.pop(name, None)
         if self._workload.main_pid:
@@ -112,7 +95,7 @@ class Commands:
         return out
 
     def _read_files(self, files: list[tuple[str, bool]]) -> dict[str, str]:
-        """The variables in files, of which some may be missing; later files win."""
+        """Read (path, optional) pairs of environment files; later files override earlier ones."""
         out: dict[str, str] = {}
         for path, optional in files:
             try:
@@ -124,19 +107,4 @@ class Commands:
 
     def instance(self, spec: UnitSpec) -> Instance:
         """The processes or the container that must answer the unit's health check."""
-        inner, workload = spec.container, self._workload
-        if inner is None:
-            return Instance(self._unit)
-        targets = tcp_targets(inner, workload.notes.ports)
-        published = frozenset(targets) if inner.networks != ["host"] else None
-        return Instance(self._unit, workload.container, workload.main_pid, published, targets)
-
-
-def _variables_of(service: Service, step: str) -> dict[str, str]:
-    """Variables that only some commands get (systemd.exec(5))."""
-    if step.startswith(("stop.", "stop-post.")):
-        how = service.last_exit
-        return {"SERVICE_RESULT": service.result, **(how.variables if how is not None else {})}
-    if service.watchdog_sec and step.startswith("start."):
-        return {"WATCHDOG_USEC": str(round(service.watchdog_sec * 1e6))}
-    return {}
+        return driver_of(spec).instance(self._unit, self._workload)

@@ -10,6 +10,8 @@ from .messages import MayStart, Placement
 
 #: Seconds until the machine's answer is no longer awaited.
 ANSWER_S = 6.0
+#: Seconds between two requests for permission to start.
+ASK_AGAIN_S = 0.5
 
 
 class Permission:

@@ -1,4 +1,4 @@
-"""Gives the processes of a unit its secrets and its token, as files and variables."""
+"""Holds the token and the secrets of a unit, and provides them to its processes as files and variables."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ class UnitSecrets:
     """The secrets of one run of a unit."""
 
     def __init__(self, unit: str, machine: str, rng: Rng, credentials: Credentials) -> None:
-        self.token = ""  # of the current start; empty if an earlier supervisor made it
+        self.token = ""  # of the current start; empty if an earlier incarnation of the manager made it
         self.token_hash = ""
+        self.for_container: dict[str, bytes] = {}  # by name; the engine provides them to the container
         self._unit = unit
         self._machine = machine
         self._rng = rng
@@ -28,12 +29,8 @@ class UnitSecrets:
         self.token = unit_identity.make_token(self._machine, self._unit, self._rng.token())
         self.token_hash = unit_identity.token_hash(self.token)
 
-    def are_of(self, invocation: str) -> bool:
-        """Whether this run has its secrets already."""
-        return self._invocation == invocation
-
     def give(self, spec: UnitSpec, invocation: str, secrets: dict[str, bytes]) -> None:
-        """Hand a run its secrets; raises ``ValueError`` and ``OSError`` with the reason why it cannot start."""
+        """Provide the secrets to a run; raises ``ValueError`` or ``OSError`` with the reason why it cannot start."""
         variables: dict[str, str] = {}
         files = [(Secret(TOKEN_FILE, False, TOKEN_FILE, UNITS_OWN, UNITS_OWN, 0o400), self.token.encode())]
         for secret in spec.secrets:
@@ -51,12 +48,12 @@ class UnitSecrets:
         except (OSError, ValueError):
             if spec.secrets or spec.keys:
                 raise
-            # other units do without the file; that User= does not exist is said by the shim, as systemd says it
+            # other units start without the token file; the shim reports an unknown User=, as systemd does
         self._invocation, self._variables = invocation, variables
 
     def variables(self, spec: UnitSpec, invocation: str) -> dict[str, str]:
         """The variables of a run that hold secrets, or say where their files are."""
-        out = dict(self._variables) if self.are_of(invocation) else {}
+        out = dict(self._variables) if self._invocation == invocation else {}
         folder = self.folder(spec)
         if folder:
             out["ARGOSY_TOKEN_FILE"] = f"{folder}/{TOKEN_FILE}"
@@ -69,6 +66,6 @@ class UnitSecrets:
         return str(self._credentials.folder(self._unit)) if spec.container is None else ""
 
     def drop(self) -> None:
-        """The run is over."""
+        """Forget the secrets, and remove their files."""
         self._invocation, self._variables = "", {}
         self._credentials.drop(self._unit)

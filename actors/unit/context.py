@@ -1,0 +1,26 @@
+"""What the parts of one unit manager share."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from kernel.actor import Ref
+from kernel.turns import Turns
+
+from ..ports import Ports
+from .messages import Here
+from .secrets import UnitSecrets
+from .workload import Workload
+
+
+@dataclass(frozen=True, slots=True)
+class UnitContext:
+    """One unit on one machine, for one incarnation of its manager."""
+
+    unit: str
+    here: Here
+    turns: Turns  # the unit manager
+    machine: Ref  # the machine actor
+    ports: Ports
+    workload: Workload
+    secrets: UnitSecrets

@@ -1,0 +1,256 @@
+"""Connects the state machine of a service (``fleet/service.py``) to its shim or container.
+
+Events of the workload go into the state machine, and its actions come out as commands, signals and timers.  Whether the
+unit may run on this machine is never decided here, but by the unit manager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from fleet import workloads
+from fleet.recovery import Found, is_start, recover
+from fleet.service import Service
+from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+
+from .commands import Commands
+from .context import UnitContext
+from .drivers import driver_of
+from .health import Health
+from .hooks.runner import HookRunner
+from .hooks.table import HOOKS
+from .main_process import MainProcessSearch
+from .messages import Placement
+from .permission import ASK_AGAIN_S
+from .sessions import Sessions
+from .status import Status
+from .timers import ServiceTimers
+from .workload import Link
+
+
+@dataclass(frozen=True, slots=True)
+class Callbacks:
+    """What an executor needs from the unit manager."""
+
+    #: the service may have become idle: take the next step towards the placement
+    settle: Callable[[], None]
+    #: an automatic restart is due; returns whether it may begin
+    begin_restart: Callable[[Service], bool]
+    #: the fence has stopped the unit
+    on_fenced: Callable[[], None]
+
+
+class Executor:
+    """Runs the service of one unit."""
+
+    def __init__(self, context: UnitContext, callbacks: Callbacks) -> None:
+        turns, ports, workload = context.turns, context.ports, context.workload
+        #: None if the unit file is not known yet, or invalid
+        self.service: Service | None = None
+        #: the fence has stopped the unit, which starts again once the lease is held
+        self.was_fenced = False
+        self.hooks = HookRunner(turns, [hook(context) for hook in HOOKS], self._on_hook_problem)
+        self.commands = Commands(
+            context.unit, context.here, ports.processes, workload, context.secrets, self.hooks.hooks
+        )
+        self.sessions = Sessions(turns, ports.rng, workload.end_session)
+        self._health = Health(turns, ports, self.commands, self.report)
+        self.status = Status(context, self._health)
+        self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
+        self._timers = ServiceTimers(turns, self._on_timer)
+        self._turns = turns
+        self._workload = workload
+        self._callbacks = callbacks
+
+    def report(self) -> None:
+        """Send the unit's state to the machine, if it has changed."""
+        self.status.report(self.service, self.hooks.is_blocked)
+
+    def reset(self, service: Service) -> None:
+        """Replace an idle service by one that has not been started; the count of restarts is kept."""
+        self.service = Service(service.spec, restarts=service.restarts)
+
+    # -- connecting ---------------------------------------------------------------------------------------
+
+    def on_hello(self, event: workloads.Hello, placement: Placement | None) -> None:
+        """Adopt what runs, or kill it if it is not of this placement.  Called for reconnections too."""
+        workload, service = self._workload, self.service
+        is_reconnection = workload.link is not Link.OPENING
+        found = workload.greeted(event)
+        self.hooks.adopt(workload.notes)
+        self.sessions.linked(event)
+        stopping = None
+        if is_reconnection:
+            self.status.problem = ""
+            if service is None or service.is_idle or service.sub in (Sub.EXITED, Sub.AUTO_RESTART):
+                return  # nothing ran, so no event was missed
+            stopping = service if service.active == "deactivating" else None
+            self._timers.clear()
+            workload.main_pid = 0
+            service = self.service = Service(service.spec)
+        is_current = placement is not None and workload.notes.start == placement.start
+        if service is not None and service.sub is Sub.DEAD and is_current:
+            self._recover(service, found)
+        elif service is not None and stopping is not None and not workload.empty:
+            workload.main_pid = found.main  # a run that is replaced or removed keeps its time to stop
+            self.act(service.resume_stop(False, stopping.result, bool(found.main)))
+        elif not workload.empty:
+            workload.kill_all()
+        elif service is not None and service.is_idle and not is_reconnection:
+            self.status.restore(service.sub)
+
+    def _recover(self, service: Service, found: Found) -> None:
+        """Continue what the previous incarnation, or the previous host process, began."""
+        self._workload.main_pid = found.main
+        actions = recover(service, self._workload.notes, found)
+        self.status.restore(service.sub)
+        self._health.unchecked = service.spec.health is not None and service.sub is Sub.RUNNING
+        self.act(actions)
+
+    # -- events of the workload ---------------------------------------------------------------------------
+
+    def on_event(self, event: workloads.Event) -> None:
+        """Handle an event about the unit's processes."""
+        match event:
+            case workloads.Started():
+                self._on_started(event)
+            case workloads.Failed():
+                self.status.problem = event.error
+                self._on_exit(event.main, lambda service: service.ended(event.step, event.main, Exit(code=event.code)))
+            case workloads.Ended():
+                self.was_fenced = self.was_fenced or event.fenced
+                self._on_exit(event.main, lambda service: service.ended(event.step, event.main, event.exit, event.left))
+            case workloads.Empty():
+                self._on_empty(event)
+            case _ if self.service is not None:
+                self._on_service_event(self.service, event)
+
+    def _on_service_event(self, service: Service, event: workloads.Event) -> None:
+        match event:
+            case workloads.MainFound():
+                self.act(self._main_search.on_result(service, event))
+                return
+            case workloads.Notified():
+                self.act(service.notified(event.said))
+                return
+            case workloads.EngineSilent():
+                self.status.problem = event.error
+            case workloads.Pulling():  # TimeoutStartSec= does not include this time
+                self._timers.apply(Disarm())
+                service.status = f"fetching the image {event.image}"
+            case workloads.Pulled():
+                self._timers.apply(Arm(service.spec.timeout_start_sec))
+                service.status = ""
+            case workloads.HealthChanged():
+                self._health.engine_found(event.status, event.detail)
+                self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
+            case workloads.StopAsked() if service.active in ("active", "reloading"):
+                self.act(service.end())
+        self.report()
+
+    def _on_started(self, event: workloads.Started) -> None:
+        self._workload.empty = False
+        if event.main:
+            self._workload.main_pid, self._workload.container = event.pid, event.container
+            if self.service is not None:
+                self.act(self.service.main_started())
+        self.report()
+
+    def _on_exit(self, is_main: bool, notify: Callable[[Service], list[Action]]) -> None:
+        """A command has ended or could not be run; ``notify`` tells the service how."""
+        if is_main:
+            self._workload.main_pid = 0
+        if self.service is None:
+            return
+        if self.was_fenced:
+            self.service.wanted = False  # without a lease, this machine may not restart it
+            self._callbacks.on_fenced()
+        self.act(notify(self.service))
+        self._callbacks.settle()
+
+    def _on_empty(self, event: workloads.Empty) -> None:
+        self._workload.empty, self._workload.main_pid = True, 0
+        self.was_fenced = self.was_fenced or event.fenced
+        if self.service is not None:
+            if self.was_fenced:
+                self.service.wanted = False
+            self.act(self.service.group_empty())
+            if self.was_fenced and self.service.sub is Sub.EXITED:
+                self.act(self.service.stop())
+        if self.was_fenced:
+            self._callbacks.on_fenced()
+        self._callbacks.settle()
+
+    # -- actions of the service ---------------------------------------------------------------------------
+
+    def act(self, actions: list[Action]) -> None:
+        """Carry out the actions that the service has returned, in order."""
+        for action in actions:
+            match action:
+                case Run():
+                    self._turns.start_task(self._run(action))
+                case Kill():
+                    self.sessions.hang_up()
+                    if self._workload.empty:
+                        self._turns.in_turn(self._on_already_empty)()
+                    self._workload.handle.kill(action.signal, action.whole)
+                case Arm() | Disarm() | Extend():
+                    self._timers.apply(action)
+                case FindMain():
+                    self._main_search.begin()
+                case Changed():
+                    self._on_changed()
+
+    async def _run(self, action: Run) -> None:
+        """Run a command of the service; a command of the start waits for the hooks."""
+        service = self.service
+        assert service is not None
+        try:
+            if not is_start(action.step) or await self._prepare(service):
+                self.commands.run(service, action)
+        except (OSError, ValueError) as error:
+            self.status.problem = str(error)
+            self._turns.in_turn(self._on_refused)(action)  # after the other actions
+
+    async def _prepare(self, service: Service) -> bool:
+        """Prepare the hooks; returns False if the start has ended meanwhile."""
+        invocation, sub = self._workload.notes.invocation, service.sub
+
+        def is_current() -> bool:
+            return self.service is service and service.sub is sub and self._workload.notes.invocation == invocation
+
+        return await self.hooks.prepare(service.spec, invocation, is_current)
+
+    def _on_hook_problem(self, problem: str) -> None:
+        self.status.problem = problem
+        if problem:
+            self.report()
+
+    def _on_refused(self, action: Run) -> None:
+        self._on_exit(action.main, lambda service: driver_of(service.spec).refuse(service, action))
+
+    def _on_already_empty(self) -> None:
+        if self.service is not None and self._workload.empty:
+            self.act(self.service.group_empty())
+            self._callbacks.settle()
+
+    def _on_timer(self, kind: str) -> None:
+        service = self.service
+        assert service is not None
+        if kind == "state" and service.sub is Sub.AUTO_RESTART and not self._callbacks.begin_restart(service):
+            self._timers.apply(Arm(ASK_AGAIN_S))
+            return
+        self.act(service.timer(self._turns.now(), kind))
+        self._callbacks.settle()
+
+    def _on_changed(self) -> None:
+        service, workload = self.service, self._workload
+        assert service is not None
+        self.status.enter(service.sub)
+        workload.note(workload.notes.followed(service, self.status.since))
+        is_restarting = service.sub is Sub.AUTO_RESTART
+        if (service.is_idle or is_restarting) and workload.link is Link.UP:
+            self.hooks.clean_up(service.spec, is_restarting)
+        self._health.follow(service.spec, service.is_up, self.status.since)
+        self.report()

@@ -1,0 +1,1 @@
+"""Hooks: the steps that prepare a run of a unit and clean up after it."""

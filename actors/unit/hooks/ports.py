@@ -1,0 +1,24 @@
+"""The TCP ports of a unit (``Port=``)."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.recovery import Notes
+from fleet.unitfile.spec import UnitSpec
+
+from .hook import Hook
+
+
+class PortsHook(Hook):
+    """Chooses a free port wherever the unit file names no number, and passes all ports as variables."""
+
+    def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
+        processes = self.context.ports.processes
+        return replace(notes, ports={name: number or processes.free_port() for name, number in spec.ports})
+
+    def variables(self, spec: UnitSpec, notes: Notes) -> dict[str, str]:
+        variables = {f"PORT_{name.upper()}": str(port) for name, port in notes.ports.items()}
+        if notes.ports:
+            variables["PORT"] = str(next(iter(notes.ports.values())))
+        return variables

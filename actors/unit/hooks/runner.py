@@ -1,0 +1,95 @@
+"""Calls the hooks of a unit: in order before a run, and in reverse order after it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from fleet.recovery import Notes
+from fleet.unitfile.spec import UnitSpec
+from kernel.turns import Turns
+
+from .hook import Hook
+
+T = TypeVar("T")
+
+#: Seconds between two attempts of a hook that waits.
+RETRY_S = 0.5
+
+
+class _StartEndedError(Exception):
+    """The start that a hook was waiting for is over."""
+
+
+class HookRunner:
+    """The hooks of one unit.  See :class:`~actors.unit.hooks.hook.Hook` for the meaning of each phase."""
+
+    def __init__(self, turns: Turns, hooks: Sequence[Hook], on_problem: Callable[[str], None]) -> None:
+        """``on_problem`` gets the reason after each failed attempt of a hook, and an empty string after a success."""
+        self.hooks = hooks
+        #: whether a start is held up by a hook whose last attempt failed
+        self.is_blocked = False
+        self._turns = turns
+        self._on_problem = on_problem
+        self._prepared: dict[Hook, str] = {}  # the invocation that each hook has prepared
+
+    def _hooks_of(self, spec: UnitSpec) -> list[Hook]:
+        return [hook for hook in self.hooks if hook.applies_to(spec)]
+
+    def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
+        """Return the notes of a new run, completed by the hooks."""
+        for hook in self._hooks_of(spec):
+            notes = hook.allocate(spec, notes)
+        return notes
+
+    async def prepare(self, spec: UnitSpec, invocation: str, is_current: Callable[[], bool]) -> bool:
+        """Prepare the hooks that have not yet prepared this run; stops at the first error, and raises it.
+
+        Returns False if the start ended while a hook was waiting, which ``is_current`` tells.
+        """
+        waiter = _Waiter(self._turns, lambda problem: self._end_attempt(is_current(), problem))
+        for hook in self._hooks_of(spec):
+            if self._prepared.get(hook) != invocation:
+                try:
+                    await hook.prepare(spec, waiter)
+                except _StartEndedError:
+                    return False
+                self._prepared[hook] = invocation
+        return True
+
+    def _end_attempt(self, is_current: bool, problem: str) -> None:
+        self.is_blocked = is_current and bool(problem)
+        if not is_current:
+            raise _StartEndedError
+        self._on_problem(problem)
+
+    def adopt(self, notes: Notes) -> None:
+        """Pass on the notes that were found in the shim or container."""
+        for hook in self.hooks:
+            hook.adopt(notes)
+
+    def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
+        """Clean up every hook, prepared or not: an earlier incarnation of the manager may have prepared it."""
+        self._prepared.clear()
+        for hook in reversed(self._hooks_of(spec)):
+            hook.clean_up(spec, is_restarting)
+
+
+@dataclass(frozen=True, slots=True)
+class _Waiter:
+    """The :class:`~actors.unit.hooks.hook.Waiter` of one start."""
+
+    turns: Turns
+    end_attempt: Callable[[str], None]  # raises if the start is over
+
+    async def retry(self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
+        while True:
+            try:
+                result = await attempt()
+            except Exception as error:  # for example, there is no quorum
+                self.end_attempt(f"{problem}: {error}")
+            else:
+                self.end_attempt("")
+                return result
+            await self.turns.sleep(RETRY_S)

@@ -1,0 +1,56 @@
+"""The secrets of a unit (``Secret=``), which are read from the cluster before each run."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.recovery import Notes
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
+
+from ..context import UnitContext
+from ..drivers import ContainerDriver, ProcessDriver
+from ..messages import ReadSecrets
+from .hook import Hook, Waiter
+
+#: Seconds to wait for the machine's answer.
+READ_TIMEOUT_S = 10.0
+
+
+class ProcessSecretsHook(Hook):
+    """Writes the secrets and the token into the unit's credentials directory, and removes it after the run."""
+
+    driver = ProcessDriver
+
+    def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
+        return replace(notes, credentials=self.context.secrets.folder(spec))
+
+    async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
+        values = await _read(self.context, spec, waiter)
+        self.context.secrets.give(spec, self.context.workload.notes.invocation, values)
+
+    def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
+        self.context.secrets.drop()
+
+
+class ContainerSecretsHook(Hook):
+    """Reads the secrets and the registry login with which the engine creates the container."""
+
+    driver = ContainerDriver
+
+    async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
+        self.context.secrets.for_container = await _read(self.context, spec, waiter)
+
+    def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
+        self.context.secrets.for_container = {}
+
+
+async def _read(context: UnitContext, spec: UnitSpec, waiter: Waiter) -> dict[str, bytes]:
+    """Read the secrets that a unit needs; those that do not exist are left out."""
+    names = tuple(parser.secret_names(spec))
+    if not names:
+        return {}
+    values: dict[str, bytes] = await waiter.retry(
+        lambda: context.turns.ask(context.machine, ReadSecrets(names), READ_TIMEOUT_S), "its secrets cannot be read yet"
+    )
+    return values

@@ -1,0 +1,18 @@
+"""The list of all hooks."""
+
+from __future__ import annotations
+
+from .directories import DirectoriesHook
+from .hook import Hook
+from .ports import PortsHook
+from .secrets import ContainerSecretsHook, ProcessSecretsHook
+from .token import TokenHook
+
+#: In the order of preparation; a hook may rely on those before it.  Clean-up runs in reverse.
+HOOKS: tuple[type[Hook], ...] = (
+    TokenHook,
+    PortsHook,
+    DirectoriesHook,
+    ProcessSecretsHook,  # writes the token too
+    ContainerSecretsHook,
+)

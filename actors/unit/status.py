@@ -1,0 +1,60 @@
+"""The parts of a unit's state that its state machine does not have: placement, time of the last change, and problem."""
+
+from __future__ import annotations
+
+from fleet.records import StateRecord
+from fleet.service import Service
+from fleet.service_types import Sub
+
+from .context import UnitContext
+from .health import Health
+from .messages import Placement
+from .reporter import Reporter
+
+
+class Status:
+    """Completes the state of a service, and decides whether it can be reported yet."""
+
+    def __init__(self, context: UnitContext, health: Health) -> None:
+        #: the placement that the service was loaded from
+        self.loaded: Placement | None = None
+        #: why the unit does not run, if a reason is known
+        self.problem = ""
+        #: when the sub-state changed, in seconds since 1970; a reload does not count
+        self.since = context.ports.clock.wall()
+        self._last_sub: Sub | None = None
+        self._clock = context.ports.clock
+        self._workload = context.workload
+        self._health = health
+        self._reporter = Reporter(
+            context.turns, context.machine, context.unit, context.here.host, context.workload, health, context.secrets
+        )
+
+    def enter(self, sub: Sub) -> None:
+        """Record the time if the sub-state has changed."""
+        if sub is not self._last_sub and {sub, self._last_sub} != {Sub.RUNNING, Sub.RELOAD}:
+            self.since = self._clock.wall()
+        self._last_sub = sub
+
+    def restore(self, sub: Sub) -> None:
+        """Take from the notes when an adopted unit entered its sub-state."""
+        since = self._workload.notes.entered(sub)
+        if since:
+            self._last_sub, self.since = sub, since
+            self.invalidate()
+
+    def invalidate(self) -> None:
+        """Send the next report even if nothing has changed."""
+        self._reporter.forget()
+
+    def state(self, service: Service | None) -> StateRecord:
+        """The unit's state on this machine, in systemd's terms."""
+        return self._reporter.state(service, self.loaded, self.since, self.problem)
+
+    def report(self, service: Service | None, is_blocked: bool) -> None:
+        """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start."""
+        expects_main = service is not None and service.main_running and service.main_known
+        if expects_main and not self._workload.main_pid and not is_blocked:
+            return  # the main process is being started: report when the shim answers
+        if not self._health.unchecked:
+            self._reporter.tell(self.state(service))
