@@ -14,8 +14,8 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from brain import locks
-from brain.store import Item, Store
+from brain import commands, locks
+from brain.store import Item
 from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
 from kernel.actor import handles
 from kernel.mailbox import Promise
@@ -186,15 +186,17 @@ class LockManager(StoreClient):
     @handles(Acquire)
     async def _on_acquire(self, message: Acquire) -> dict[str, Any]:
         wait = min(message.wait, WAIT_S_MAX)
-        arguments = {
-            "machine": message.machine,
-            "reason": message.reason,
-            "boot_id": self._ports.processes.boot_id,
-            "wait": wait > 0,
-            "by": message.by,
-            "via": self._name,
-        }
-        answer = await self._decide(message.group, "acquire", arguments)
+        command = commands.lock_acquire(
+            message.group,
+            message.machine,
+            reason=message.reason,
+            boot_id=self._ports.processes.boot_id,
+            wait=wait > 0,
+            by=message.by,
+            via=self._name,
+            voters=await self._voters_for(message.group, message.machine),
+        )
+        answer = dict(await self.change(command))
         if answer["granted"]:
             self.grants += 1
         elif wait:
@@ -205,29 +207,32 @@ class LockManager(StoreClient):
 
     @handles(Release)
     async def _on_release(self, message: Release) -> dict[str, Any]:
-        arguments = {"machine": message.machine, "token": message.token, "force": message.force, "by": message.by}
-        return await self._decide(message.group, "release", arguments)
+        group, machine = message.group, message.machine
+        voters = await self._voters_for(group, machine)
+        command = commands.lock_release(
+            group, machine, token=message.token, force=message.force, by=message.by, voters=voters
+        )
+        return dict(await self.change(command))
 
     @handles(SetPhase)
     async def _on_phase(self, message: SetPhase) -> dict[str, Any]:
-        arguments = {
-            "machine": message.machine,
-            "token": message.token,
-            "phase": message.phase,
-            "deadline_s": message.deadline_s,
-            "by": message.machine,
-        }
-        return await self._decide(message.group, "phase", arguments)
+        group, machine = message.group, message.machine
+        voters = await self._voters_for(group, machine)
+        command = commands.lock_set_phase(
+            group, machine, token=message.token, phase=message.phase, deadline_s=message.deadline_s, voters=voters
+        )
+        return dict(await self.change(command))
 
     @handles(SetMax)
     async def _on_set_max(self, message: SetMax) -> dict[str, Any]:
-        return await self._decide(message.group, "set_max", {"max_holders": message.max_holders, "by": "operator"})
+        voters = await self._voters_for(message.group)
+        command = commands.lock_set_max(message.group, message.max_holders, by="operator", voters=voters)
+        return dict(await self.change(command))
 
-    async def _decide(self, group: str, verb: str, arguments: dict[str, Any]) -> dict[str, Any]:
-        """Run the store's ``lock`` command; raises its error if it is refused."""
+    async def _voters_for(self, group: str, subject: str = "") -> list[str]:
+        """:meth:`_voters` for a command on a group; an invalid group name is refused first, without a quorum."""
         locks.check_group(group)
-        voters = await self._voters(arguments.get("machine", ""))
-        return dict(await self.change(["lock", group, verb, {**arguments, "voters": voters}]))
+        return await self._voters(subject)
 
     async def _voters(self, subject: str = "") -> list[str]:
         """Names of the voters, of which a majority must stay up; ``subject``: the machine that a command is about.
@@ -276,7 +281,7 @@ class LockManager(StoreClient):
         token = 0
         while (group, machine) not in self._waiting:
             try:
-                await self._decide(group, "release", {"machine": machine, "token": token, "force": False, "by": by})
+                await self._on_release(Release(group, machine, token, by=by))
                 return
             except locks.LockError:  # it was granted the lock in the last moment: release that
                 token = await self._token(group, machine)
@@ -329,14 +334,11 @@ class LockManager(StoreClient):
             return
         self._looking = True
         try:
-            arguments = {"voters": await self._voters(), "by": "cluster"}
-
-            def read(store: Store) -> list[str]:
-                decisions = {name: locks.decide_in(store, name, "look", arguments) for name in due}
-                return [name for name, (stored, final, _) in decisions.items() if final != stored]
-
-            for name in await self.ask(self.raft_ref, Query(read), 6.0):
-                self.propose(["lock", name, "look", arguments])
+            voters = await self._voters()
+            checks = [commands.lock_reconcile(name, by="cluster", voters=voters) for name in due]
+            changing = Query(lambda store: [check for check in checks if locks.would_change(store, check)])
+            for command in await self.ask(self.raft_ref, changing, 6.0):
+                self.propose(command)
         except Exception as error:  # tried again soon
             logger.info("the locks could not be checked: %s", error)
         finally:

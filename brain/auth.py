@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from kernel._aliases import keep_old_names
 
+from .commands import AuthView
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
 KEY = OWN_PREFIX + b"auth"
@@ -153,8 +154,9 @@ def check_size(store: Keyspace, command: list[Any], size: int) -> None:
     length = len(item.value) if item is not None else 0
     if length + 6 * size + 100 <= BYTES_MAX:  # JSON writes one byte as six at most
         return
+    asked = AuthView(command)
     try:
-        larger = len(dump(_changed(store, command[1], command[2])))
+        larger = len(dump(_changed(store, asked.verb, asked.arguments)))
     except StoreError:
         return  # this copy may be older than the leader's, which decides
     if larger > max(BYTES_MAX, length):

@@ -74,6 +74,11 @@ def put_leased(key: bytes, value: bytes | None, lease: int | None) -> Operation:
     return Operation(Command([PUT, key, value, lease]))
 
 
+def with_value(operation: Operation, value: bytes) -> Operation:
+    """The same put with another value."""
+    return Operation(Command([PUT, operation[1], value, *operation[3:]]))
+
+
 def delete(key: bytes) -> Operation:
     """Delete one key."""
     return Operation(Command([DELETE, key]))
@@ -338,9 +343,9 @@ def role_revoke(name: str, key: bytes, end: bytes | None, right: str | None = No
 
 
 def name_of(command: list[Any]) -> str:
-    """The name of a command or an operation, such as :data:`PUT`."""
-    name: str = command[0]
-    return name
+    """The name of a command or an operation, such as :data:`PUT`; empty if it does not start with a string."""
+    name = command[0]
+    return name if type(name) is str else ""
 
 
 def key_of(operation: list[Any]) -> bytes:

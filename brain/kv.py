@@ -7,6 +7,21 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
+from .commands import (
+    DELETE,
+    PUT,
+    RANGE,
+    TXN,
+    Compare,
+    CompareView,
+    DeleteView,
+    GetView,
+    Operation,
+    PutView,
+    TxnView,
+    key_of,
+    name_of,
+)
 from .commands import Options as Options  # noqa: PLC0414 - part of this module's interface
 from .keyspace import HISTORY_REVISIONS_MIN, OWN_PREFIX, Item, Keyspace, Lease, StoreError, prefix_end
 
@@ -165,84 +180,99 @@ def _erase(store: Keyspace, key: bytes, end: bytes | None, outer: bool) -> list[
 
 
 def txn(
-    store: Keyspace, compares: list[Any], success: list[Any], failure: list[Any], outer: bool = False
+    store: Keyspace, compares: list[Compare], success: list[Operation], failure: list[Operation], outer: bool = False
 ) -> dict[str, Any]:
-    """All of ``success`` or all of ``failure``, in one revision, by what ``compares`` say.
-
-    A compare is ``[key, target, operator, operand, end]`` (``end`` may be left out); an
-    operation is ``["put", key, value, lease]``, ``["delete", key, end]``,
-    ``["range", key, end, options]`` or ``["txn", compares, success, failure]``.
-    """
+    """Run ``success`` if all ``compares`` hold, else ``failure``, in one revision."""
     check_txn(compares, success, failure)
-    path = _decide(store, compares, success, failure, outer)
-    responses = [_step(store, step, inner, outer) for step, inner in path[1]]
-    return {"succeeded": path[0], "revision": store.commit(), "responses": responses}
+    branch = _decide(store, compares, success, failure, outer)
+    responses = _run(store, branch, outer)
+    return {"succeeded": branch.succeeded, "revision": store.commit(), "responses": responses}
 
 
 def read_txn(
-    store: Keyspace, compares: list[Any], success: list[Any], failure: list[Any], outer: bool
+    store: Keyspace, compares: list[Compare], success: list[Operation], failure: list[Operation], outer: bool
 ) -> dict[str, Any]:
-    """A transaction that only reads, on this very state; see :func:`is_read`."""
+    """Run a read-only transaction on the current state; see :func:`is_read`."""
     check_txn(compares, success, failure)
-    path = _decide(store, compares, success, failure, outer)
-    responses = [_step(store, step, inner, outer) for step, inner in path[1]]
-    return {"succeeded": path[0], "revision": store.revision, "responses": responses}
+    branch = _decide(store, compares, success, failure, outer)
+    return {"succeeded": branch.succeeded, "revision": store.revision, "responses": _run(store, branch, outer)}
 
 
-def is_read(steps: Iterable[list[Any]]) -> bool:
+def is_read(steps: Iterable[Operation]) -> bool:
     """Whether none of these operations can write."""
-    return all(step[0] == "range" or (step[0] == "txn" and is_read(step[2]) and is_read(step[3])) for step in steps)
+    for step in steps:
+        if name_of(step) == TXN:
+            nested = TxnView(step)
+            if not (is_read(nested.success) and is_read(nested.failure)):
+                return False
+        elif name_of(step) != RANGE:
+            return False
+    return True
 
 
-_Path = tuple[bool, list[tuple[list[Any], Any]]]
+class _Branch:
+    """The branch that a transaction takes, with those of its nested transactions."""
+
+    __slots__ = ("steps", "succeeded")
+
+    def __init__(self, succeeded: bool) -> None:
+        self.succeeded = succeeded
+        self.steps: list[PutView | DeleteView | GetView | _Branch] = []
 
 
-def _decide(store: Keyspace, compares: list[Any], success: list[Any], failure: list[Any], outer: bool) -> _Path:
-    """Which branches are taken, all compared with the state before; refuses what could not be done."""
-    held = all(_compare(store, outer, compare) for compare in compares)
-    taken: list[tuple[list[Any], Any]] = []
-    for step in success if held else failure:
-        inner = None
-        if step[0] == "txn":
-            inner = _decide(store, step[1], step[2], step[3], outer)
-        elif step[0] == "put":
-            if outer and step[1].startswith(OWN_PREFIX):
+def _decide(
+    store: Keyspace, compares: list[Compare], success: list[Operation], failure: list[Operation], outer: bool
+) -> _Branch:
+    """Choose the branches by the state before the transaction; raises if one of their operations would fail."""
+    branch = _Branch(all(_compare(store, outer, CompareView(compare)) for compare in compares))
+    for step in success if branch.succeeded else failure:
+        name = name_of(step)
+        if name == PUT:
+            write = PutView(step)
+            if outer and write.key.startswith(OWN_PREFIX):
                 raise StoreError("own_key", "keys below /_argosy/ are Argosy's own")
-            _check_put(store, step[1], step[2], step[3] if len(step) > 3 else 0)
-        elif step[0] == "range" and len(step) > 3:
-            store.check_revision(step[3][0])
-        taken.append((step, inner))
-    return held, taken
+            _check_put(store, write.key, write.value, write.lease)
+            branch.steps.append(write)
+        elif name == DELETE:
+            branch.steps.append(DeleteView(step))
+        elif name == TXN:
+            nested = TxnView(step)
+            branch.steps.append(_decide(store, nested.compares, nested.success, nested.failure, outer))
+        else:
+            read = GetView(step)
+            store.check_revision(read.options.revision)
+            branch.steps.append(read)
+    return branch
 
 
-def _step(store: Keyspace, step: list[Any], inner: Any, outer: bool) -> Any:
-    verb, key = step[0], step[1]
-    if verb == "txn":
-        responses = [_step(store, below, deeper, outer) for below, deeper in inner[1]]
-        return {"succeeded": inner[0], "responses": responses}
-    if verb == "put":
-        prev = store.live.get(key)
-        _write(store, key, step[2], step[3] if len(step) > 3 else 0)
-        return prev
-    end = step[2] if len(step) > 2 else None
-    if verb == "delete":
-        return _erase(store, key, end, outer)
-    options = Options(*step[3]) if len(step) > 3 else Options()
-    return find(store, key, end, options._replace(outer=outer))
+def _run(store: Keyspace, branch: _Branch, outer: bool) -> list[Any]:
+    """Run the operations of a branch; returns the response of each."""
+    responses: list[Any] = []
+    for step in branch.steps:
+        if isinstance(step, PutView):
+            responses.append(store.live.get(step.key))
+            _write(store, step.key, step.value, step.lease)
+        elif isinstance(step, DeleteView):
+            responses.append(_erase(store, step.key, step.end, outer))
+        elif isinstance(step, GetView):
+            responses.append(find(store, step.key, step.end, step.options._replace(outer=outer)))
+        else:
+            responses.append({"succeeded": step.succeeded, "responses": _run(store, step, outer)})
+    return responses
 
 
-def _compare(store: Keyspace, outer: bool, compare: list[Any]) -> bool:
-    key, target, operator, operand = compare[0], compare[1], compare[2], compare[3]
-    end = compare[4] if len(compare) > 4 else None
-    if end is None:
-        return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), target, operator, operand)
-    pairs = find(store, key, end, Options(outer=outer)).items
-    if not pairs:  # nothing there is like one key that is not there, except that it has no value
-        return target != "value" and _holds(None, target, operator, operand)
-    return all(_holds(item, target, operator, operand) for _, item in pairs)
+def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
+    key = compare.key
+    if compare.end is None:
+        return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), compare)
+    pairs = find(store, key, compare.end, Options(outer=outer)).items
+    if not pairs:  # an empty range compares like a missing key
+        return _holds(None, compare)
+    return all(_holds(item, compare) for _, item in pairs)
 
 
-def _holds(item: Item | None, target: str, operator: str, operand: Any) -> bool:
+def _holds(item: Item | None, compare: CompareView) -> bool:
+    target, operator, operand = compare.target, compare.operator, compare.operand
     if target == "value":
         if item is None:
             return False
@@ -256,7 +286,7 @@ def _holds(item: Item | None, target: str, operator: str, operand: Any) -> bool:
     return bool(actual > operand) if operator == ">" else bool(actual < operand)
 
 
-def check_txn(compares: list[Any], success: list[Any], failure: list[Any], depth: int = 1) -> int:
+def check_txn(compares: list[Compare], success: list[Operation], failure: list[Operation], depth: int = 1) -> int:
     """Raise :class:`StoreError` for too many operations, or one key that is written twice.
 
     Returns how many operations there are on all levels.
@@ -268,8 +298,9 @@ def check_txn(compares: list[Any], success: list[Any], failure: list[Any], depth
     total = len(compares) + len(success) + len(failure)
     for branch in (success, failure):
         for step in branch:
-            if step[0] == "txn":
-                total += check_txn(step[1], step[2], step[3], depth + 1)
+            if name_of(step) == TXN:
+                nested = TxnView(step)
+                total += check_txn(nested.compares, nested.success, nested.failure, depth + 1)
     if total > TXN_TOTAL_MAX:
         raise StoreError("too_many_operations", f"a transaction holds at most {TXN_TOTAL_MAX} on all levels")
     if depth == 1:
@@ -289,16 +320,25 @@ def _written_twice() -> StoreError:
     return StoreError("duplicate_key", "a transaction may write a key only once")
 
 
-def _writes(steps: list[Any]) -> tuple[set[bytes], _Ranges]:
-    """Keys put and ranges deleted by these operations and those below them."""
-    puts: set[bytes] = set()
-    doomed: _Ranges = [(step[1], step[2] if len(step) > 2 else None) for step in steps if step[0] == "delete"]
+def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
+    """The keys that these operations put and the ranges that they delete, including nested transactions."""
+    keys: list[bytes] = []
+    doomed: _Ranges = []
+    transactions: list[TxnView] = []
     for step in steps:
-        if step[0] != "txn":
-            continue
+        name = name_of(step)
+        if name == PUT:
+            keys.append(key_of(step))
+        elif name == DELETE:
+            deletion = DeleteView(step)
+            doomed.append((deletion.key, deletion.end))
+        elif name == TXN:
+            transactions.append(TxnView(step))
+    puts: set[bytes] = set()
+    for nested in transactions:
         either: set[bytes] = set()
         ranges: _Ranges = []
-        for branch in (step[2], step[3]):  # only one of the two will happen
+        for branch in (nested.success, nested.failure):  # only one of the two will run
             below, deleted = _writes(branch)
             if any(key in puts or _covers(doomed, key) for key in below):
                 raise _written_twice()
@@ -306,11 +346,10 @@ def _writes(steps: list[Any]) -> tuple[set[bytes], _Ranges]:
             ranges += deleted
         puts |= either
         doomed += ranges
-    for step in steps:
-        if step[0] == "put":
-            if step[1] in puts or _covers(doomed, step[1]):
-                raise _written_twice()
-            puts.add(step[1])
+    for key in keys:
+        if key in puts or (doomed and _covers(doomed, key)):
+            raise _written_twice()
+        puts.add(key)
     return puts, doomed
 
 

@@ -22,6 +22,7 @@ from msgspec import UNSET, Struct, UnsetType, to_builtins
 from msgspec import json as typed_json
 from msgspec.structs import replace
 
+from .commands import Command, LockView
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
 #: Machines that may wait in one group.
@@ -413,6 +414,13 @@ def decide_in(store: Keyspace, group: str, verb: str, arguments: dict[str, Any])
         state, verb, arguments, token, now_ms, lambda: _alive_in(store), lambda: _holders_in(store, group)
     )
     return _stored_in(store, group), final, result
+
+
+def would_change(store: Keyspace, command: Command) -> bool:
+    """Whether a ``lock`` command would change the stored state of its group."""
+    lock = LockView(command)
+    stored, final, _ = decide_in(store, lock.group, lock.verb, lock.arguments)
+    return final != stored
 
 
 def _stored_in(store: Keyspace, group: str) -> Group:

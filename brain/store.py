@@ -13,12 +13,23 @@ from typing import Any
 
 from kernel._aliases import keep_old_names
 
-from . import auth, kv, locks, tree
+from . import auth, commands, kv, locks, tree
 from .image import Image
 from .keyspace import OWN_PREFIX, Change, Event, Item, Keyspace, StoreError, TreeNote, prefix_end
 from .shapes import Check, compare, data, each, flag, number, optional, step, table, text, whole
 
-__all__ = ["COMMANDS", "OWN_PREFIX", "Change", "Event", "Item", "Store", "StoreError", "TreeNote", "prefix_end"]
+__all__ = [
+    "COMMANDS",
+    "OWN_PREFIX",
+    "Change",
+    "Event",
+    "Item",
+    "Store",
+    "StoreError",
+    "TreeNote",
+    "is_well_formed",
+    "prefix_end",
+]
 
 logger = logging.getLogger("argosy.store")
 
@@ -90,30 +101,38 @@ def _locksmith(store: Store, command: list[Any]) -> Any:
 
 def _change_of_tree(value: Any) -> bool:
     """Whether a value is a command that changes a path of the v2 tree."""
-    if type(value) is not list or not value or not text(value[0]):
+    return is_well_formed(value) and commands.name_of(value).startswith("v2_")
+
+
+def is_well_formed(value: Any) -> bool:
+    """Whether a value is a command whose arguments have the right types, so that a view can read it."""
+    if type(value) is not list or not value:
         return False
-    return value[0].startswith("v2_") and value[0] in COMMANDS and COMMANDS[value[0]].accepts(value[1:])
+    handler = COMMANDS.get(commands.name_of(value))
+    return handler is not None and handler.accepts(value[1:])
 
 
 COMMANDS: dict[str, CommandHandler] = {
-    "put": CommandHandler(kv.put, (data, optional(data), optional(number)), 1),
-    "delete": CommandHandler(kv.delete, (data, optional(data), flag), 2),
-    "txn": CommandHandler(kv.txn, (each(compare), each(step), each(step), flag), 1),
-    "lease_grant": CommandHandler(kv.grant_lease, (number, whole)),
-    "lease_extend": CommandHandler(kv.extend_leases, (each(number), whole)),
-    "lease_revoke": CommandHandler(kv.revoke_leases, (each(number), flag), 1),
-    "compact": CommandHandler(kv.compact, (whole, flag), 1),
-    "history": CommandHandler(kv.set_history, (number, number)),
-    "auth": CommandHandler(auth.change, (text, table)),
-    "lock": CommandHandler(locks.apply, (text, text, table)),
-    "locksmith": CommandHandler(_locksmith, (_change_of_tree,)),
-    "expire": CommandHandler(tree.expire),
-    "v2_set": CommandHandler(tree.set_node, (text, data, optional(number), flag, flag), 1),
-    "v2_create": CommandHandler(tree.create, (text, data, optional(number), flag, flag)),
-    "v2_update": CommandHandler(tree.update, (text, optional(data), optional(number), flag)),
-    "v2_cas": CommandHandler(tree.compare_and_swap, (text, data, optional(number), optional(data), number, flag)),
-    "v2_delete": CommandHandler(tree.delete, (text, flag, flag)),
-    "v2_cad": CommandHandler(tree.compare_and_delete, (text, optional(data), number)),
+    commands.PUT: CommandHandler(kv.put, (data, optional(data), optional(number)), 1),
+    commands.DELETE: CommandHandler(kv.delete, (data, optional(data), flag), 2),
+    commands.TXN: CommandHandler(kv.txn, (each(compare), each(step), each(step), flag), 1),
+    commands.LEASE_GRANT: CommandHandler(kv.grant_lease, (number, whole)),
+    commands.LEASE_EXTEND: CommandHandler(kv.extend_leases, (each(number), whole)),
+    commands.LEASE_REVOKE: CommandHandler(kv.revoke_leases, (each(number), flag), 1),
+    commands.COMPACT: CommandHandler(kv.compact, (whole, flag), 1),
+    commands.HISTORY: CommandHandler(kv.set_history, (number, number)),
+    commands.AUTH: CommandHandler(auth.change, (text, table)),
+    commands.LOCK: CommandHandler(locks.apply, (text, text, table)),
+    commands.LOCKSMITH: CommandHandler(_locksmith, (_change_of_tree,)),
+    commands.EXPIRE: CommandHandler(tree.expire),
+    commands.V2_SET: CommandHandler(tree.set_node, (text, data, optional(number), flag, flag), 1),
+    commands.V2_CREATE: CommandHandler(tree.create, (text, data, optional(number), flag, flag)),
+    commands.V2_UPDATE: CommandHandler(tree.update, (text, optional(data), optional(number), flag)),
+    commands.V2_CAS: CommandHandler(
+        tree.compare_and_swap, (text, data, optional(number), optional(data), number, flag)
+    ),
+    commands.V2_DELETE: CommandHandler(tree.delete, (text, flag, flag)),
+    commands.V2_CAD: CommandHandler(tree.compare_and_delete, (text, optional(data), number)),
 }
 
 

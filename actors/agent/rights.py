@@ -15,8 +15,9 @@ from typing import Any
 import msgspec
 from msgspec import to_builtins
 
-from brain import kv, locks
-from brain.store import OWN_PREFIX, Store, StoreError, prefix_end
+from brain import commands, kv, locks
+from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
+from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.deploy.rollout import Phase
 from fleet.records import (
     AGENTS,
@@ -152,120 +153,154 @@ def announces(store: Store, agent: str, key: bytes) -> bool:
     return False
 
 
-def permitted(store: Store, agent: str, command: list[Any], granted: int) -> list[Any]:
-    """A command that :func:`check_command` let pass, as the agent may have it committed.
+def permitted(store: Store, agent: str, command: Command, granted: int) -> Command:
+    """The form in which an agent may commit a command that has passed :func:`check_command`.
 
-    What an agent does not decide about itself stays as it is: see :func:`_as_known`.  In a transaction, changes to
-    keys of applications that are not its announcements are left out: it is late with them, and what it says of its
-    units must be written all the same.  Raises :class:`NotAllowed` for another machine's lease, and when nothing is
+    Fields that an agent does not decide keep their stored values: see :func:`_with_stored_fields`.  In a transaction,
+    changes to application keys that are not its announcements are dropped: they are merely late, and the states of its
+    units must still be written.  Raises :class:`NotAllowed` for another machine's lease, and when no operation is
     left; ``StoreError`` for a lease that does not exist.
     """
-    if command[0] == "lease_revoke":
-        if not all(has_lease(store, agent, lease, granted) for lease in command[1]):
-            raise NotAllowed(f"machine {agent} may end its own lease only")
-        return command
-    if command[0] in ("put", "delete"):
-        if not _may_write(store, agent, command, granted):
-            raise NotAllowed(f"machine {agent} may not change {command[1].decode('utf-8', 'replace')}")
-        if command[1].startswith(ORDERS) or (command[1].startswith(MACHINES) and command[1] not in store.live):
-            raise NotAllowed(f"machine {agent} changes its orders, and registers, in a transaction")
-        return _as_known(store, command)
-    if command[0] != "txn":
-        return command
-    branches = [[step for step in branch if _may_write(store, agent, step, granted)] for branch in command[2:4]]
-    if not any(branches) and any(command[2:4]):
+    name = commands.name_of(command)
+    if name == commands.TXN:
+        return _permitted_txn(store, agent, TxnView(command), granted)
+    if name in (commands.PUT, commands.DELETE):
+        return _permitted_write(store, agent, Operation(command), granted)
+    if name == commands.LEASE_REVOKE:
+        leases = commands.LeaseRevokeView(command).leases
+        if not all(has_lease(store, agent, lease, granted) for lease in leases):
+            raise NotAllowed(f"machine {agent} may revoke only its own lease")
+    return command
+
+
+def _permitted_write(store: Store, agent: str, write: Operation, granted: int) -> Operation:
+    key = commands.key_of(write)
+    if not _may_write(store, agent, write, granted):
+        raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
+    if key.startswith(ORDERS) or (key.startswith(MACHINES) and key not in store.live):
+        raise NotAllowed(f"machine {agent} must change its orders, and register, in a transaction")
+    return _with_stored_fields(store, write)
+
+
+def _permitted_txn(store: Store, agent: str, txn: TxnView, granted: int) -> Operation:
+    success = [step for step in txn.success if _may_write(store, agent, step, granted)]
+    failure = [step for step in txn.failure if _may_write(store, agent, step, granted)]
+    if not (success or failure) and (txn.success or txn.failure):
         raise NotAllowed(f"machine {agent} may not change any of these keys")
-    if any(step[1].startswith((MACHINES, ORDERS)) for step in branches[1]):
-        raise NotAllowed(f"machine {agent} changes its record and its orders only if all comparisons hold")
-    guards = [_unchanged(store, step[1]) for step in branches[0] if step[1].startswith((MACHINES, ORDERS))]
-    return ["txn", [*command[1], *guards], [_as_known(store, step) for step in branches[0]], branches[1]]
+    if any(_has_stored_fields(step) for step in failure):
+        raise NotAllowed(f"machine {agent} may change its record and its orders only if all comparisons hold")
+    guards = [_unchanged(store, commands.key_of(step)) for step in success if _has_stored_fields(step)]
+    return commands.txn(txn.compares + guards, [_with_stored_fields(store, step) for step in success], failure)
 
 
-def _unchanged(store: Store, key: bytes) -> list[Any]:
-    """A comparison that holds as long as what :func:`_as_known` took from the store is still there."""
+def _has_stored_fields(write: Operation) -> bool:
+    return commands.key_of(write).startswith((MACHINES, ORDERS))
+
+
+def _unchanged(store: Store, key: bytes) -> Compare:
+    """A comparison that holds as long as the fields that :func:`_with_stored_fields` read are current."""
     item = store.live.get(key)
-    if key.startswith(MACHINES):  # only an agent writes it, and its metadata stay the same
-        return [key, "create", "=", item.create if item is not None else 0]
-    return [key, "mod", "=", item.mod if item is not None else 0]
+    if key.startswith(MACHINES):  # only the agent writes it, and its metadata never change
+        return commands.created_at(key, item.create if item is not None else 0)
+    return commands.modified_at(key, item.mod if item is not None else 0)
 
 
-def _as_known(store: Store, step: list[Any]) -> list[Any]:
-    """A write of an agent; fields that it may not decide are taken from the store.
+def _with_stored_fields(store: Store, write: Operation) -> Operation:
+    """An agent's write, in which the fields that it may not decide are taken from the store.
 
-    That is its role; its metadata, once it has joined, since units with secrets may be placed by them; and what an
+    These are its role; its metadata once it has joined, since units with secrets may be placed by them; and what an
     operator ordered.
     """
-    key, item = step[1], store.live.get(step[1])
-    if key.startswith(MACHINES):
-        record = {**json.loads(step[2]), "role": AGENT}
+    if not _has_stored_fields(write):
+        return write
+    put = PutView(write)
+    assert put.value is not None, "check_command has read the record"
+    record, item = json.loads(put.value), store.live.get(put.key)
+    if put.key.startswith(MACHINES):
+        record["role"] = AGENT
         if item is not None:
             record["metadata"] = json.loads(item.value)["metadata"]
-    elif key.startswith(ORDERS):
+    else:
         known = orders(item)
-        record = {**json.loads(step[2]), "metadata": known.metadata}
+        record["metadata"] = known.metadata
         if known.drain is not None and known.drain.by != BY_UPDATER:
             record["drain"] = to_builtins(known.drain)
-    else:
-        return step
-    return [step[0], key, to_json(record), *step[3:]]
+    return commands.with_value(write, to_json(record))
 
 
-def _may_write(store: Store, agent: str, step: list[Any], granted: int) -> bool:
-    key = step[1]
-    lease = step[3] if step[0] == "put" and len(step) > 3 else 0
+def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool:
+    key, is_put = commands.key_of(write), commands.name_of(write) == commands.PUT
+    lease = PutView(write).lease if is_put else 0
     if lease and lease not in store.leases:
         raise StoreError("lease_not_found", f"lease {lease:x} does not exist")
     if lease and not has_lease(store, agent, lease, granted):
-        raise NotAllowed(f"machine {agent} may bind keys to its own lease only")
+        raise NotAllowed(f"machine {agent} may attach keys only to its own lease")
     if key.startswith(OWN_PREFIX):
-        return True  # checked before
-    if step[0] == "put":
+        return True  # check_command has accepted the key
+    if is_put:
         return bool(lease) and announces(store, agent, key)
     item = store.live.get(key)
     return item is None or has_lease(store, agent, item.lease, granted)
 
 
-def check_command(agent: str, name_of_agent: str, command: Any) -> None:
-    """Raise :class:`NotAllowed` unless an agent may have such a command committed; see also :func:`permitted`."""
-    name = command[0] if type(command) is list and command else ""
-    if name == "lease_grant":
-        if len(command) != 3 or any(type(n) is not int for n in command[1:]) or command[2] > LEASE_MS_MAX:
-            raise NotAllowed(f"a lease of an agent lasts at most {LEASE_MS_MAX} ms")
-    elif name == "lease_revoke":
-        if len(command) != 2 or type(command[1]) is not list or any(type(lease) is not int for lease in command[1]):
-            raise NotAllowed("an agent ends leases by their numbers")
-    elif name == "lock":
-        _check_lock(name_of_agent, command)
-    elif (name == "put" and len(command) >= 3 and _is_lease(command[3:])) or (name == "delete" and len(command) == 2):
-        _check_write(agent, command[1])
-        _check_record(name_of_agent, command)
-    elif name == "txn" and len(command) >= 4 and all(type(part) is list for part in command[1:4]):
-        if sum(map(len, command[1:4])) > kv.TXN_TOTAL_MAX:
-            raise NotAllowed(f"a transaction holds at most {kv.TXN_TOTAL_MAX} comparisons and operations")
-        for compare in command[1]:
-            if type(compare) is not list or len(compare) != 4:
-                raise NotAllowed("a comparison of an agent is about one key")
-            if type(compare[0]) is bytes and secret_named(compare[0]):
-                raise NotAllowed("an agent compares no secrets: it could guess them")
-            check_range(agent, compare[0], None)
-            if compare[1] == "lease":
-                raise NotAllowed("an agent compares no leases: it could find out those of others")
-        for step in (*command[2], *command[3]):
-            if type(step) is not list or len(step) < 2 or step[0] not in ("put", "delete"):
-                raise NotAllowed("a transaction of an agent puts and deletes")
-            if step[0] == "delete" and len(step) > 2:
-                raise NotAllowed("an agent deletes single keys")
-            if not _is_lease(step[3:]):
-                raise NotAllowed("a lease is a number")
-            _check_write(agent, step[1])
-            _check_record(name_of_agent, step)
+def check_command(agent: str, name_of_agent: str, command: Any) -> Command:
+    """Return the command if an agent may send it, else raise :class:`NotAllowed`; see also :func:`permitted`."""
+    if not is_well_formed(command):
+        raise NotAllowed("the command is unknown or malformed")
+    checked = Command(command)
+    name = commands.name_of(checked)
+    if name == commands.TXN:
+        _check_txn(agent, name_of_agent, TxnView(checked))
+    elif name in (commands.PUT, commands.DELETE):
+        _check_write(agent, name_of_agent, Operation(checked))
+    elif name == commands.LEASE_GRANT:
+        if commands.LeaseGrantView(checked).ttl_ms > LEASE_MS_MAX:
+            raise NotAllowed(f"an agent's lease may last at most {LEASE_MS_MAX} ms")
+    elif name == commands.LEASE_REVOKE:
+        if checked != commands.lease_revoke(commands.LeaseRevokeView(checked).leases):
+            raise NotAllowed("an agent must revoke leases by their ids alone")
+    elif name == commands.LOCK:
+        _check_lock(name_of_agent, LockView(checked))
     else:
-        raise NotAllowed(f"an agent may not have {name!r} committed")
+        raise NotAllowed(f"an agent may not send the command {name!r}")
+    return checked
 
 
-def _is_lease(rest: list[Any]) -> bool:
-    """Whether what follows a key and its value is nothing, or a lease's number."""
-    return not rest or (len(rest) == 1 and type(rest[0]) is int)
+def _check_txn(agent: str, name_of_agent: str, txn: TxnView) -> None:
+    if txn.size > kv.TXN_TOTAL_MAX:
+        raise NotAllowed(f"a transaction holds at most {kv.TXN_TOTAL_MAX} comparisons and operations")
+    for condition in txn.compares:
+        compare = CompareView(condition)
+        if compare.end is not None:
+            raise NotAllowed("an agent may compare only single keys")
+        if secret_named(compare.key):
+            raise NotAllowed("an agent may not compare secrets: it could guess them")
+        check_range(agent, compare.key, None)
+        if compare.target == "lease":
+            raise NotAllowed("an agent may not compare leases: it could learn those of other machines")
+    for step in txn.success + txn.failure:
+        _check_write(agent, name_of_agent, step)
+
+
+def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
+    name = commands.name_of(write)
+    if name not in (commands.PUT, commands.DELETE):
+        raise NotAllowed("an agent's transaction may only put and delete")
+    key = commands.key_of(write)
+    may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
+    if not may_be_announcement and not is_own(agent, key):
+        raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
+    kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)
+    if name == commands.PUT:
+        put = PutView(write)
+        if put.lease is None:
+            raise NotAllowed("an agent must give a lease by its id")
+        if kind is not None:
+            _check_record(name_of_agent, kind, put)
+    elif write != commands.delete(key):
+        raise NotAllowed("an agent may delete only single keys")
+    elif kind is not None and not key.startswith(STATES):
+        raise NotAllowed("an agent may not delete its own record: the machine could no longer be removed")
 
 
 #: Larger numbers overflow where others reckon with them, and later times (the year 10000) have no date.
@@ -301,18 +336,13 @@ def _number(text: str) -> Any:
     return number
 
 
-def _check_record(name: str, step: list[Any]) -> None:
-    """Raise :class:`NotAllowed` for a record of a machine that others could not read, or that has another's name."""
-    key = step[1]
-    kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)
-    if kind is None or (step[0] == "delete" and key.startswith(STATES)):
-        return
-    if step[0] == "delete":
-        raise NotAllowed("an agent does not delete its own record: it could not be removed any more")
+def _check_record(name: str, kind: type[Record], put: PutView) -> None:
+    """Raise :class:`NotAllowed` for a record that other hosts could not read, or that has another machine's name."""
+    key = put.key
     try:
         if key.startswith(STATES):
             names.parse(names_in(STATES, key)[1])
-        record = _record(kind, step[2])
+        record = _record(kind, put.value)
         fits = all(0 <= getattr(record, time, 0) < TIMES_MAX for time in ("since", "certificate_end"))
     except (ValueError, TypeError, RecursionError):
         fits = False
@@ -320,19 +350,10 @@ def _check_record(name: str, step: list[Any]) -> None:
         raise NotAllowed(f"{key!r}: not a record of machine {name}")
 
 
-def _check_write(agent: str, key: Any) -> None:
-    if type(key) is not bytes:
-        raise NotAllowed("a key is bytes")
-    keys, prefixes = _own(agent)
-    may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
-    if key not in keys and not key.startswith(prefixes) and not may_be_announcement:
-        raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
-
-
-def _check_lock(name: str, command: list[Any]) -> None:
-    if len(command) != 4 or command[2] not in _LOCK_VERBS or type(command[3]) is not dict:
-        raise NotAllowed("an agent may acquire the lock, release it, and set its phase")
-    if command[3].get("machine") != name:
-        raise NotAllowed(f"machine {name} asks for the lock for itself")
-    if command[3].get("force"):
-        raise NotAllowed("an agent may not force a lock open")
+def _check_lock(name: str, lock: LockView) -> None:
+    if lock.verb not in _LOCK_VERBS:
+        raise NotAllowed("an agent may only acquire the lock, release it, and set its phase")
+    if lock.arguments.get("machine") != name:
+        raise NotAllowed(f"machine {name} may use the lock only for itself")
+    if lock.arguments.get("force"):
+        raise NotAllowed("an agent may not release a lock by force")

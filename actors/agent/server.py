@@ -11,6 +11,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Command
 from brain.store import Store, StoreError
 from fleet.records import AGENTS, AgentRecord
 from kernel.actor import handles
@@ -49,6 +51,11 @@ def is_known(raft_ref: Any, agent: str) -> bool:
 @lru_cache(AGENTS_MAX)
 def _name_in(record: bytes) -> str:
     return AgentRecord.load(record).name
+
+
+def _operation_count(command: Command) -> int:
+    txn = commands.TxnView(command)
+    return len(txn.success) + len(txn.failure)
 
 
 class AgentServer(StoreClient):
@@ -97,23 +104,25 @@ class AgentServer(StoreClient):
         return await serve(self, agent, message)
 
     async def _propose(self, agent: str, message: AgentPropose) -> dict[str, Any]:
-        rights.check_command(agent, self._name_of(agent), message.command)
-        if message.command[0] == "lease_grant":
-            message.command[2] = max(message.command[2], self._lease_ms())
+        asked = rights.check_command(agent, self._name_of(agent), message.command)
+        name = commands.name_of(asked)
+        if name == commands.LEASE_GRANT:
+            grant = commands.LeaseGrantView(asked)
+            asked = commands.lease_grant(grant.lease, max(grant.ttl_ms, self._lease_ms()))
         timeout = min(max(message.timeout_ms, 100), 30_000) / 1000
         granted = self._granted.get(agent, 0)
-        if can_share(agent, message.command):
-            shared = await self._shared.commit(agent, message.command, granted)
+        if can_share(agent, asked):
+            shared = await self._shared.commit(agent, asked, granted)
             if shared is not None:
                 return shared
-        rule = partial(rights.permitted, agent=agent, command=message.command, granted=granted)
+        rule = partial(rights.permitted, agent=agent, command=asked, granted=granted)
         command = await self._judge(rule)
-        if command[0] == "txn" and sum(map(len, command[2:4])) < sum(map(len, message.command[2:4])):
+        if name == commands.TXN and _operation_count(command) < _operation_count(asked):
             # Steps were left out, which the agent is not told: this replica may lack the placement that allows them.
             command = await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
         result = await self.change(command, timeout)
-        if command[0] == "lease_grant":
-            self._granted[agent] = command[1]
+        if name == commands.LEASE_GRANT:
+            self._granted[agent] = commands.LeaseGrantView(command).lease
         return {key: value for key, value in result.items() if key not in _PREVIOUS}
 
     def _lease_ms(self) -> int:

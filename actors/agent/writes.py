@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from brain import commands
+from brain.commands import Command, CompareView, Operation, TxnView
 from brain.kv import TXN_OPERATIONS_MAX, TXN_TOTAL_MAX
 from brain.store import Store, StoreError
 from fleet.records import PLACES, STATES, key_of
@@ -30,25 +32,37 @@ class _Write:
     """A transaction of an agent; ``answer`` gets its result, or None if it has to be committed by itself."""
 
     agent: str
-    command: list[Any]
+    txn: TxnView
     granted: int
     answer: Promise
 
     @property
     def keys(self) -> set[bytes]:
-        """What it compares and writes."""
-        return {compare[0] for compare in self.command[1]} | {step[1] for step in self.command[2]}
+        """The keys that it compares and writes."""
+        return _keys(self.txn)
+
+    @property
+    def operation(self) -> Operation:
+        """It as a part of a shared transaction."""
+        return commands.txn(self.txn.compares, self.txn.success)
 
 
-def can_share(agent: str, command: list[Any]) -> bool:
+def _keys(txn: TxnView) -> set[bytes]:
+    return {CompareView(compare).key for compare in txn.compares} | {commands.key_of(step) for step in txn.success}
+
+
+def can_share(agent: str, command: Command) -> bool:
     """Whether a checked command only compares and writes records of the agent's own units.
 
     No other agent touches these, so it means the same whatever else is committed with it.
     """
-    if command[0] != "txn" or command[3] or 1 + sum(map(len, command[1:4])) > TXN_TOTAL_MAX:
+    if commands.name_of(command) != commands.TXN:
+        return False
+    txn = TxnView(command)
+    if txn.failure or 1 + txn.size > TXN_TOTAL_MAX:
         return False
     own = (key_of(STATES, agent) + b"/", key_of(PLACES, agent) + b"/")
-    return all(part[0].startswith(own) for part in command[1]) and all(step[1].startswith(own) for step in command[2])
+    return all(key.startswith(own) for key in _keys(txn))
 
 
 class SharedWrites:
@@ -59,9 +73,9 @@ class SharedWrites:
         self._waiting: list[_Write] = []
         self._under_way = 0
 
-    async def commit(self, agent: str, command: list[Any], granted: int) -> dict[str, Any] | None:
+    async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
         """Commit a transaction that :func:`can_share`; None if nothing was done: alone it may fare better."""
-        write = _Write(agent, command, granted, Promise())
+        write = _Write(agent, TxnView(command), granted, Promise())
         self._waiting.append(write)
         if self._under_way < UNDER_WAY_MAX:
             self._owner.start_task(self._send())
@@ -89,7 +103,7 @@ class SharedWrites:
         room = TXN_TOTAL_MAX
         touched: set[bytes] = set()
         for write in self._waiting[:TXN_OPERATIONS_MAX]:
-            size = 1 + len(write.command[1]) + len(write.command[2])
+            size = 1 + write.txn.size
             if size > room:
                 break
             keys = write.keys
@@ -108,11 +122,11 @@ class SharedWrites:
             fits = await owner.ask(owner.raft_ref, Query(lambda store: [_is_permitted(store, w) for w in batch]), 6.0)
         except Exception:  # this replica is behind; nothing was written
             return [None] * len(batch)
-        steps = [["txn", *write.command[1:4]] for write, fit in zip(batch, fits, strict=True) if fit]
+        steps = [write.operation for write, fit in zip(batch, fits, strict=True) if fit]
         if not steps:
             return [None] * len(batch)
         try:
-            result = await owner.change(["txn", [], steps, []], WRITE_S)
+            result = await owner.change(commands.txn([], steps), WRITE_S)
         except StoreError:  # because of one of them
             return [None] * len(batch)
         except ReplicaError as error:
@@ -125,7 +139,8 @@ class SharedWrites:
 
 
 def _is_permitted(store: Store, write: _Write) -> bool:
+    command = write.operation
     try:
-        return rights.permitted(store, write.agent, write.command, write.granted) == write.command
+        return rights.permitted(store, write.agent, command, write.granted) == command
     except (NotAllowed, StoreError):
         return False

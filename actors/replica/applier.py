@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 
+from brain import commands
 from brain.codec import decode_own
 from brain.raftlog import Entry, EntryKind
 from brain.store import Event
@@ -51,13 +52,14 @@ class Applier:
         """Run one command; returns its events."""
         (now_ms,) = STAMP.unpack_from(data)
         try:
-            command = decode_own(data[STAMP.size :])
-            origin, seq = command[0], command[1]
+            entry = decode_own(data[STAMP.size :])
+            origin, seq = entry[0], entry[1]
         except Exception:  # invalid bytes can make the decoder raise anything
             logger.exception("a log entry cannot be decoded; every peer skips it")
             return []
-        result, events = self._replica.store.apply(now_ms, command[2:])
-        if command[2] == "lease_grant" and type(result) is dict and self._replica.leads:
-            self._expiry.arm(command[3])
+        command = entry[2:]
+        result, events = self._replica.store.apply(now_ms, command)
+        if type(result) is dict and commands.name_of(command) == commands.LEASE_GRANT and self._replica.leads:
+            self._expiry.arm(commands.LeaseGrantView(command).lease)
         self._proposals.applied(origin, seq, result)
         return events

@@ -1,7 +1,6 @@
 """The messages of the Raft peer, through which other actors use the store.
 
-A command is a list as the store takes it, for example ``["put", key, value, lease]``: see the table
-in ``brain/store.py``.
+Commands are built with the constructors in ``brain/commands.py``.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from collections import deque
 from hashlib import blake2b
 from typing import Any, Final
 
-from brain import auth
+from brain import auth, commands
 from brain.codec import decode, encode
 from brain.raft import ProposalDroppedError
 from brain.store import StoreError
@@ -112,7 +112,7 @@ class Proposals:
         replica = self._replica
         if size > COMMAND_BYTES_MAX:
             return ReplicaError(TOO_LARGE, f"command_bytes_max: {COMMAND_BYTES_MAX} bytes, this has {size}")
-        if message.command[0] == "auth":
+        if commands.name_of(message.command) == commands.AUTH:
             try:
                 auth.check_size(replica.store, message.command, size)
             except StoreError as error:

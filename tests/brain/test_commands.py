@@ -21,6 +21,8 @@ CASES: list[tuple[str, list[Any], list[Any]]] = [
     ("put", commands.put(K, V), ["put", K, V]),
     ("put_leased", commands.put_leased(K, V, 7), ["put", K, V, 7]),
     ("put_leased", commands.put_leased(K, None, None), ["put", K, None, None]),
+    ("with_value", commands.with_value(PUT, E), ["put", K, E]),
+    ("with_value", commands.with_value(commands.put_leased(K, V, 7), E), ["put", K, E, 7]),
     ("delete", commands.delete(K), ["delete", K]),
     ("delete_range", commands.delete_range(K, E), ["delete", K, E]),
     ("delete_range", commands.delete_range(K, None), ["delete", K, None]),
