@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import syntax
+from ..unitfile.values import signal_number
 from .section import Publish
 
 #: Smallest memory limit that the engine takes, in bytes.
@@ -83,13 +84,11 @@ def words(value: str) -> list[str]:
 
 
 def parse_signal(value: str) -> signal.Signals:
-    """A signal by number or name, with SIG or without; raises ``ValueError``."""
-    try:
-        if value.isdigit():
-            return signal.Signals(int(value))
-        return signal.Signals[value if value.startswith("SIG") else f"SIG{value}"]
-    except (KeyError, ValueError):
-        raise ValueError(f"no signal is called {value!r}") from None
+    """A signal as in [Service], but only one that has a name: the engine is given the name."""
+    number = signal_number(value)
+    if number not in tuple(signal.Signals):
+        raise ValueError(f"unknown signal {value!r}")
+    return signal.Signals(number)
 
 
 def environment_file(value: str) -> list[tuple[str, bool]]:

@@ -82,7 +82,7 @@ def signal_number(value: str) -> int:
     name = value if value.startswith("SIG") else f"SIG{value}"
     if name not in signal.Signals.__members__:
         hint = syntax.nearest(name, tuple(signal.Signals.__members__))
-        raise ValueError(f"no signal is called {value!r}{hint}")
+        raise ValueError(f"unknown signal {value!r}{hint}")
     return int(signal.Signals[name])
 
 
