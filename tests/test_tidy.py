@@ -42,7 +42,7 @@ ADAPTERS = {
     "kernel/current.py",
     "kernel/sim.py",
 }
-PURE_KERNEL = {"_aliases", "backups", "cbor", "errors", "host_port"}
+PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 

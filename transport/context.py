@@ -6,13 +6,13 @@ name other files instead; they are read, and written in this form when something
 
 from __future__ import annotations
 
-import json
 import os
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
 from kernel.atomic_file import write_atomically
+from kernel.documents import Value, dump_toml
 
 from . import tls
 
@@ -52,13 +52,13 @@ class Context:
 
     def save(self) -> None:
         """Write the file, for its owner only.  Several commands may do so at once: each has a draft of its own."""
-        lines = [f"endpoints = {json.dumps(self.endpoints)}"]
+        values: dict[str, Value] = {"endpoints": self.endpoints}
         if self.identity is not None:
             parts = (self.identity.authority, self.identity.certificate, self.identity.key)
-            lines += [f'{name} = """\n{pem.decode()}"""' for name, pem in zip(IDENTITY_KEYS, parts, strict=True)]
+            values |= {name: pem.decode() for name, pem in zip(IDENTITY_KEYS, parts, strict=True)}
         target = self.path.resolve()  # a user's default context may be a link to a cluster's
         draft = target.with_name(f"{target.name}.{os.getpid()}")
-        write_atomically(target, "\n".join([*lines, ""]).encode(), mode=0o600, sync=True, temporary=draft)
+        write_atomically(target, dump_toml(values).encode(), mode=0o600, sync=True, temporary=draft)
 
 
 def _pem(name: str, value: str) -> bytes:

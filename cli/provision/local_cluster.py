@@ -17,6 +17,7 @@ from pathlib import Path
 
 from actors.operator.verbs import machine as machine_verbs
 from brain.protocol import EXTERNAL
+from kernel.documents import Value, dump_toml
 from runners import boot as launcher
 from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
@@ -76,28 +77,28 @@ def create(folder: Path, machines: int, offset: int, engine: str = "", slots: bo
         tls.write_private(home / "identity" / "ca.key", key)
         write_founding(home, members, voters)
         Membership(machine, cluster, True).save(home)
-        # systemd runs the units of one host only
-        (home / "host.toml").write_text(
-            f'name = "m{n}"\ndata-dir = {json.dumps(str(home))}\n'
-            f'transport = "127.0.0.1:{TRANSPORT + n + offset}"\n'
-            f'grpc = "127.0.0.1:{GRPC + n + offset}"\n'
-            'supervisor = "built-in"\n'
-            + _doors(HTTP + n + offset, engine)
-            + _store(store)  # systemd runs the units of one host only
-        )
+        (home / "host.toml").write_text(dump_toml(_settings(n, home, offset, engine, store)))
     endpoints = [members[ids[n]][1] for n in ids]
     write_context(folder, endpoints, authority, key)
     tls.write_private(marker, json.dumps({"machines": machines, "offset": offset, "cluster": cluster}).encode())
 
 
-def _doors(port: int, engine: str) -> str:
-    if not engine:
-        return f'client = ["127.0.0.1:{port}"]\n'
-    return f'client = ["127.0.0.1:{port}", "docker0:{port}"]\nengine = {json.dumps(engine)}\n'
-
-
-def _store(store: str) -> str:
-    return f"store = {json.dumps(store)}\ninsecure = true\n" if store else ""
+def _settings(n: int, home: Path, offset: int, engine: str, store: str) -> dict[str, Value]:
+    """The configuration of host ``n``."""
+    client = [f"{host}:{HTTP + n + offset}" for host in (("127.0.0.1", "docker0") if engine else ("127.0.0.1",))]
+    settings: dict[str, Value] = {
+        "name": f"m{n}",
+        "data-dir": str(home),
+        "transport": f"127.0.0.1:{TRANSPORT + n + offset}",
+        "grpc": f"127.0.0.1:{GRPC + n + offset}",
+        "supervisor": "built-in",  # systemd runs the units of one host only
+        "client": client,
+    }
+    if engine:
+        settings["engine"] = engine
+    if store:
+        settings |= {"store": store, "insecure": True}
+    return settings
 
 
 def make_default(folder: Path) -> bool:

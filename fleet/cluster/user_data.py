@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from kernel.documents import Value, dump_toml, dump_yaml
 from kernel.host_port import join_host_port
 
 #: Where the Debian package has the settings of a host.
@@ -45,26 +46,18 @@ class Invitation:
 
     def settings(self) -> str:
         """The file ``host.toml`` of the new machine."""
-        lines = ['data-dir = "/var/lib/argosy"', f"role = {_quoted(self.role)}"]
-        if self.members:
-            lines += [f"join = [{', '.join(map(_quoted, self.members))}]", f"token = {_quoted(self.token)}"]
-        else:
-            lines.append("bootstrap = true")
+        settings: dict[str, Value] = {"data-dir": "/var/lib/argosy", "role": self.role}
+        settings |= {"join": self.members, "token": self.token} if self.members else {"bootstrap": True}
         if host := TUNNEL if self.wireguard else self.address:
-            lines.append(f"transport = {_quoted(transport_address(host))}")
+            settings["transport"] = transport_address(host)
         if self.metadata:
-            lines += ["", "[metadata]", *(f"{_quoted(key)} = {_quoted(self.metadata[key])}" for key in self.metadata)]
-        return "".join(f"{line}\n" for line in lines)
+            settings["metadata"] = self.metadata
+        return dump_toml(settings)
 
 
 def transport_address(host: str) -> str:
     """A name, an address or an interface with the default port."""
     return join_host_port(host, 7001)
-
-
-def _quoted(text: str) -> str:
-    """A string in a form that TOML and YAML share."""
-    return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\U{ord(c):08x}" for c in text) + '"'
 
 
 def install_command(package: str) -> Command:
@@ -96,14 +89,15 @@ def user_data(invitation: Invitation, install: list[Command], ssh_keys: Sequence
 
     Running it again changes nothing.
     """
-    lines = ["#cloud-config"]
-    if ssh_keys:
-        lines += ["ssh_authorized_keys:", *(f"- {_quoted(key)}" for key in ssh_keys)]
-    lines.append("write_files:")
-    for path, text in invitation.files().items():
-        lines += [f"- path: {path}", '  permissions: "0600"', "  content: |"]
-        lines += [f"    {line.strip()}".rstrip() for line in text.splitlines()]
+    document: dict[str, Value] = {"ssh_authorized_keys": ssh_keys} if ssh_keys else {}
+    document["write_files"] = [
+        {"path": path, "permissions": "0600", "content": _stripped(text)} for path, text in invitation.files().items()
+    ]
     start = [("systemctl", "enable", "--now", service) for service in invitation.services()]
-    commands = (*install, *invitation.prerequisites(), *start)
-    lines += ["runcmd:", *(f"- [{', '.join(map(_quoted, command))}]" for command in commands)]
-    return "".join(f"{line}\n" for line in lines)
+    document["runcmd"] = [*install, *invitation.prerequisites(), *start]
+    return "#cloud-config\n" + dump_yaml(document)
+
+
+def _stripped(text: str) -> str:
+    """The text with Unix line ends, and without white space around its lines."""
+    return "".join(f"{line.strip()}\n" for line in text.strip().splitlines())

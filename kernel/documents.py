@@ -1,0 +1,72 @@
+"""Writes TOML and YAML, for the files that Argosy generates: configurations, contexts and user-data.  Pure.
+
+Every string is escaped, so no value can change the structure of a document.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+#: What a document consists of.
+Value: TypeAlias = "bool | str | Sequence[Value] | Mapping[str, Value]"
+
+#: Keys that need no quotes in TOML and YAML; YAML would read some words as booleans or null.
+_BARE_KEY = re.compile(r"(?!(?i:y|n|yes|no|on|off|true|false|null)$)[A-Za-z][A-Za-z0-9_-]*")
+
+
+def dump_toml(document: Mapping[str, Value]) -> str:
+    """A TOML document.  Mappings at the top level become tables, which follow the other keys."""
+    tables = {name: value for name, value in document.items() if isinstance(value, Mapping)}
+    lines = [_toml_pair(key, value) for key, value in document.items() if key not in tables]
+    for name, table in tables.items():
+        lines += ["", f"[{_key(name)}]", *(_toml_pair(key, value) for key, value in table.items())]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def dump_yaml(document: Mapping[str, Value]) -> str:
+    """A YAML document, in block style; lists within lists take one line each."""
+    return "".join(f"{line}\n" for line in _yaml_lines(document))
+
+
+def _toml_pair(key: str, value: Value) -> str:
+    if isinstance(value, str) and _is_block(value) and '"' not in value and "\\" not in value:
+        return f'{_key(key)} = """\n{value}"""'
+    return f"{_key(key)} = {_inline(value, ' = ')}"
+
+
+def _yaml_lines(mapping: Mapping[str, Value]) -> Iterator[str]:
+    for key, value in mapping.items():
+        if isinstance(value, str) and _is_block(value):
+            yield f"{_key(key)}: |"
+            yield from (f"  {line}" if line else "" for line in value.splitlines())
+        elif isinstance(value, Sequence) and not isinstance(value, str) and value:
+            yield f"{_key(key)}:"
+            for item in value:
+                first, *rest = _yaml_lines(item) if isinstance(item, Mapping) and item else [_inline(item, ": ")]
+                yield f"- {first}"
+                yield from (f"  {line}" if line else "" for line in rest)
+        else:
+            yield f"{_key(key)}: {_inline(value, ': ')}"
+
+
+def _is_block(text: str) -> bool:
+    """Whether a string consists of whole lines that can be written as they are."""
+    has_plain_ends = text.endswith("\n") and not text.endswith("\n\n") and not text[0].isspace()
+    return has_plain_ends and text.replace("\n", "").isprintable()
+
+
+def _inline(value: Value, separator: str) -> str:
+    """A value on one line.  TOML and YAML differ only in the ``separator`` between a key and its value."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, str):
+        return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\U{ord(c):08x}" for c in value) + '"'
+    if isinstance(value, Mapping):
+        return "{" + ", ".join(_key(key) + separator + _inline(item, separator) for key, item in value.items()) + "}"
+    return "[" + ", ".join(_inline(item, separator) for item in value) + "]"
+
+
+def _key(key: str) -> str:
+    return key if _BARE_KEY.fullmatch(key) else _inline(key, "")
