@@ -1,8 +1,7 @@
-"""Repeat, alone, the tests with real processes, threads or sockets that failed in the last run: ``python -m tests.again``.
+"""Rerun the failed tests that use real processes, threads or sockets, one at a time: ``python -m tests.again``.
 
-For continuous integration: a fault that comes from a busy machine must not hold up a change, and
-must not be forgotten either.  If all of them pass now, the last lines name them as flaky.  Both
-outputs are in the log.
+This is for continuous integration: a failure caused by a busy machine must not block a change, but must not be
+forgotten either. If all of them pass now, the last lines name them as flaky. Both outputs are in the log.
 """
 
 from __future__ import annotations
@@ -21,17 +20,17 @@ REPEATED = (*REAL, "kernel", "transport")
 
 ROOT = Path(__file__).resolve().parent.parent
 LAST_FAILED = ROOT / ".pytest_cache" / "v" / "cache" / "lastfailed"
-#: More failures than this are no accident.
+#: More failures than this are not flakiness.
 REPEATED_MAX = 10
 
 
 def failed_tests(text: str) -> list[str]:
-    """Tests in pytest's record of the last run, without the name of their group of workers."""
+    """The tests in pytest's record of the last run, without their xdist group."""
     return [re.sub(r"@(test_\w+\.py|package_\w+)$", "", name) for name in json.loads(text)]
 
 
 def repeatable(names: list[str]) -> bool:
-    """Whether a second run may decide: few tests, none of which only computes."""
+    """Whether a second run may decide: few tests failed, and none of them is deterministic."""
     return 0 < len(names) <= REPEATED_MAX and all(
         "::" in name and name.startswith(tuple(f"tests/{folder}/" for folder in REPEATED)) for name in names
     )

@@ -1,1 +1,1 @@
-"""Suites that other people wrote for etcd, run as they are against the ``etcd`` of Argosy."""
+"""Conformance with etcd and systemd: third-party test suites, unmodified, and differential tests."""

@@ -1,14 +1,13 @@
-"""What two servers may differ in without being different, and what is left over then.
+"""Normalizes the answers of two servers, and finds the differences that remain.
 
-A view of an answer holds everything a client can see, with
+The view of an answer holds everything that a client can see, with these changes:
 
-* indexes and revisions counted from the start of the example (``"+3"``), also inside of
-  in-order keys and of causes;
-* ids of clusters and members, Raft's numbers, and leases that the server named, as words;
-* expirations as a word, and what is left of a TTL to the nearest ten;
-* the children of a directory by name, unless the request asked for an order.
+* Indexes and revisions count from the start of the example (``"+3"``), also within in-order keys and causes.
+* Cluster and member ids, Raft's numbers and lease ids that the server chose become placeholders.
+* Expiration times become a placeholder, and a remaining TTL is rounded to the nearest ten.
+* The children of a directory are sorted by name, unless the request asked for an order.
 
-Everything else is compared as it is: status, headers, the order and the spelling of fields.
+Everything else is compared verbatim: status, headers, and the order and spelling of fields.
 """
 
 from __future__ import annotations
@@ -41,15 +40,15 @@ _COMPARED_INDEX = re.compile(r"\[(\d+) != (\d+)\]")
 _SPELLED = re.compile(r'"(?:\\.|[^"\\])*"')
 _V3_REVISIONS = {"revision", "create_revision", "mod_revision", "compact_revision", "rev"}
 _V3_IDS = {"cluster_id": r"\d+", "member_id": r"\d+", "raft_term": r"\d+"}
-#: A number so far above the start of an example is no index of it.
+#: A number this far above the start of an example is not one of its indexes.
 NEAR = 10_000
-#: Leases below are named by the tests, others by the server.
+#: The tests choose lease ids below this; the server chooses the others.
 OWN_LEASES = 10**12
 
 
 @dataclass(frozen=True)
 class Difference:
-    """One thing that is not the same."""
+    """One difference between two answers."""
 
     where: str
     theirs: Any
@@ -68,7 +67,7 @@ ABSENT = object()
 
 
 def differences(theirs: Any, ours: Any, where: str = "") -> Iterator[Difference]:
-    """Leaf by leaf, and the order of fields where the fields are the same."""
+    """Compare two values leaf by leaf, and the order of their fields if they have the same fields."""
     if isinstance(theirs, dict) and isinstance(ours, dict):
         for name in [*theirs, *(n for n in ours if n not in theirs)]:
             yield from differences(theirs.get(name, ABSENT), ours.get(name, ABSENT), f"{where}.{name}".lstrip("."))
@@ -85,12 +84,12 @@ def differences(theirs: Any, ours: Any, where: str = "") -> Iterator[Difference]
 
 
 def counted(number: int, base: int) -> Any:
-    """An index as a distance from the start; none stays none."""
+    """An index relative to the start of the example; a missing index stays missing."""
     return f"{number - base:+d}" if number else 0
 
 
 def about(seconds: int) -> str:
-    """A TTL, of which some seconds may have passed."""
+    """A TTL, rounded because some seconds may have passed."""
     return f"up to {-(-seconds // 50) * 50}" if seconds > 9 else str(seconds)
 
 
@@ -101,7 +100,7 @@ def spelled(text: str) -> dict[str, int]:
 
 
 def headers_view(answer: Answer, base: int) -> dict[str, Any]:
-    """See the module docstring."""
+    """The headers that are compared, with the index relative to the start of the example."""
     out: dict[str, Any] = {name: answer.headers[name] for name in PLAIN_HEADERS if name in answer.headers}
     for name, form in FORMED_HEADERS.items():
         if name in answer.headers:
@@ -117,7 +116,7 @@ def headers_view(answer: Answer, base: int) -> dict[str, Any]:
 
 
 def shape(value: Any) -> Any:
-    """Names and types: for what tells of members."""
+    """Only the names and types in a value, for answers that describe members."""
     if isinstance(value, dict):
         return {name: shape(item) for name, item in value.items()}
     return [shape(value[0])] if isinstance(value, list) and value else type(value).__name__
@@ -127,7 +126,7 @@ def shape(value: Any) -> Any:
 
 
 def v2_cause(cause: str, base: int) -> str:
-    """Indexes in a cause: what was asked for may be any number, what is there is an index."""
+    """Normalize the indexes in a cause: the requested one may be any number, the actual one is an index."""
 
     def of(match: re.Match[str]) -> str:
         asked, there = int(match[1]), int(match[2])
@@ -138,7 +137,7 @@ def v2_cause(cause: str, base: int) -> str:
 
 
 def v2_value(value: Any, base: int, ordered: bool) -> Any:
-    """See the module docstring."""
+    """A value of a v2 answer, with indexes, expiration times and TTLs normalized."""
     if isinstance(value, list):
         items = [v2_value(item, base, ordered) for item in value]
         return (
@@ -163,7 +162,7 @@ def v2_value(value: Any, base: int, ordered: bool) -> Any:
 
 
 def v2_body(text: str, base: int, ordered: bool = True) -> Any:
-    """A body, or a line of one."""
+    """The view of a v2 body, or of one line of a stream."""
     try:
         return v2_value(json.loads(text), base, ordered)
     except ValueError:
@@ -171,7 +170,7 @@ def v2_body(text: str, base: int, ordered: bool = True) -> Any:
 
 
 def v2_view(answer: Answer, base: int, ordered: bool) -> dict[str, Any]:
-    """An answer about ``/v2``."""
+    """The view of a v2 answer."""
     return {
         "status": answer.status,
         "headers": headers_view(answer, base),
@@ -185,7 +184,7 @@ def v2_view(answer: Answer, base: int, ordered: bool) -> dict[str, Any]:
 
 
 def v3_value(value: Any, base: int) -> Any:
-    """See the module docstring."""
+    """A value of a v3 answer, with revisions, ids and TTLs normalized."""
     if isinstance(value, list):
         return [v3_value(item, base) for item in value]
     if not isinstance(value, dict):
@@ -211,7 +210,7 @@ def v3_value(value: Any, base: int) -> Any:
 
 
 def v3_body(text: str, base: int) -> Any:
-    """A body, or a line of one."""
+    """The view of a v3 body, or of one line of a stream."""
     try:
         return v3_value(json.loads(text), base)
     except ValueError:
@@ -219,7 +218,7 @@ def v3_body(text: str, base: int) -> Any:
 
 
 def v3_view(answer: Answer, base: int) -> dict[str, Any]:
-    """An answer of the gateway."""
+    """The view of an answer of the JSON gateway."""
     return {
         "status": answer.status,
         "headers": headers_view(answer, base),

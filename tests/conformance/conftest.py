@@ -1,4 +1,4 @@
-"""Fixtures of the tests that set our ``etcd`` beside Debian's."""
+"""Fixtures of the tests that compare our ``etcd`` with Debian's."""
 
 from .servers import _nothing_is_left, pair
 

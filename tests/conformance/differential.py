@@ -25,16 +25,16 @@ from .servers import Pair
 
 @dataclass(frozen=True)
 class Accepted:
-    """Differences we mean to have: where in the answer, to which requests, and why."""
+    """An intended difference: where in the answer, for which requests, and why."""
 
     reason: str
     where: str  # a regular expression over :attr:`Difference.where`, from its start
     requests: str  # a regular expression over the request as text
-    example: tuple[V2 | V3, ...]  # the last of these requests shows it; none if a test below does
+    example: tuple[V2 | V3, ...]  # the last request shows it; empty if a watch test does
     theirs: str = ""  # a regular expression over what etcd says, from its start
 
     def covers(self, request: object, difference: Difference) -> bool:
-        """Whether this difference is one of these."""
+        """Whether this rule accepts the difference."""
         return bool(
             re.match(self.where, difference.where)
             and re.search(self.requests, str(request))
@@ -59,7 +59,7 @@ def put_v3(suffix: bytes, value: str = "MQ==", **more: Any) -> V3:
 PUT_A, PUT_B = put_v3(b"a"), put_v3(b"b")
 #: The range of all keys of the example.
 ALL_KEYS = {"key": Key(b""), "range_end": Key(b"", plus=True)}
-#: Every difference we mean to have.  Nothing else may differ, and each of these must.
+#: Every intended difference. Nothing else may differ, and each of these must.
 ACCEPTED: tuple[Accepted, ...] = (
     Accepted(
         "a path with empty elements or dots is cleaned and answered; etcd sends the client to the clean one first",
@@ -127,13 +127,13 @@ _NUMBERS = itertools.count(1)
 
 
 def unaccepted(request: object, found: Iterable[Difference]) -> list[Difference]:
-    """What is left of the differences without the accepted ones."""
+    """The differences that no rule accepts."""
     return [d for d in found if not any(rule.covers(request, d) for rule in ACCEPTED)]
 
 
 @contextmanager
 def example(pair: Pair, kind: type[V2 | V3]) -> Iterator[tuple[World, World]]:
-    """Both servers for one example of such requests; what it leaves behind is removed."""
+    """Prepare both servers for one example, and remove its keys afterwards."""
     start, clear = (worlds_v2, clear_v2) if kind is V2 else (worlds_v3, clear_v3)
     worlds = start(pair, next(_NUMBERS))
     try:
@@ -148,7 +148,7 @@ def ask_both(worlds: tuple[World, World], step: V2 | V3) -> list[Difference]:
 
 
 def _play(pair: Pair, kind: type[V2 | V3], steps: Iterable[V2 | V3]) -> tuple[list[str], list[Difference]]:
-    """Ask both, step by step, up to the first difference; what was asked, and what differed."""
+    """Send each step to both servers until they differ; returns the requests and the differences."""
     asked: list[str] = []
     with example(pair, kind) as worlds:
         for step in steps:
@@ -160,12 +160,12 @@ def _play(pair: Pair, kind: type[V2 | V3], steps: Iterable[V2 | V3]) -> tuple[li
 
 
 def play_v2(pair: Pair, steps: Iterable[V2]) -> tuple[list[str], list[Difference]]:
-    """An example of v2's requests."""
+    """Run an example of v2 requests."""
     return _play(pair, V2, steps)
 
 
 def play_v3(pair: Pair, steps: Iterable[V3]) -> tuple[list[str], list[Difference]]:
-    """An example of v3's messages."""
+    """Run an example of v3 requests."""
     return _play(pair, V3, steps)
 
 
@@ -176,5 +176,5 @@ def same(asked: list[str], found: list[Difference]) -> None:
 
 
 def weighted(*strategies: tuple[int, st.SearchStrategy[Any]]) -> st.SearchStrategy[Any]:
-    """One of these, as often as their numbers say (``one_of`` counts each once)."""
+    """Choose among strategies by weight (``one_of`` weighs them equally)."""
     return st.sampled_from([s for times, s in strategies for _ in range(times)]).flatmap(lambda chosen: chosen)

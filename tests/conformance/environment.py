@@ -1,7 +1,7 @@
-"""What the third-party suites run with: packages of their own, and the ``etcd`` that is judged.
+"""The environment of the third-party suites: their packages, and the ``etcd`` under test.
 
-The packages lie in a virtual environment below ``.cache/conformance/``, made at the first need
-and kept for as long as the list below stays the same.
+The packages are in a virtual environment below ``.cache/conformance/``. It is created on first use, and kept while
+the list below stays the same.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 CACHE = Path(__file__).resolve().parents[2] / ".cache" / "conformance"
-#: Names the binary to judge, instead of the ``etcd`` beside this interpreter.
+#: Names the binary to test, instead of the ``etcd`` beside this interpreter.
 BINARY_VARIABLE = "ARGOSY_JUDGE_ETCD"
 #: Builds the one package that comes as source only.
 BUILDER = "setuptools==80.9.0"
-#: Everything, so that a suite that fails tomorrow fails because of us.
+#: All versions are pinned, so that only a change of ours can make a suite fail.
 REQUIREMENTS = (
     "python-etcd==0.4.5",
     "etcd3gw==2.7.0",
@@ -54,7 +54,7 @@ REQUIREMENTS = (
 )
 #: python-etcd's suite imports one name of ``nose``, which no Python since 3.10 can install.
 NOSE_TOOLS = "def nottest(function):\n    return function\n"
-#: python-etcd3, whose messages were made for an older protobuf than its neighbours take.
+#: python-etcd3, whose generated messages need an older protobuf than the other suites.
 REQUIREMENTS_OF_V3 = (
     "etcd3==0.12.0",
     "attrs==26.1.0",
@@ -73,7 +73,7 @@ REQUIREMENTS_OF_V3 = (
     "tenacity==6.3.1",
     "typing_extensions==4.16.0",
 )
-#: Its tests are in its source distribution alone; this is the package that they become.
+#: Its tests are only in its source distribution; they are installed as this package.
 V3_SUITE = "python_etcd3_tests"
 _INSTALL_S_MAX = 240.0
 _FOREIGN = ("ARGOSY_", "ETCD_", "ETCDCTL_", "PYTEST_", "TOOZ_")
@@ -86,7 +86,7 @@ def _recipe(requirements: tuple[str, ...]) -> str:
 
 @contextmanager
 def _alone() -> Iterator[None]:
-    """One session at a time makes the environment."""
+    """Let only one pytest session at a time create the environment."""
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)
@@ -143,7 +143,7 @@ def _unpack_tests(folder: Path, python: Path, target: Path) -> None:
 
 @functools.cache
 def python_of_suites(requirements: tuple[str, ...] = REQUIREMENTS) -> Path:
-    """The interpreter that sees the suites, made when it is not there yet."""
+    """The interpreter of the suites' environment, which is created if it is missing."""
     folder = CACHE / _recipe(requirements)
     python, finished = folder / "bin" / "python", folder / "finished"
     with _alone():
@@ -155,7 +155,7 @@ def python_of_suites(requirements: tuple[str, ...] = REQUIREMENTS) -> Path:
 
 
 def etcd_under_test() -> Path:
-    """The binary that is judged."""
+    """The ``etcd`` binary to test."""
     beside = Path(sys.executable).with_name("etcd")
     binary = Path(os.environ.get(BINARY_VARIABLE) or beside).absolute()
     assert os.access(binary, os.X_OK), f"{binary} cannot be run: pip install -e ., or set {BINARY_VARIABLE}"

@@ -44,7 +44,7 @@ def _run_until_ready(self: Any, number: int = 1, proc_args: list[str] | None = N
 def _kill_one_and_wait(self: Any, slot: int) -> None:
     members = len(self.processes)
     _kill_one(self, slot)
-    if members == 3:  # the other two go on; one alone has no quorum
+    if members == 3:  # the other two keep running; one alone has no quorum
         _wait(self)
 
 

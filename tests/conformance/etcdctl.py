@@ -21,7 +21,7 @@ COMMAND_S = 8.0
 
 @dataclass(frozen=True)
 class Said:
-    """How a command ended."""
+    """The exit status and output of a command."""
 
     status: int
     stdout: str
@@ -40,15 +40,15 @@ class Etcdctl:
         self._program = debian_program("etcdctl")
 
     def revision(self) -> int:
-        """Where the store is."""
+        """The store's current index."""
         return self.server.v2_index(self.folder)
 
     def normal(self, text: str, line: str) -> str:
-        """What must be the same."""
+        """A result without the parts that may differ between servers."""
         return normal(text, self, line)
 
     def words(self, line: str) -> list[str]:
-        """A line as arguments for this server."""
+        """The arguments for a line of a scenario, on this server."""
         line = with_indexes(line, self.server, self.folder)
         line = line.replace("{peer}", f"http://127.0.0.1:{self.server.peer_ports[0]}")
         return [word.replace("@", self.folder) for word in shlex.split(line)]
@@ -91,11 +91,11 @@ class Etcdctl3(Etcdctl):
     lease = "0"
 
     def revision(self) -> int:
-        """Where the store is."""
+        """The store's current revision."""
         return int(self.server.v3("maintenance/status", {}).json()["header"]["revision"])
 
     def words(self, line: str) -> list[str]:
-        """A line as arguments for this server."""
+        """The arguments for a line of a scenario, on this server."""
         if "{rev}" in line:
             line = line.replace("{rev}", str(self.revision()))
         line = line.replace("{lease}", self.lease)
@@ -110,16 +110,16 @@ class Etcdctl3(Etcdctl):
         return said
 
     def normal(self, text: str, line: str) -> str:
-        """What must be the same."""
+        """A result without the parts that may differ between servers."""
         return normal3(text, self)
 
 
 def normal(text: str, etcdctl: Etcdctl, line: str) -> str:
-    """What may differ between two servers without being a difference.
+    """Remove what may differ between two servers.
 
-    Ports, ids, names of members, which of them leads, how many they are, the URL a request
-    went to; times, and what is left of a TTL to the nearest ten; indexes count from the
-    start of the scenario; the order of ``ls`` unless it was asked for.
+    That is ports, ids, member names, the leader, the number of members, the URL of a request, times, and the order
+    of ``ls`` unless one was requested. A remaining TTL is rounded to the nearest ten, and indexes count from the
+    start of the scenario.
     """
     base = etcdctl.base
 
@@ -136,7 +136,7 @@ def normal(text: str, etcdctl: Etcdctl, line: str) -> str:
     text = re.sub(r'((?:-Index: |\nIndex: |Index":|_INDEX=|(?:prevIndex|waitIndex)=))(\d+)', counted, text)
     text = re.sub(r"(\) \[)(\d+)(?=\])", counted, text)
     text = compare.v2_cause(text, base)
-    if "-u " in line:  # how many indexes a change to a user takes is the server's own affair
+    if "-u " in line:  # servers differ in how many indexes a change to a user takes
         text = re.sub(r"in-order[+-]\d+", "in-order", text)
     lines = text.splitlines()
     kept: list[str] = []
@@ -149,7 +149,7 @@ def normal(text: str, etcdctl: Etcdctl, line: str) -> str:
 
 
 def differing(theirs: Etcdctl, ours: Etcdctl, lines: list[str]) -> Iterator[str]:
-    """Run the lines on both; what is not the same."""
+    """Run the lines on both servers; returns the differences."""
     for line in lines:
         one, other = theirs.run(line), ours.run(line)
         for what, there, here in (

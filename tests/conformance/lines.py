@@ -11,7 +11,7 @@ from .servers import Server
 
 
 def lines(text: str) -> list[str]:
-    """The lines that say something."""
+    """The lines of a scenario that have content."""
     return [line.strip() for line in text.splitlines() if line.strip()]
 
 

@@ -1,4 +1,4 @@
-"""What python-etcd's suite is, and what it insists on."""
+"""The name, plugin and fixed ports of python-etcd's suite."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ TESTS = 17
 #: Waits for its servers, in place of its fixed pauses.
 PLUGIN = "etcd_is_ready"
 TEST = "test_python_etcd_cannot_tell_us_from_etcd"
-#: The suite has them in its text; clusters of other tests keep off them (``port_offset``).
+#: The suite hard-codes these ports; clusters of other tests avoid them (``port_offset``).
 PORTS = (6001, 6002, 6003, 8001, 8002, 8003)
 
 
 def ports_are_free() -> None:
-    """Wait until they are."""
+    """Wait until the suite's ports are free."""
 
     def free() -> bool:
         for port in PORTS:

@@ -1,7 +1,7 @@
-"""Requests as the differential tests make them up, before it is known what they mean to a server.
+"""Generated requests of the differential tests, independent of a server.
 
-A request speaks of indexes, keys and leases relative to the example it belongs to; a
-:class:`World` turns it into what one of the two servers is really asked.
+A request refers to indexes, keys and leases relative to its example. A :class:`World` resolves them for one of the
+two servers.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from . import compare
 from .compare import Difference, differences
 from .servers import Pair, Server
 
-#: Seconds in which a server that has an event to show shows it, measured on Debian's etcd;
-#: ours may take longer to show one, and gets as long to show one that it should not have.
+#: Seconds within which a server delivers a pending event, measured on Debian's etcd. Ours may take longer to deliver an
+#: expected event, and has this long to deliver an unexpected one.
 SILENCE_S = 0.06
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
@@ -35,11 +35,11 @@ class World:
 
     @property
     def folder(self) -> str:
-        """Where the v2 keys of the example lie."""
+        """The directory of the example's v2 keys."""
         return f"/judge-{self.number}"
 
     def key(self, suffix: bytes) -> str:
-        """A v3 key of the example, above all that v2 calls a path."""
+        """A v3 key of the example; it sorts after every v2 path."""
         return base64.b64encode(f"~{self.number:06d}/".encode() + suffix).decode()
 
     def lease(self, number: int) -> int:
@@ -91,7 +91,7 @@ class V2:
 
     @property
     def waits(self) -> bool:
-        """Whether the answer may not end."""
+        """Whether the request may wait forever."""
         return self.method == "GET" and self.first("wait") in _TRUE
 
     def __str__(self) -> str:
@@ -124,7 +124,7 @@ def ask_v2(world: World, request: V2) -> dict[str, Any]:
 def _followed(
     world: World, method: str, target: str, body: bytes | None, headers: dict[str, str]
 ) -> tuple[Answer, bool]:
-    """An answer, and whether it took a redirection to get it: the state is the same then."""
+    """An answer, and whether it took a redirect to get it; the resulting state is the same either way."""
     answer = world.server.outcome(method, target, body, headers)
     if answer.status != 301:
         return answer, False
@@ -140,7 +140,7 @@ def wait_v2(world: World, request: V2, patience: float) -> dict[str, Any]:
 
 
 def both_v2(theirs: World, ours: World, request: V2) -> list[Difference]:
-    """What is different in the two answers to one request."""
+    """Send a v2 request to both servers; returns the differences."""
     if request.waits:
         one = wait_v2(theirs, request, SILENCE_S)
         other = wait_v2(ours, request, 2.0 if one["body"] else SILENCE_S)
@@ -197,7 +197,7 @@ class Lease:
 
 
 def settled(value: Any, world: World) -> Any:
-    """A message as one server gets it."""
+    """A message with its relative keys, revisions and leases resolved for one server."""
     if isinstance(value, dict):
         return {name: settled(item, world) for name, item in value.items()}
     if isinstance(value, list):
@@ -206,7 +206,7 @@ def settled(value: Any, world: World) -> Any:
 
 
 def camel(value: Any) -> Any:
-    """The same message in the other spelling of names."""
+    """The same message with field names in camel case."""
     if isinstance(value, dict):
         return {_camel(name): camel(item) for name, item in value.items()}
     return [camel(item) for item in value] if isinstance(value, list) else value
@@ -232,7 +232,7 @@ class V3:
         return self.path == "watch" and self.raw is None
 
     def body(self, world: World) -> bytes:
-        """What is sent."""
+        """The request body."""
         return self.raw if self.raw is not None else json.dumps(settled(self.message, world)).encode()
 
     def __str__(self) -> str:
@@ -258,9 +258,9 @@ def ask_v3(world: World, request: V3) -> dict[str, Any]:
 
 
 def watch_v3(world: World, request: V3) -> dict[str, Any]:
-    """Open a watch, end it with a write and a deletion of its key, and tell all that it showed.
+    """Open a watch, end it with a write and a deletion of its key, and return all that it delivered.
 
-    Messages may be cut anywhere between two revisions, so only the sequence of events is told.
+    Servers may split messages between any two revisions, so only the sequence of events is returned.
     """
     creation = request.message["create_request"]
     key = creation["key"].of(world)
@@ -296,9 +296,9 @@ def watch_v3(world: World, request: V3) -> dict[str, Any]:
 
 
 def _end_watch(world: World, key: str, by_put: bool, start: int) -> int:
-    """Write the watched key and delete it; the revision of the one that the watch shows last.
+    """Write the watched key and delete it; returns the revision of the last event that the watch delivers.
 
-    A watch from a revision that is to come gets as many writes as it takes.
+    A watch from a future revision gets as many writes as it takes to reach it.
     """
     value = base64.b64encode(b"the end").decode()
     for _ in range(20):
@@ -310,7 +310,7 @@ def _end_watch(world: World, key: str, by_put: bool, start: int) -> int:
 
 
 def both_v3(theirs: World, ours: World, request: V3) -> list[Difference]:
-    """What is different in the two answers to one message."""
+    """Send a v3 request to both servers; returns the differences."""
     ask = watch_v3 if request.is_watch else ask_v3
     return list(differences(ask(theirs, request), ask(ours, request)))
 

@@ -1,7 +1,7 @@
-"""Debian's etcd and ours, side by side: what the differential tests ask the same of.
+"""Runs Debian's etcd and ours side by side, for the differential tests.
 
-``ARGOSY_JUDGE_ETCD=/usr/bin/etcd`` puts the real one on both sides.  Then nothing may differ,
-which proves the tests themselves.
+``ARGOSY_JUDGE_ETCD=/usr/bin/etcd`` puts the real one on both sides. Then nothing may differ, which validates the
+tests themselves.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from .environment import etcd_under_test
 
 #: Members on our side; Debian's has one.
 OUR_MEMBERS = 3
-#: Seconds a server may think about one request.
+#: Seconds that a server may take for one request.
 ANSWER_S = 10.0
 _FOREIGN = ("ARGOSY_", "ETCD_", "ETCDCTL_", "PYTEST_")
 _UNDECIDED = "not_decided"
@@ -48,7 +48,7 @@ def debian_program(name: str) -> Path:
 
 
 def plain_variables() -> dict[str, str]:
-    """This environment without anything that steers an etcd, etcdctl or Argosy."""
+    """The process environment without the variables that configure etcd, etcdctl or Argosy."""
     return {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN)}
 
 
@@ -81,7 +81,7 @@ class Stream:
         return None
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         if self._answer is not None:
             self._answer.close()
         self._connection.close()
@@ -140,7 +140,7 @@ class Server:
             "--enable-v2=true",
         ]
 
-    # -- asking ----------------------------------------------------------------------------
+    # -- requests --------------------------------------------------------------------------
 
     def ask(
         self,
@@ -172,7 +172,7 @@ class Server:
     def outcome(
         self, method: str, target: str, body: bytes | None = None, headers: dict[str, str] | None = None
     ) -> Answer:
-        """As :meth:`ask`, but no answer is an answer too: status 0."""
+        """As :meth:`ask`, but a missing answer is returned as status 0."""
         try:
             return self.ask(method, target, body, headers)
         except (OSError, HTTPException) as error:
@@ -193,19 +193,19 @@ class Server:
         return Stream(self.client_ports[0], method, target, body, headers or {})
 
     def close(self) -> None:
-        """Hang up everywhere."""
+        """Close all connections."""
         for member in list(self._connections):
             self._drop(member)
 
     def _drop(self, member: int) -> None:
         self._connections.pop(member).close()
 
-    # -- looking ---------------------------------------------------------------------------
+    # -- status ----------------------------------------------------------------------------
 
     def is_ready(self) -> bool:
-        """Whether all members are healthy and have told each other all that they tell at first.
+        """Whether all members are healthy and have published their attributes.
 
-        What they tell moves etcd's v2 index, so it has to be over before anything is compared.
+        Publishing advances etcd's v2 index, so it must be complete before anything is compared.
         """
         for member in range(len(self.client_ports)):
             health = self.ask("GET", "/health", member=member)
@@ -232,7 +232,7 @@ def _are_free(ports: list[int]) -> bool:
 
 @contextmanager
 def running(program: Path, members: int, folder: Path) -> Iterator[Server]:
-    """So many members of a program, all ready; every process is gone afterwards, in every case."""
+    """Run a cluster of ``program`` and wait until it is ready; its processes are always ended afterwards."""
     with port_offset(members) as offset, ExitStack() as stack:
         server = Server(program, offset, members)
         assert _are_free([*server.client_ports, *server.peer_ports])
@@ -249,7 +249,7 @@ def running(program: Path, members: int, folder: Path) -> Iterator[Server]:
 
 @dataclass(frozen=True)
 class Pair:
-    """The two that are compared."""
+    """The two servers that are compared."""
 
     theirs: Server
     ours: Server
@@ -271,7 +271,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @pytest.fixture(autouse=True)
 def _nothing_is_left(request: pytest.FixtureRequest) -> Iterator[None]:
-    """A key with a time to live that one test leaves would count as an index of another."""
+    """Delete leftover keys: one that expires later would use an index of another test."""
     yield
     if "pair" in request.fixturenames:
         for server in request.getfixturevalue("pair"):

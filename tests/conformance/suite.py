@@ -1,4 +1,4 @@
-"""Runs a third-party suite in a process group of its own and counts what it says of itself."""
+"""Runs a third-party suite in a process group of its own, and collects its results."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _BAD = ("error", "failure", "skipped")
 
 @dataclass
 class Verdict:
-    """Outcome by test: ``passed``, or the first thing that was wrong with it."""
+    """The outcome of each test: ``passed``, or its first failure."""
 
     outcomes: dict[str, str] = field(default_factory=dict)
     details: dict[str, str] = field(default_factory=dict)
     end_of_log: str = ""
 
     def count(self, outcome: str) -> int:
-        """How many tests ended so."""
+        """The number of tests with this outcome."""
         return sum(found == outcome for found in self.outcomes.values())
 
     def __str__(self) -> str:
@@ -42,7 +42,7 @@ class Verdict:
 
 
 def assert_all_passed(verdict: Verdict, number: int) -> None:
-    """Exactly so many tests, and nothing but passed ones."""
+    """Assert that exactly this many tests ran, and that all of them passed."""
     counts = {outcome: verdict.count(outcome) for outcome in ("passed", *_BAD)}
     assert counts == {"passed": number, "error": 0, "failure": 0, "skipped": 0}, str(verdict)
 
@@ -102,9 +102,9 @@ def _end_of(log: Path) -> str:
 def run(
     module: str, folder: Path, variables: dict[str, str], requirements: tuple[str, ...] = REQUIREMENTS, *more: str
 ) -> Verdict:
-    """Run a module or package of tests as it was installed; output goes to ``suite.log``.
+    """Run an installed module or package of tests; output goes to ``suite.log``.
 
-    ``more``: words for pytest.
+    ``more`` holds further arguments for pytest.
     """
     settings, report, log = folder / "pytest.ini", folder / "report.xml", folder / "suite.log"
     settings.write_text(_SETTINGS)
@@ -138,7 +138,7 @@ def run(
 
 
 def _read(report: Path) -> Verdict:
-    """A test that passes and then fails to clean up is named twice: what was wrong counts."""
+    """Read the outcomes. A test that passes and then fails to clean up is listed twice; the failure counts."""
     verdict = Verdict()
     for case in ElementTree.parse(report).iter("testcase"):
         name = f"{case.get('classname', '')}.{case.get('name', '')}"

@@ -1,4 +1,4 @@
-"""The real systemd, as the first process of a namespace of its own, with nothing but what tests give it."""
+"""The real systemd as PID 1 of a namespace of its own, with only the units that tests give it."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ exec env -i container=argosy PATH=/usr/bin:/usr/sbin /lib/systemd/systemd --syst
   --log-target=null --show-status=no
 """
 
-#: Runs a command in a group of its own of the second version of control groups, which systemd mounts for itself:
-#: several systemds in one group would take each other's processes.
+#: Runs a command in its own cgroup (version 2), which systemd mounts for itself: several systemds in one cgroup would
+#: take each other's processes.
 _ALONE = r"""set -e
 ROOT=$1; NAME=$2; shift 2
 mount -t cgroup2 cgroup2 $ROOT
@@ -76,11 +76,11 @@ def missing() -> str:
 
 
 class Systemd:
-    """One; ``out`` is a directory that its services see under the same name."""
+    """A systemd instance; ``out`` is a directory that its services see under the same name."""
 
     #: makes the root directory, and becomes systemd
     script = _SCRIPT
-    #: words before the command that makes the namespaces, of a program that runs it elsewhere
+    #: the command prefix of a program that creates the namespaces elsewhere
     before: tuple[str, ...] = ()
 
     def __init__(self, folder: Path, out: Path) -> None:
@@ -97,7 +97,7 @@ class Systemd:
         return _EMPTY
 
     def start(self) -> None:
-        """Up, and answering."""
+        """Start systemd and wait until it answers."""
         root = self._folder / "root"
         root.mkdir()
         self._group.mkdir()
@@ -159,7 +159,7 @@ class Systemd:
         return self.enter("systemctl", "--no-pager", *words).stdout
 
     def submit(self, name: str, text: str) -> None:
-        """Put a unit file where it is looked for; :meth:`reload` makes it known."""
+        """Install a unit file; :meth:`reload` loads it."""
         path = f"/etc/systemd/system/{name}"
         done = subprocess.run(
             ["nsenter", "-t", str(self.pid), "-m", "-p", "--", "/bin/sh", "-c", f"cat > '{path}'"],
@@ -168,7 +168,7 @@ class Systemd:
             check=False,
         )
         assert done.returncode == 0
-        # what nobody refers to and does not run is forgotten, and its result with it
+        # systemd unloads an inactive unit that nothing refers to, and forgets its result
         keeper = f"[Unit]\nAfter={name}\n"
         subprocess.run(
             [
@@ -189,7 +189,7 @@ class Systemd:
         self._keepers.append(f"keeps-{name}.target")
 
     def reload(self) -> None:
-        """Read all files; what runs meanwhile would have its starts counted from nought."""
+        """Reload all unit files. This resets the start counters of running units."""
         self.enter("systemctl", "daemon-reload")
         self.enter("systemctl", "start", *self._keepers)
 
@@ -199,7 +199,7 @@ class Systemd:
         return dict(line.split("=", 1) for line in text.splitlines())
 
     def end(self) -> None:
-        """Nothing is left of it."""
+        """Stop systemd and remove its resources."""
         if self._outer is not None:
             if self.pid:
                 os.kill(self.pid, signal.SIGKILL)

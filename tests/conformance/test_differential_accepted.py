@@ -12,7 +12,7 @@ pytestmark = pytest.mark.thorough
 
 @pytest.mark.parametrize("rule", [rule for rule in ACCEPTED if rule.example], ids=lambda rule: rule.reason[:40])
 def test_every_accepted_difference_still_exists(pair: Pair, rule: Accepted) -> None:
-    """An entry without a difference is taken out of the table."""
+    """A rule that no longer matches a difference must be removed from the table."""
     with example(pair, type(rule.example[0])) as worlds:
         found = [ask_both(worlds, step) for step in rule.example][-1]
     covered = [d for d in found if rule.covers(rule.example[-1], d)]

@@ -13,7 +13,7 @@ from .servers import Pair
 pytestmark = pytest.mark.thorough
 
 
-#: Below the example's folder; files and directories get in each other's way.
+#: Paths below the example's folder, chosen so that files and directories collide.
 _PATHS = (
     "/a",
     "/a",
@@ -84,7 +84,7 @@ _ANY_FIELD = st.sampled_from(sorted(_GOOD.keys() | _BAD.keys())).flatmap(
     )
 )
 _PATH = weighted((6, st.sampled_from(_PATHS)), (1, st.sampled_from(_ODD_PATHS)))
-#: How examples begin, so that there is something to find.
+#: Initial requests that give an example some keys to work on.
 _PRELUDES_V2: tuple[tuple[V2, ...], ...] = (
     (),
     (put_v2("/a", value="one"), put_v2("/b", value="two", ttl="100")),
@@ -115,7 +115,7 @@ def _some(names: str) -> st.SearchStrategy[tuple[tuple[str, str], ...]]:
 
 @st.composite
 def _writes_v2(draw: st.DrawFn) -> V2:
-    """A PUT that makes sense, its conditions in the query and the rest anywhere."""
+    """A valid PUT, with its conditions in the query and other fields anywhere."""
     path = draw(_PATH)
     conditions = draw(
         weighted((1, st.just(())), (1, _some("prevValue prevIndex prevExist prevExist noValueOnSuccess")))

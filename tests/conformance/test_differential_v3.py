@@ -176,7 +176,7 @@ _LEASES = st.one_of(
     st.just(V3("lease/leases")),
     st.just(V3("kv/lease/leases")),
 )
-#: Bodies that mean nothing, or hardly anything, to any call.
+#: Bodies that are invalid or nearly empty for every call.
 _BODIES = (
     "",
     "{",

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.thorough
 
 
 def _told_alike(pair: Pair, kind: type[V2 | V3], request: str, tell: Callable[[World], dict[str, Any]]) -> None:
-    """Fail unless the two tell the same, asked at the same time."""
+    """Run ``tell`` on both servers at the same time, and fail if the results differ."""
     with example(pair, kind) as worlds, ThreadPoolExecutor(len(worlds)) as pool:
         told = list(pool.map(tell, worlds))
     left = unaccepted(request, differences(*told))
@@ -29,7 +29,7 @@ def _told_alike(pair: Pair, kind: type[V2 | V3], request: str, tell: Callable[[W
 
 
 def _streamed(world: World, target: str, act: Callable[[World], None], last: str) -> dict[str, Any]:
-    """All lines of a v2 stream, up to the one about ``last``; the act happens when it is open."""
+    """The lines of a v2 stream up to the event for ``last``; ``act`` runs once the stream is open."""
     told: dict[str, Any] = {"lines": [], "told twice": []}
     with world.server.stream("GET", f"/v2/keys{world.folder}{target}") as stream:
         told["head"] = [stream.status, headers_view(Answer(stream.status, stream.headers, ""), world.base)]
@@ -89,7 +89,7 @@ _EVENTS = """
     ],
 )
 def test_v2_streams_match_etcd(pair: Pair, target: str, last: str) -> None:
-    """A stream of a tree, of a key, of a key whose folder goes away, of what is hidden."""
+    """Streams of a tree, of a key, of a key whose directory is deleted, and of hidden keys."""
     act = partial(_do, text=_EVENTS)
     _told_alike(pair, V2, f"GET {target}", lambda world: _streamed(world, target, act, last))
 
@@ -103,7 +103,7 @@ def test_v2_streams_match_etcd(pair: Pair, target: str, last: str) -> None:
     ],
 )
 def test_v2_watches_report_expiry_like_etcd(pair: Pair, target: str, last: str) -> None:
-    """A key and a folder whose time is up; the folder's own watchers, and those below it."""
+    """A key and a directory expire; watchers of the directory and of keys below it are notified."""
 
     def act(world: World) -> None:
         _do(world, "PUT /s/a value=one ttl=1\nPUT /s/d dir=true ttl=1\nPUT /s/d/x value=below")
@@ -116,7 +116,7 @@ def _is_gone(world: World, path: str) -> bool:
     return world.server.ask("GET", f"/v2/keys{world.folder}{path}").status == 404
 
 
-#: What a watch of all keys of the example sees; the last lease runs out.
+#: The changes that a watch of all the example's keys sees; the last lease expires.
 _EVENTS_V3 = (
     put_v3(b"a"),
     put_v3(b"a", "Mg=="),
@@ -168,7 +168,7 @@ def _watched(world: World, creation: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.parametrize("more", [{}, {"prev_kv": True, "filters": ["NODELETE"]}], ids=["all", "puts with what was"])
 def test_v3_watches_match_etcd(pair: Pair, more: dict[str, Any]) -> None:
-    """Puts, a transaction, a range that goes, a lease that is revoked and one that runs out."""
+    """Puts, a transaction, a range deletion, a revoked lease and an expired one."""
     _told_alike(pair, V3, "POST /v3/watch", lambda world: _watched(world, ALL_KEYS | more))
 
 

@@ -1,7 +1,6 @@
-"""etcd3gw's tests: a client of the v3 API's JSON gateway, pointed at one of three members.
+"""Runs the tests of etcd3gw, a client of the v3 JSON gateway, against one of three members.
 
-Of the 39, sixteen in ``test_client`` and one in ``test_etcd3gw`` answer themselves with
-mocks; the other 22 ask the member.
+Of its 39 tests, sixteen in ``test_client`` and one in ``test_etcd3gw`` use mocks; the other 22 use the member.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ MEMBERS = (1, 2, 3)
 
 @dataclass(frozen=True)
 class Member:
-    """One of three: where it listens."""
+    """The addresses of one of three members."""
 
     name: str
     client_port: int
@@ -46,7 +45,7 @@ class Member:
         return f"http://127.0.0.1:{self.peer_port}"
 
     def healthy(self) -> bool:
-        """Whether it says that a quorum answers."""
+        """Whether the member reports that it has a quorum."""
         reply = request(self.client_port, "GET", "/health", seconds=3.0)
         return reply.status == 200 and reply.json()["health"] == "true"
 

@@ -1,7 +1,6 @@
 """Debian's ``etcdctl`` with version 2 of the API, against etcd and against ours.
 
-The commands are those of recorded sessions, and their neighbours; see ``lines.py`` for what
-stands in a line.
+The commands are those of recorded sessions, and variations of them; ``lines.py`` describes the syntax of a line.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from .servers import Pair, Server, debian_program
 
 pytestmark = pytest.mark.thorough
 
-#: Commands by scenario; a line is ``[stdin |] words``.
+#: Commands by scenario; a line is ``[stdin |] arguments``.
 SCENARIOS: dict[str, str] = {
     "set and get": """
         set @/x/y 1
@@ -285,7 +284,7 @@ SCENARIOS: dict[str, str] = {
     """,
 }
 
-#: Everything with authentication on; it ends as it began.
+#: Commands with authentication enabled; the scenario restores the initial state.
 AUTH = """
     user add root:rp
     user list
@@ -382,7 +381,7 @@ def test_etcdctl_cannot_tell_us_from_etcd(pair: Pair, name: str) -> None:
 
 
 def test_etcdctl_member_list_names_one_leader(pair: Pair) -> None:
-    """What :func:`normal` hides of it: all members, one of them the leader, all of them healthy."""
+    """Checks what :func:`normal` hides: all members are listed and healthy, and one is the leader."""
     for etcdctl in both(pair, "leader"):
         said = etcdctl.run("member list").stdout.splitlines()
         ports = etcdctl.server.client_ports
@@ -421,7 +420,7 @@ def test_etcdctl_watches_live(pair: Pair, watch: str, before: str, act: str) -> 
 
 
 def _watched(etcdctl: Etcdctl, watch: str, before: str, act: str) -> tuple[int, str, str]:
-    """What a watch that is open shows of ``act``."""
+    """The output of a watch that is open during ``act``."""
     etcdctl.run(before)
     wait_until("no watch to be open", lambda: _watches(etcdctl.server) == 0)
     command, variables = etcdctl.command(watch)
@@ -446,7 +445,7 @@ def _numberless(text: str) -> str:
 
 
 def test_the_reference_programs_are_from_debian(pair: Pair) -> None:
-    """The judge is the judge: version 3.4 of etcdctl, and the real etcd on their side."""
+    """The references are genuine: version 3.4 of etcdctl, and the real etcd."""
     assert pair.theirs.program == debian_program("etcd")
     version = json.loads(pair.theirs.ask("GET", "/version").text)
     assert version["etcdserver"].startswith("3.4.")
@@ -454,7 +453,7 @@ def test_the_reference_programs_are_from_debian(pair: Pair) -> None:
 
 
 def test_etcdctl_with_authentication(pair: Pair) -> None:
-    """Users, roles and what they may; last, since everybody else needs it off."""
+    """Users, roles and permissions. It runs last, because the other tests need authentication off."""
     theirs, ours = both(pair, "auth")
     try:
         found = list(differing(theirs, ours, lines(AUTH)))

@@ -1,6 +1,6 @@
 """Debian's ``etcdctl`` with version 3 of the API, which is gRPC, against etcd and against ours.
 
-Both answer at the port of their HTTP door, as clients of etcd expect.
+Both serve gRPC on their HTTP port, as clients of etcd expect.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ SCENARIOS: dict[str, str] = {
 }
 #: A value that is written last.
 END = "the end!"
-#: Users, roles and what they may.
+#: Users, roles and permissions.
 AUTH = """
     auth enable
     user list
@@ -229,7 +229,7 @@ def test_etcdctl3_watches_live(pair: Pair, watch: str, acts: list[str]) -> None:
 
 
 def _watched(etcdctl: Etcdctl3, watch: str, acts: list[str]) -> str:
-    """What a watch that is open shows of ``acts``, up to a value that only the last one has."""
+    """The output of a watch that is open during ``acts``, up to a value that only the last one writes."""
     etcdctl.run("put @/w before")
     wait_until("no watch to be open", lambda: _watches(etcdctl) == 0)
     command, variables = etcdctl.command(watch)
@@ -264,7 +264,7 @@ def _watches(etcdctl: Etcdctl3) -> int:
 
 
 def test_etcdctl3_saves_a_snapshot(pair: Pair, tmp_path: Path) -> None:
-    """It looks for a sum at the end, and keeps nothing without."""
+    """etcdctl expects a checksum at the end, and discards a snapshot without one."""
     for etcdctl in both(pair, "snapshot", Etcdctl3):
         etcdctl.run("put @/a 1")
         saved = etcdctl.run(f"snapshot save {tmp_path}/{etcdctl.server.client_ports[0]}.snap")
@@ -272,9 +272,9 @@ def test_etcdctl3_saves_a_snapshot(pair: Pair, tmp_path: Path) -> None:
 
 
 def test_etcdctl3_with_authentication(pair: Pair) -> None:
-    """Users, roles and what they may; last, since everybody else needs it off."""
+    """Users, roles and permissions. It runs last, because the other tests need authentication off."""
     theirs, ours = both(pair, "auth", Etcdctl3)
-    for etcdctl in (theirs, ours):  # whom version 2 left is in another book of etcd's, and in the one book of ours
+    for etcdctl in (theirs, ours):  # etcd keeps v2 and v3 users apart; ours has one set
         for user in etcdctl.server.ask("GET", "/v2/auth/users").json()["users"] or ():
             etcdctl.server.ask("DELETE", f"/v2/auth/users/{user['user']}")
     try:

@@ -1,6 +1,6 @@
-"""python-etcd3's tests: a client of the v3 API over gRPC, pointed at one of three members.
+"""Runs the tests of python-etcd3, a gRPC client of the v3 API, against one of three members.
 
-It stops two of the three, which it finds by the names that it gives to members.
+The suite stops two of the members, which it finds by the names that it expects them to have.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from .test_etcd3gw import running
 pytestmark = pytest.mark.thorough
 
 TESTS = 75
-#: Tests that fail beside a real etcd 3.4 as well, or ask for what is no part of the API, and why.
+#: Tests that also fail against a real etcd 3.4, or that need something outside the API, with the reason.
 LEFT_OUT = {
     "TestAlarms": "asks at etcd's default port, whatever it is told; and no alarm is raised by hand here",
     "test_compact": "asks at etcd's default port, whatever it is told",

@@ -1,6 +1,6 @@
-"""The requests of recorded v2 sessions, and their neighbours, to etcd and to ours.
+"""Sends the requests of recorded v2 sessions, and variations of them, to etcd and to ours.
 
-See ``lines.py`` for what stands in a line.
+``lines.py`` describes the syntax of a line.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ REQUESTS = """
     HEAD /v2/members
     HEAD /health
 """
-#: ``METHOD TARGET [USER:PASSWORD] [JSON]``; it ends as it began.
+#: ``METHOD TARGET [USER:PASSWORD] [JSON]``; the scenario restores the initial state.
 AUTH_REQUESTS = """
     GET /v2/auth/enable
     GET /v2/auth/users
@@ -228,7 +228,7 @@ def test_recorded_requests_are_answered_alike(pair: Pair) -> None:
     assert not found, "\n" + "\n".join(found)
 
 
-#: Who is asked, and what; only names and types are compared.
+#: The member to ask and the request; only names and types are compared.
 TELL_OF_MEMBERS = (
     "/v2/stats/self",
     "/v2/stats/store",
@@ -242,7 +242,7 @@ TELL_OF_MEMBERS = (
 
 @pytest.mark.parametrize("target", TELL_OF_MEMBERS)
 def test_members_and_statistics_have_etcds_shape(pair: Pair, target: str) -> None:
-    """Asked of the leader, who alone knows some of it; how it fares with others is no matter."""
+    """The leader is asked, because only it has some statistics; those about its followers are ignored."""
     views = []
     for server in pair:
         leader = json.loads(server.ask("GET", "/v2/members/leader").text)
@@ -258,7 +258,7 @@ def test_members_and_statistics_have_etcds_shape(pair: Pair, target: str) -> Non
 
 
 def test_a_key_with_a_ttl_of_zero(pair: Pair) -> None:
-    """``ttl=0``: there for a moment, then gone, with one event; both as an index says."""
+    """With ``ttl=0`` a key exists for a moment and expires with one event; each step takes an index."""
     for server in pair:
         key = "/v2/keys/zero"
         made = server.ask("PUT", key, b"value=y&ttl=0", FORM)
@@ -271,16 +271,16 @@ def test_a_key_with_a_ttl_of_zero(pair: Pair) -> None:
 
 
 def _uncounted(value: Any) -> Any:
-    """A view without any distances of indexes."""
+    """A view without relative indexes."""
     if isinstance(value, dict):
         return {name: _uncounted(item) for name, item in value.items()}
     return re.sub(r"^\+\d+$", "+N", value) if isinstance(value, str) else value
 
 
 def test_recorded_requests_with_credentials_are_answered_alike(pair: Pair) -> None:
-    """The requests of the recorded session about users and roles, and their neighbours.
+    """The requests of the recorded session about users and roles, and variations of them.
 
-    How many indexes a change to a user or a role takes is the server's own affair.
+    Servers may differ in how many indexes a change to a user or a role takes.
     """
     folder, found = "/recorded-auth", []
     bases = [server.v2_index(folder) for server in pair]

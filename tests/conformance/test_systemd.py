@@ -21,17 +21,17 @@ from .systemd import Systemd, missing
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
 
-#: Seconds for which a unit must not change to count as settled: under systemd, or as it was under systemd;
-#: and in another state, which a busy machine may only need longer to leave.
+#: Seconds for which a unit must not change to count as settled. The first applies under systemd, and to a state that
+#: matches systemd's; the second to any other state, which a busy machine may just be slow to leave.
 STILL_S, OTHER_S = 1.6, 15.0
-#: Services that are played at the same time.
+#: Services that run at the same time.
 AT_ONCE = 6
 MOVING = ("activating", "deactivating", "reloading")
 
 
 @dataclass(frozen=True)
 class Case:
-    """Lines of [Service] (``@say@ X`` writes X down), what is done with the unit (``!``: without waiting), and of [Unit]."""
+    """Lines of [Service] (``@say@ X`` records X), the actions on the unit (``!``: without waiting), and lines of [Unit]."""
 
     name: str
     service: str
@@ -246,11 +246,11 @@ CASES = [
 
 
 class Argosy:
-    """One machine of ours, with the face of :class:`Systemd`."""
+    """An Argosy machine with the interface of :class:`Systemd`."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self._turn = threading.Lock()  # one question at a time over its link
+        self._turn = threading.Lock()  # one request at a time over its link
 
     def submit(self, name: str, text: str) -> None:
         with self._turn:
@@ -288,7 +288,7 @@ SHOWN = ("ActiveState", "SubState", "Result", "NRestarts")
 
 
 def settled(system: Systemd | Argosy, name: str, wanted: object = None) -> object:
-    """Its state once that does not change any more."""
+    """The unit's state once it has stopped changing."""
     seen: tuple[dict[str, str], float] = ({}, time.monotonic())
 
     def look() -> list[str] | None:
@@ -304,7 +304,7 @@ def settled(system: Systemd | Argosy, name: str, wanted: object = None) -> objec
 
 
 def prepare(system: Systemd | Argosy, case: Case, out: Path) -> None:
-    """Its file, and a directory of its own."""
+    """Create the unit's file and directory."""
     mine = out / case.name
     mine.mkdir(mode=0o777)
     mine.chmod(0o777)
@@ -315,7 +315,7 @@ def prepare(system: Systemd | Argosy, case: Case, out: Path) -> None:
 
 
 def play(system: Systemd | Argosy, case: Case, out: Path, before: Future[list[object]] | None = None) -> list[object]:
-    """What a case does: the state after each action, and what the unit wrote down; ``before``: under systemd."""
+    """Run a case; returns the state after each action and what the unit recorded. ``before`` is systemd's result."""
     expected = before.result() if before is not None else []
     name, mine = f"judged-{case.name}.service", out / case.name
     states: list[object] = []
@@ -335,8 +335,8 @@ Played = dict[str, tuple["Future[list[object]]", "Future[list[object]]"]]
 
 @pytest.fixture(scope="module")
 def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Played]:
-    """Every case under both, some of them at a time: what they do is mostly to wait."""
-    folder = Path(tempfile.mkdtemp(prefix="argosy-judge-"))  # where any user may look
+    """Run every case under both, several at a time, because they mostly wait."""
+    folder = Path(tempfile.mkdtemp(prefix="argosy-judge-"))  # readable by any user
     theirs, ours = folder / "theirs", folder / "ours"
     for path in (folder, theirs, ours):
         path.mkdir(exist_ok=True)

@@ -1,4 +1,4 @@
-"""Debian's Prometheus for a test: run with a configuration of ours, asked through its API."""
+"""Runs Debian's Prometheus with a given configuration, and queries its API."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The files of ``deploy/`` with Debian's real Prometheus and three real hosts.
 
-Rules load, targets are up, and every query of the dashboard and of the rules finds data.
-Nothing here waits for a time: a query is asked again until it has an answer or is overdue.
+Rules load, targets are up, and every query of the dashboard and of the rules finds data. No test waits for a fixed
+time: a query is repeated until it has an answer or its deadline passes.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ VARIABLES = {
     "$instance": ".*",
     "${datasource}": "prometheus",
 }
-#: Says something only once a unit was moved from a lost machine.
+#: Has data only after a unit was moved from a lost machine.
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
 #: The comparison that ends a line of a rule's expression.
 COMPARISON = re.compile(r"\s*(?:==|!=|>=|<=|>|<)\s*-?[0-9.e]+$", re.IGNORECASE)
@@ -65,7 +65,7 @@ def _needs(*programs: str) -> None:
 
 
 def test_promtool_accepts_configuration_and_rules() -> None:
-    """As they lie there, before anything runs."""
+    """The files as they are shipped, before anything runs."""
     _needs("promtool")
     for check in (["config", "prometheus.yml"], ["rules", "alerts.yml"]):
         done = subprocess.run(["promtool", "check", *check], cwd=DEPLOY, capture_output=True, text=True, check=False)
@@ -165,14 +165,14 @@ def test_the_dashboard_is_well_formed() -> None:
 
 @dataclass(frozen=True)
 class Watched:
-    """A cluster, and the Prometheus that watches it."""
+    """A cluster, and the Prometheus that scrapes it."""
 
     cluster: Cluster
     prometheus: Prometheus
 
 
 def _configuration(folder: Path, cluster: Cluster) -> Path:
-    """A copy of the real one: other ports, a second instead of fifteen."""
+    """A copy of the shipped configuration, with other ports and an interval of one second instead of fifteen."""
     config = yaml.safe_load((DEPLOY / "prometheus.yml").read_text())
     config["global"] = {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}
     (job,) = config["scrape_configs"]
@@ -230,7 +230,7 @@ def test_targets_are_up(watched: Watched) -> None:
 
 
 def test_metrics_page_is_well_formed(watched: Watched) -> None:
-    """``promtool check metrics`` has nothing to say about any host's page."""
+    """``promtool check metrics`` reports no problem for any host."""
     for number in (1, 2, 3):
         page = watched.cluster.http(number, "GET", "/metrics")
         assert page.headers["content-type"].startswith("text/plain; version=0.0.4")
@@ -301,7 +301,7 @@ def test_every_query_of_the_rules_finds_data(watched: Watched) -> None:
 
 
 def test_every_metric_and_label_in_the_files_exists(watched: Watched) -> None:
-    """A name that nobody serves, or a label value that never occurs, would never alert."""
+    """A rule with an unknown metric or label value would never fire."""
     missing = set()
     texts = [_filled(q) for q in _dashboard_queries()] + [rule["expr"] for rule in _alert_rules()]
     for text in texts:
@@ -317,7 +317,7 @@ def _alerts(prometheus: Prometheus, state: str) -> set[str]:
 
 
 def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
-    """None fires, and none is about to for long (one scrape may be late on a busy machine)."""
+    """No alert fires or stays pending (one scrape may be late on a busy machine)."""
     wait_until("the rules' own series", lambda: len(watched.prometheus.query("up")) == 3)
 
     def calm() -> bool:
@@ -329,7 +329,7 @@ def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
 
 
 def test_a_lost_machine_is_reported(watched: Watched) -> None:
-    """Alerts say so, and its unit's way to another machine is timed; last, because it stays off."""
+    """Alerts fire, and the failover of its unit is timed. It runs last, because the machine stays off."""
     cluster, prometheus = watched.cluster, watched.prometheus
     leader = cluster.leader()
     victim = next(row["machine"] for row in cluster.units() if row["machine"] != leader)

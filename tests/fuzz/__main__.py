@@ -1,4 +1,4 @@
-"""Inputs that Hypothesis makes: ``python -m tests.fuzz --inputs 100000``."""
+"""Fuzzing with Hypothesis: ``python -m tests.fuzz --inputs 100000``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .targets import chosen
 
 
 def main() -> None:
-    """See the module docstring."""
+    """Send generated inputs to each target that the command line selects."""
     names, inputs = chosen(__doc__)
     for name in names:
         begun = time.monotonic()

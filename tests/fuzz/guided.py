@@ -1,7 +1,7 @@
-"""Inputs that are bred for the lines of code they reach: ``python -m tests.fuzz.guided --inputs 1000000``.
+"""Coverage-guided fuzzing: ``python -m tests.fuzz.guided --inputs 1000000``.
 
-An input that breaks something is written into ``regressions/TARGET/``.  What reached new lines is kept in
-``.cache/fuzz/TARGET/``, where the next run goes on.
+An input that breaks something is written to ``regressions/TARGET/``. Inputs that reached new lines are kept in
+``.cache/fuzz/TARGET/``, from which the next run continues.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ with atheris.instrument_imports(
     from .targets import REGRESSIONS, TARGETS, chosen
 
 CORPUS = Path(".cache/fuzz")
-#: Bytes of an input.  What long ones cost is counted in ``tests/test_cost_of_input.py``.
+#: The maximum size of an input in bytes. ``tests/test_cost_of_input.py`` measures the cost of long inputs.
 INPUT_BYTES_MAX = 1024
 
 
 def fuzz(name: str, inputs: int) -> None:
-    """So many inputs for one target; ends the process, with an error if something broke."""
+    """Fuzz one target, then exit the process, with an error if something broke."""
     corpus, found = CORPUS / name, REGRESSIONS / name
     for folder in (corpus, found):
         folder.mkdir(parents=True, exist_ok=True)
@@ -38,7 +38,7 @@ def fuzz(name: str, inputs: int) -> None:
 
 
 def main() -> None:
-    """A process for each target: the fuzzer does not return."""
+    """Run each target in its own process, because the fuzzer does not return."""
     names, inputs = chosen(__doc__)
     broken = []
     for name in names:

@@ -1,4 +1,4 @@
-"""Inputs that Hypothesis makes for each target: some have the form that the target expects, others are edited examples."""
+"""Hypothesis strategies for each target: inputs of the expected structure, and mutations of valid examples."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def _edited(draw: st.DrawFn, name: str) -> bytes:
     return data
 
 
-# -- what has a form -----------------------------------------------------------------------------------
+# -- structured inputs ---------------------------------------------------------------------------------
 
 _WORDS = [
     *(b"GET ", b"POST ", b"/ ", b"/metrics ", b"/v3/watch ", b"/v2/keys?a=%zz ", b"HTTP/1.1", b"HTTP/1.0", b"\r\n"),
@@ -174,7 +174,7 @@ def strategy(name: str) -> st.SearchStrategy[bytes]:
 
 
 def run(name: str, inputs: int) -> None:
-    """So many inputs for one target; raises what came out, with the smallest input that brings it about."""
+    """Fuzz one target; a defect is raised with the smallest input that causes it."""
     few = settings(
         max_examples=inputs,
         deadline=None,

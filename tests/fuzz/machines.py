@@ -1,4 +1,4 @@
-"""Frames of machines without a vote, and of guests, at the actors of a voter that answer them."""
+"""Sends frames of agents and of guests to the actors of a voter that answer them."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ from transport.tls import IdentityError
 
 from .apis import NOW_MS, Brain
 
-#: What no agent may read, wherever it is.
+#: A value that no agent may read.
 HIDDEN = "password-of-two"
-#: A lease that no agent may hear of, or end.
+#: A lease that no agent may see or revoke.
 LEASE_OF_TWO = 2**62 + 12345
 UNIT = "[Service]\nExecStart=/bin/true\n[X-Argosy]\nPort=web\nAnnounce=/services/web\n"
 
@@ -66,7 +66,7 @@ def _store() -> Store:
 
 
 class _Settled(Brain):
-    """A store that is made anew when somebody has changed it."""
+    """A store that is rebuilt after it was changed."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -87,7 +87,7 @@ class _Settled(Brain):
         return super()._answer(message)
 
     def check(self) -> None:
-        """What is others' is as it was."""
+        """Assert that the data of other machines is unchanged."""
         if self.changes:
             store, before = self.store, self.untouchable
             changed = [key for key, item in before.items() if store.live.get(key) != item]
@@ -97,7 +97,7 @@ class _Settled(Brain):
 
 
 class _AtOnce:
-    """An actor outside of a system, for whom time stands still."""
+    """An actor outside an actor system, for which time does not pass."""
 
     raft_ref: Any
 
@@ -125,14 +125,14 @@ class _Control(_AtOnce, Control):
 
 
 class _Keys:
-    """Decrypts what was never encrypted."""
+    """A fake keyring for secrets that are stored unencrypted."""
 
     def ask_back(self, message: Any, then: Callable[[Any, Any], None]) -> None:
         then(message.stored, None)
 
 
 def _outcome(handler: Callable[[Any], Any], message: Any) -> Any:
-    """What an actor answers, now or later; only a refusal that has a code may be raised."""
+    """An actor's immediate or deferred answer; only an error with a code may be raised."""
     try:
         value = handler(message)
         if isinstance(value, Coroutine):
@@ -203,7 +203,7 @@ def agent_messages() -> list[bytes]:
 
 
 class _Authority:
-    """Signs nothing: a target of its own reads requests."""
+    """Signs nothing: signing requests have a target of their own."""
 
     certificates, keys, can_sign = b"", b"", True
 
@@ -222,7 +222,7 @@ def _control() -> tuple[_Control, _Settled]:
 
 
 def guest(data: bytes) -> None:
-    """A command of somebody without a certificate; no token that can be guessed admits it."""
+    """A command of a caller without a certificate; no guessable token admits it."""
     try:
         message = unpack(decode(data))
     except FrameError:
@@ -233,7 +233,7 @@ def guest(data: bytes) -> None:
 
 
 def guest_messages() -> list[bytes]:
-    """Whoever joins, and what it asks before."""
+    """The join command, and the commands that precede it."""
     wanted = {"token": "t.s", "name": "n", "address": "a:1", "request": b"r", "role": "agent", "url": ""}
     return [encode(pack(Command("join", wanted))), encode(pack(Command("authority", {})))]
 
@@ -247,7 +247,7 @@ def _signer() -> tuple[bytes, bytes]:
 
 
 def request(data: bytes) -> None:
-    """A signing request, and a certificate that somebody shows; both without their PEM."""
+    """Parse the data as a signing request and as a presented certificate, both without PEM armor."""
     authority, key = _signer()
     for read in (
         lambda: ca.sign(authority, key, _pem(data, "CERTIFICATE REQUEST"), "name", "machine"),

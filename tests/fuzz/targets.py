@@ -1,6 +1,6 @@
-"""Everything that reads what strangers send, each as a function of bytes, with valid examples.
+"""Everything that reads untrusted input, each as a function of bytes, with valid examples.
 
-A target takes any bytes and raises only if something but a documented refusal comes out.
+A target accepts any bytes, and raises only if the outcome is an error other than a documented refusal.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Target:
     examples: Callable[[], list[bytes]]
 
 
-# -- the doors ---------------------------------------------------------------------------------------
+# -- HTTP and gRPC -----------------------------------------------------------------------------------
 
 
 def _http1() -> list[bytes]:
@@ -150,7 +150,7 @@ def _elapse(text: str) -> None:
 
 
 def read_calendar(data: bytes) -> None:
-    """An expression whose normalized form says the same."""
+    """The normalized form of an expression must be equivalent to it."""
     try:
         found = calendar.parse(data.decode("utf-8", "replace"))
     except ValueError as error:
@@ -193,7 +193,7 @@ def _releases() -> list[bytes]:
 
 
 def read_snapshot(data: bytes) -> None:
-    """Records, each after its length in two bytes; they get checksums that fit, whatever they say."""
+    """Records, each after its length in two bytes; they get valid checksums whatever their content."""
     bodies, at = [], 0
     while at + 2 <= len(data):
         size = int.from_bytes(data[at : at + 2])
@@ -206,7 +206,7 @@ def read_snapshot(data: bytes) -> None:
 
 
 def records(bodies: list[bytes]) -> bytes:
-    """As :func:`read_snapshot` takes them."""
+    """Encode records for :func:`read_snapshot`."""
     return b"".join(len(body).to_bytes(2) + body for body in bodies)
 
 
@@ -220,7 +220,7 @@ def stored() -> list[Any]:
 
 
 def whole_snapshot(inner: list[Any]) -> bytes:
-    """Records between a head and an end."""
+    """Records between a header and a trailer."""
     meta = ["meta", 1, 1, Config(frozenset({"m1"}), frozenset(), frozenset(), ()).dump()]
     return records([encode_record(record) for record in (meta, *inner, ["end", len(inner)])])
 
@@ -229,7 +229,7 @@ def whole_snapshot(inner: list[Any]) -> bytes:
 
 
 def read_text(data: bytes) -> None:
-    """What a terminal is sent has no character that controls it."""
+    """Text that is sent to a terminal must contain no control characters."""
     text = data.decode("utf-8", "replace")
     shown = terminal.visible_line(text)
     bad = [c for c in shown if unicodedata.category(c) == "Cc" or unicodedata.bidirectional(c) in _DIRECTIONS]
@@ -245,7 +245,7 @@ def _folder() -> TemporaryDirectory[str]:
 
 
 def read_context(data: bytes) -> None:
-    """A file that says where the cluster is: the command line goes on, or ends with a sentence."""
+    """A context file: the command line either accepts it or exits with an error message."""
     path = Path(_folder().name) / "context.toml"
     path.write_bytes(data)
     try:
@@ -292,7 +292,7 @@ REGRESSIONS = Path(__file__).parent / "regressions"
 
 
 def chosen(description: str | None) -> tuple[list[str], int]:
-    """What the command line asks for: targets, and how many inputs for each."""
+    """The targets and the number of inputs that the command line selects."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--inputs", type=int, default=10_000, help="for each target")
     parser.add_argument("--target", choices=TARGETS, action="append", help="only these")

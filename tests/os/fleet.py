@@ -1,4 +1,4 @@
-"""Three machines in QEMU that form a cluster from user-data, and serve the founding picture."""
+"""Three machines in QEMU that form a cluster from user-data, and serve ``examples/picture``."""
 
 from __future__ import annotations
 
@@ -62,11 +62,11 @@ class Fleet:
         self.watch("three voters are ready", lambda: states() == [("ready", True)] * 3)
 
     def watch(self, what: str, condition: Callable[[], T | None]) -> T:
-        """Wait, and leave the processors to the machines."""
+        """Wait with a long poll interval, which leaves the CPUs to the machines."""
         return wait_until(what, condition, 2 * PATIENCE_S, look_s=5.0)
 
     def start_picture(self) -> None:
-        """Two load balancers on port 8080, in front of six API servers."""
+        """Start two load balancers on port 8080, in front of six API servers."""
         self.insist("kv", "put", "/config/db", "db1")
         for name, port in (("api@.service", "http"), ("lb@.service", "http:8080")):
             text = (PICTURE / name).read_text().replace("@PYTHON@", "/usr/bin/python3")

@@ -15,7 +15,7 @@ from ..waiting import wait_until
 
 #: Seconds that anything may take on a machine that is emulated by software, on a busy host.
 PATIENCE_S = 900.0
-#: Seconds in which a machine prints something, or KVM does not work here.
+#: Seconds within which a machine prints something if KVM works here.
 SIGN_OF_LIFE_S = 5.0
 DISK_BYTES = 8 * 1024**3
 SUBNET = "10.79.0"
@@ -99,7 +99,7 @@ class Machine:
         self._seed = ["-drive", f"file={volume},format=raw,if=virtio"]
 
     def start(self, *devices: str) -> None:
-        """Switch it on.  It boots from its disk if it can, else from ``devices`` (index 2), else from the network."""
+        """Power on. The machine boots from its disk if it can, else from ``devices`` (index 2), else from the network."""
         words = f"""
             qemu-system-x86_64 -machine q35 {_processor()} -m 2048 -bios {_FIRMWARE}
             -nodefaults -no-reboot -display none -serial stdio -device virtio-rng-pci

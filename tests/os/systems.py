@@ -25,7 +25,7 @@ def argosy(*words: str | Path) -> str:
 
 
 def build(folder: Path) -> Path:
-    """An image with HAProxy and the programs of the founding picture, with timeouts for emulated machines."""
+    """An image with HAProxy and the programs of ``examples/picture``, with timeouts for emulated machines."""
     picture = folder / "files" / "opt" / "picture"
     shutil.copytree(PICTURE, picture)
     template = picture / "haproxy.cfg.j2"

@@ -1,6 +1,6 @@
-"""A machine that the real systemd has booted, with a system bus and a journal, in namespaces of this one.
+"""A machine booted by the real systemd, with a system bus and a journal, in namespaces of this one.
 
-It has a root directory of its own and reads the programs and this tree; it cannot write to them.
+It has its own root directory, and read-only access to this machine's programs and to this tree.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ exec env -i container=argosy PATH=/usr/bin:/usr/sbin /lib/systemd/systemd --syst
   --log-target=null --show-status=no
 """
 
-#: A variable of what runs there.
+#: An environment variable that is set on such a machine.
 _MARK = "ARGOSY_TEST_BOOTED"
 
 
@@ -72,7 +72,7 @@ def is_booted() -> bool:
 
 
 class Booted(Systemd):
-    """One; ``out`` is a directory that it shares with this machine."""
+    """A booted machine; ``out`` is a directory that it shares with this one."""
 
     script = _SCRIPT
 

@@ -1,6 +1,6 @@
-"""A cluster of real host processes for a test, and the means to ask, break and watch it.
+"""A cluster of real host processes for a test, with methods to query it and to inject faults.
 
-A cluster is always torn down, and a process that is left over fails the test that left it.
+A cluster is always torn down, and a leftover process fails the test that left it.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from ..waiting import PATIENCE_S, wait_until
 from .booted import is_booted
 
 _LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT)
-#: Offsets keep every port below the range from which the system hands out free ones.
+#: Offsets keep every port below the system's ephemeral range.
 _OFFSETS = [
     offset
     for offset in range(1000, 25_000, 20)
-    # python-etcd's suite has ports 6001 to 6003 and 8001 to 8003 in its text, and may run beside other tests
+    # python-etcd's suite hard-codes ports 6001 to 6003 and 8001 to 8003, and may run beside other tests
     if not any(abs(base + offset - fixed) < 25 for base in _LISTENED for fixed in (6001, 8001))
 ]
 
@@ -50,7 +50,7 @@ def port_offset(machines: int = 3) -> Iterator[int]:
             try:
                 for block in sorted(
                     {port // 20 for port in ports}
-                ):  # of twenty ports, by datagrams, which nobody here uses
+                ):  # twenty ports, reserved by UDP, which tests do not use
                     guards.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)).bind(
                         ("127.0.0.1", block * 20)
                     )
@@ -65,7 +65,7 @@ def port_offset(machines: int = 3) -> Iterator[int]:
     raise AssertionError("no free ports for a cluster")
 
 
-#: Of [X-Argosy], for units that go on however long a busy machine takes to start their host process again.
+#: Lines of [X-Argosy] for units that must keep running, however slowly a busy machine restarts their host.
 STAYS = "OnPartition=keep\nLostAfter=1h"
 
 
@@ -86,7 +86,7 @@ def environment(home: Path, **more: str) -> dict[str, str]:
 def run_argosy(
     home: Path, *args: str, seconds: float = 300.0, before: tuple[str, ...] = (), **more: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run the command line to its end; ``before``: words of a program that runs it."""
+    """Run the command line and wait for it; ``before`` is the command prefix of a wrapper."""
     return subprocess.run(
         [*before, argosy_command(), *args],
         env=environment(home, **more),
@@ -102,7 +102,7 @@ def run_argosy(
 def request(
     port: int, method: str, path: str, form: dict[str, str] | bytes | None = None, seconds: float = 10.0
 ) -> Answer:
-    """One request to a door, on a connection of its own."""
+    """Send one HTTP request, on a new connection."""
     connection = HTTPConnection("127.0.0.1", port, timeout=seconds)
     try:
         headers = {} if form is None else {"Content-Type": "application/x-www-form-urlencoded"}
@@ -154,7 +154,7 @@ def alive(pid: int) -> bool:
 
 
 def signal_process(pid: int, number: int) -> None:
-    """Send a signal; a process that is gone is none of our business."""
+    """Send a signal, and ignore a process that has exited."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:
@@ -162,9 +162,9 @@ def signal_process(pid: int, number: int) -> None:
 
 
 class Writer:
-    """A client that writes keys of its own at all doors in turn, and keeps what it was told.
+    """A client that writes distinct keys to all hosts in turn, and records the acknowledged ones.
 
-    A write that was refused or not answered may have happened or not; the next is another key.
+    A write that was refused or not answered may or may not have happened; the next write uses another key.
     """
 
     def __init__(self, ports: list[int], prefix: str) -> None:
@@ -217,7 +217,7 @@ class Cluster:
         self._session: Session | None = None
         self._names = 0
 
-    # -- life ------------------------------------------------------------------------------
+    # -- life cycle ------------------------------------------------------------------------
 
     def create(
         self,
@@ -226,7 +226,7 @@ class Cluster:
         store: str = "",
         **settings: object,
     ) -> None:
-        """Lay the machines' directories out; their ``host.toml`` get ``metadata`` by machine, and all ``settings``."""
+        """Create the machines' directories; each ``host.toml`` gets its machine's ``metadata``, and all ``settings``."""
         local_cluster.create(self.dir, self.machines, self.offset, slots=slots, store=store)
         for path in sorted(self.dir.glob("m*/host.toml")):  # the last one is the last
             if is_booted() and path.parent.name == f"m{self.machines}":  # it runs the units of one host
@@ -280,7 +280,7 @@ class Cluster:
             out.append(f"--- {path.parent.name}\n" + "\n".join(path.read_text().splitlines()[-15:]))
         return "\n".join(out)
 
-    # -- asking ----------------------------------------------------------------------------
+    # -- requests --------------------------------------------------------------------------
 
     def argosy(self, *args: str, seconds: float = 300.0, **more: str) -> subprocess.CompletedProcess[str]:
         """Run the command line against this cluster."""
@@ -302,7 +302,7 @@ class Cluster:
         assert done.returncode == 0, done.stderr
 
     def ask(self, verb: str, seconds: float = 8.0, **args: Any) -> Any:
-        """Carry out a verb over one kept link: cheaper than a process for each look."""
+        """Run a verb over a kept link, which is cheaper than a process for each poll."""
         if self._session is None:
             self._session = Session(context=str(self.context), timeout=seconds)
         try:
@@ -312,7 +312,7 @@ class Cluster:
             raise
 
     def client_port(self, number: int) -> int:
-        """The HTTP door of machine ``number`` (from 1)."""
+        """The HTTP port of machine ``number`` (from 1)."""
         return local_cluster.HTTP + number + self.offset
 
     def transport(self, number: int) -> str:
@@ -322,7 +322,7 @@ class Cluster:
     def http(
         self, number: int, method: str, path: str, form: dict[str, str] | bytes | None = None, seconds: float = 10.0
     ) -> Answer:
-        """One request to the door of machine ``number``."""
+        """Send an HTTP request to machine ``number``."""
         return request(self.client_port(number), method, path, form, seconds)
 
     def admin_socket(self, number: int) -> Path:
@@ -340,7 +340,7 @@ class Cluster:
         finally:
             connection.close()
 
-    # -- looking ---------------------------------------------------------------------------
+    # -- status ----------------------------------------------------------------------------
 
     def names(self) -> list[str]:
         """The machines' names."""
@@ -401,7 +401,7 @@ class Cluster:
         )
 
     def writer(self, prefix: str, *numbers: int) -> Writer:
-        """A client that writes below a prefix at the doors of these machines (all by default)."""
+        """A client that writes below a prefix through these machines (all by default)."""
         doors = numbers or tuple(range(1, self.machines + 1))
         return Writer([self.client_port(n) for n in doors], prefix)
 
@@ -429,16 +429,16 @@ class Cluster:
         self.ask("unit.start", seconds + 5, units=list(units), within=seconds)
 
     def destroy(self, *units: str, seconds: float = PATIENCE_S) -> None:
-        """Destroy units and wait until nothing is left of them."""
+        """Destroy units and wait until they are removed."""
         self.ask("unit.destroy", seconds + 5, units=list(units), within=seconds)
 
     def destroy_all(self) -> None:
-        """Take every unit away."""
+        """Destroy every unit."""
         units = [row["unit"] for row in self.ask("unit.files")]
         if units:
             self.destroy(*units)
 
-    # -- hurting ---------------------------------------------------------------------------
+    # -- faults ----------------------------------------------------------------------------
 
     def kill_host(self, machine: str) -> int:
         """SIGKILL to a host process only; returns its id."""

@@ -1,4 +1,4 @@
-"""Fixtures of the tests with real processes: whole clusters, one per module where it may be."""
+"""Fixtures of the tests with real processes: clusters, shared within a module where possible."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Made = Callable[..., Cluster]
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Show what the hosts said beside a failed test."""
+    """Add the hosts' logs to the report of a failed test."""
     report = yield
     if report.failed and isinstance(item, pytest.Function):
         for value in item.funcargs.values():
@@ -26,14 +26,14 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three machines, shared by the tests of a module; each leaves it whole."""
+    """Three machines, shared by the tests of a module; each test leaves them healthy."""
     with running(tmp_path_factory.mktemp("cluster")) as made:
         yield made
 
 
 @pytest.fixture
 def fresh_cluster(tmp_path: Path) -> Iterator[Cluster]:
-    """Three machines of one test's own."""
+    """Three machines for a single test."""
     with running(tmp_path) as made:
         yield made
 

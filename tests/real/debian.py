@@ -36,11 +36,11 @@ class DebianMachine(Booted):
         self._shared = shared
 
     def arguments(self) -> tuple[str, ...]:
-        """Nothing but Debian's programs."""
+        """The machine sees only Debian's programs."""
         return ()
 
     def start(self) -> None:
-        """Up, with directories that dpkg can write to."""
+        """Boot, with directories that dpkg can write to."""
         super().start()
         copy = tempfile.mkdtemp(prefix="dpkg-", dir=self._shared)
         shutil.copytree("/var/lib/dpkg", copy, dirs_exist_ok=True)
@@ -62,7 +62,7 @@ class DebianMachine(Booted):
 
 
 def download(folder: Path, *packages: str) -> str:
-    """Fetch Debian packages, and those that they need and this machine lacks; why it failed, or nothing."""
+    """Fetch Debian packages and their missing dependencies; returns the reason for a failure, if any."""
     (folder / "partial").mkdir(parents=True)
     options = ("--download-only", "--no-install-recommends", "-o", f"Dir::Cache::archives={folder}")
     done = subprocess.run(

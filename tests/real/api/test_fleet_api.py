@@ -1,4 +1,4 @@
-"""fleet's HTTP API, as fleetctl used it: units, states, machines, metadata, pages, refusals (fleet's tests 39 to 43)."""
+"""fleet's HTTP API as fleetctl used it: units, states, machines, metadata, pagination and errors."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def fleet(cluster: Cluster) -> Iterator[Fleet]:
 
 
 def test_a_unit_is_created_started_stopped_replaced_and_destroyed(fleet: Fleet) -> None:
-    """With fleet's statuses."""
+    """Each step returns the status code that fleet returned."""
     name = "loop@1.service"
     assert fleet.put(name, "inactive") == 409  # no options
     assert fleet.put(name, "launched", SLEEP) == 201
@@ -87,7 +87,7 @@ def test_a_unit_is_created_started_stopped_replaced_and_destroyed(fleet: Fleet) 
 
 
 def test_invalid_requests_are_refused_and_change_nothing(fleet: Fleet) -> None:
-    """A sentence in fleet's form, and its status."""
+    """Errors have fleet's format and status codes."""
     wrong = [
         (400, "PUT", "/units/a.service", {"name": "b.service", "desiredState": "launched", "options": SLEEP}),
         (400, "PUT", "/units/a.service", {"desiredState": "flying", "options": SLEEP}),
@@ -123,7 +123,7 @@ def test_invalid_requests_are_refused_and_change_nothing(fleet: Fleet) -> None:
 
 
 def test_patched_metadata_affects_placement(fleet: Fleet) -> None:
-    """Both forms of a value; a machine of the wrong kind is left."""
+    """Both forms of a value work, and a unit leaves a machine that no longer matches."""
     ids = sorted(row["id"] for row in fleet.ask("GET", "/machines")[1]["machines"])
     assert (
         fleet.put(
@@ -159,7 +159,7 @@ def test_patched_metadata_affects_placement(fleet: Fleet) -> None:
 
 
 def test_listings_are_paginated_and_equal_on_every_host(fleet: Fleet, cluster: Cluster) -> None:
-    """A hundred at a time; fleetctl's directory of methods."""
+    """Pages have a hundred entries; fleetctl's discovery document is served."""
     files = []
     for number in range(120):
         file = cluster.dir / f"p{number:03}.service"

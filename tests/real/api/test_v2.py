@@ -1,4 +1,4 @@
-"""The etcd v2 door of three real hosts: one keyspace behind every door, etcd's exact answers."""
+"""The etcd v2 API of three real hosts: one keyspace on every host, and etcd's exact answers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RECORDED_FIRST = 4
 
 
 class LongPoll:
-    """A ``wait=true`` request under way: the head is there, so the watch is open."""
+    """A pending ``wait=true`` request; its headers have arrived, so the watch is open."""
 
     def __init__(self, port: int, path: str) -> None:
         self._connection = HTTPConnection("127.0.0.1", port, timeout=30)
@@ -45,14 +45,14 @@ class LongPoll:
                     self.lines.append(json.loads(line))
             self.ended = True
         except (OSError, ValueError, AttributeError):
-            pass  # closed under our feet: the test is over
+            pass  # closed because the test is over
 
     def first(self) -> dict[str, Any]:
         """The first event."""
         return wait_until("an event", lambda: self.lines[0] if self.lines else None)
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         if self._connection.sock is not None:
             self._connection.sock.shutdown(2)
         self._thread.join(10)
@@ -62,7 +62,7 @@ class LongPoll:
 
 @pytest.fixture
 def poll(cluster: Cluster) -> Iterator[Any]:
-    """Opens long polls at a machine's door and hangs up in the end."""
+    """Opens long polls at a machine, and closes them afterwards."""
     opened: list[LongPoll] = []
 
     def open_(number: int, path: str) -> LongPoll:
@@ -116,7 +116,7 @@ def _is_gone(port: int, path: str) -> bool:
 def _wanted_headers(step: dict[str, Any], shift: int) -> dict[str, str]:
     wanted = {name.lower(): value for name, value in step.get("headers", {}).items()}
     for name in [name for name in wanted if name.startswith("access-control-")]:
-        del wanted[name]  # other web sites may read nothing of a host that can be operated here
+        del wanted[name]  # other web sites must not read from a host that can be operated
     if "x-etcd-index" in wanted:
         wanted["x-etcd-index"] = str(int(wanted["x-etcd-index"]) + shift)
     return wanted
@@ -147,7 +147,7 @@ def test_etcd_transcript(fresh_cluster: Cluster) -> None:
     assert not differences, "\n".join(differences)
 
 
-# -- one keyspace behind three doors ---------------------------------------------------------------
+# -- one keyspace on three hosts -------------------------------------------------------------------
 
 
 def _shows(read: Callable[[], Answer], node: dict[str, Any]) -> bool:
@@ -156,7 +156,7 @@ def _shows(read: Callable[[], Answer], node: dict[str, Any]) -> bool:
 
 
 def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
-    """What door 1 took is at doors 2 and 3, with the same indexes."""
+    """A write to host 1 is visible on hosts 2 and 3, with the same indexes."""
     written = _put(cluster, 1, "/message", "hello").json()["node"]
     for number in (2, 3):
         read = partial(cluster.http, number, "GET", "/v2/keys/message")
@@ -164,7 +164,7 @@ def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
 
 
 def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:
-    """``quorum=true`` at another door never misses a write that was acknowledged before it."""
+    """``quorum=true`` on another host never misses a write that was acknowledged before it."""
     for number in range(30):
         _put(cluster, number % 3 + 1, "/quorum", str(number))
         reply = cluster.http((number + 1) % 3 + 1, "GET", "/v2/keys/quorum?quorum=true")
@@ -172,9 +172,9 @@ def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:
 
 
 def test_wait_fires_on_another_host(cluster: Cluster, poll: Any) -> None:
-    """A long poll at door 3 answers with the change that is made at door 1, and ends."""
+    """A long poll on host 3 returns the change that is made on host 1, and ends."""
     _put(cluster, 1, "/waited", "before")
-    assert cluster.http(3, "GET", "/v2/keys/waited?quorum=true").status == 200  # door 3 is up to date
+    assert cluster.http(3, "GET", "/v2/keys/waited?quorum=true").status == 200  # host 3 is up to date
     waiting = poll(3, "/v2/keys/waited?wait=true")
     written = _put(cluster, 1, "/waited", "after").json()
     assert waiting.first() == written
@@ -193,7 +193,7 @@ def test_wait_index_reads_history(cluster: Cluster, poll: Any) -> None:
 
 
 def test_recursive_stream_sees_every_change_once_and_in_order(cluster: Cluster, poll: Any) -> None:
-    """A stream below a directory, opened at door 2, carries all changes made at all doors."""
+    """A stream of a directory, opened on host 2, carries the changes made on all hosts."""
     start = _put(cluster, 1, "/stream/start", "x").index
     stream = poll(2, f"/v2/keys/stream?wait=true&recursive=true&stream=true&waitIndex={start + 1}")
     for number in range(20):
@@ -225,7 +225,7 @@ def test_recursive_and_sorted(cluster: Cluster) -> None:
 
 
 def test_ttl_ends_a_key_everywhere(cluster: Cluster, poll: Any) -> None:
-    """A TTL counts down, ends the key at every door, and watchers are told that it expired."""
+    """A TTL counts down, the key expires on every host, and watchers are notified."""
     node = _put(cluster, 1, "/short", "x", ttl="1").json()["node"]
     assert node["ttl"] == 1
     watching = poll(2, f"/v2/keys/short?wait=true&waitIndex={node['modifiedIndex'] + 1}")
@@ -237,7 +237,7 @@ def test_ttl_ends_a_key_everywhere(cluster: Cluster, poll: Any) -> None:
 
 
 def test_ttl_can_be_renewed_without_waking_watchers(cluster: Cluster, poll: Any) -> None:
-    """``refresh=true`` moves the end of a key and is no event; taking the TTL off keeps the key."""
+    """``refresh=true`` extends the TTL without an event; removing the TTL keeps the key."""
     index = _put(cluster, 1, "/lived", "x", ttl="100").json()["node"]["modifiedIndex"]
     watching = poll(1, f"/v2/keys/lived?wait=true&waitIndex={index + 1}")
     form = {"ttl": "1000", "refresh": "true", "prevExist": "true"}
@@ -263,7 +263,7 @@ def test_prev_exist(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("by", ["prevValue", "prevIndex"])
 def test_compare_and_swap_loses_no_increment(cluster: Cluster, by: str) -> None:
-    """Clients at all doors that count by compare-and-swap never overwrite each other."""
+    """Clients on all hosts that count by compare-and-swap never overwrite each other."""
     key = f"/v2/keys/counter-{by}"
     each, clients = 8, 6
     cluster.http(1, "PUT", key, {"value": "0"})
@@ -291,7 +291,7 @@ def test_compare_and_swap_loses_no_increment(cluster: Cluster, by: str) -> None:
 
 
 def test_delete(cluster: Cluster) -> None:
-    """DELETE takes a key, an empty directory with ``dir``, a tree with ``recursive``, a value compared."""
+    """DELETE removes a key, an empty directory with ``dir``, a tree with ``recursive``, or compares first."""
     _put(cluster, 1, "/doomed/a/b", "1")
     _put(cluster, 1, "/doomed/c", "2")
     assert cluster.http(2, "DELETE", "/v2/keys/doomed").status == 403
@@ -305,7 +305,7 @@ def test_delete(cluster: Cluster) -> None:
 
 
 def test_post_queues_in_order(cluster: Cluster) -> None:
-    """POST makes keys whose names are in the order in which they were taken, at whatever door."""
+    """POST creates keys whose names sort in the order of creation, on whichever host."""
     values = [str(n) for n in range(12)]
     for value in values:
         made = cluster.http(int(value) % 3 + 1, "POST", "/v2/keys/jobs", {"value": value})
@@ -315,7 +315,7 @@ def test_post_queues_in_order(cluster: Cluster) -> None:
 
 
 def test_reserved_keys_are_inaccessible(cluster: Cluster) -> None:
-    """Argosy's own keys can be neither read, written, watched nor listed through this door."""
+    """Argosy's own keys cannot be read, written, watched or listed through this API."""
     for method, path in (
         ("GET", "/v2/keys/_argosy/units"),
         ("GET", "/v2/keys/_argosy?recursive=true"),
@@ -332,7 +332,7 @@ def test_reserved_keys_are_inaccessible(cluster: Cluster) -> None:
 
 
 def test_the_command_line_and_the_api_share_the_keys(cluster: Cluster) -> None:
-    """``argosy kv`` and the v2 door read and write the same keys, at the same indexes."""
+    """``argosy kv`` and the v2 API read and write the same keys, at the same indexes."""
     index = _put(cluster, 1, "/shared/a", "one").json()["node"]["modifiedIndex"]
     item = cluster.json("kv", "get", "/shared/a")
     assert (item["value"], item["mod_revision"]) == ("one", index)
@@ -344,7 +344,7 @@ def test_the_command_line_and_the_api_share_the_keys(cluster: Cluster) -> None:
 
 
 def test_promtool_accepts_the_metrics(cluster: Cluster) -> None:
-    """``promtool check metrics`` finds nothing to say about any host's page."""
+    """``promtool check metrics`` reports no problem for any host."""
     promtool = shutil.which("promtool")
     if promtool is None:
         pytest.skip("needs promtool: apt-get install prometheus")

@@ -21,7 +21,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.mark.parametrize("door", ["transport", "http"])
 def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, door: str) -> None:
-    """In order, none twice, none missed, also what came while a command ran; a failure ends nothing."""
+    """Each change once and in order, also those made while a command ran; a failing command does not end the watch."""
     key, out = f"/watched/{door}", tmp_path / "out"
     script = f'sleep 0.05; echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE" >> {out}; exit 3'
     more = {"ARGOSY_ENDPOINT": f"http://127.0.0.1:{cluster.client_port(1)}"} if door == "http" else {}
@@ -60,7 +60,7 @@ def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, door
 
 
 def test_watch_exec_ends_when_asked_to(cluster: Cluster) -> None:
-    """After so many changes; and what is no command is said."""
+    """It ends after the given number of changes, and reports a command that does not exist."""
     first = cluster.json("kv", "put", "/counted", "x")["revision"]
     done = cluster.argosy(
         "kv", "watch-exec", "--revision", str(first), "--count", "1", "/counted", "--", "no-such-program"

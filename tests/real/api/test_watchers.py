@@ -1,6 +1,6 @@
-"""Very many watchers, and one that does not read: each gets all of its events once, in order.
+"""Many watchers, and one that does not read: each gets all of its events once, in order.
 
-Everything is served by the HTTP door of one peer of three.
+One peer of three serves all of them over HTTP.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ FLOOD_S = 45.0
 
 
 class _Watch(asyncio.Protocol):
-    """One watcher: what came is kept as it is, and read in the end."""
+    """One watcher; it buffers what it receives, which is parsed at the end."""
 
     def __init__(self, ask: bytes, mark: bytes, head: bytes) -> None:
         self._ask = ask
@@ -78,7 +78,7 @@ def _v3(number: int) -> tuple[bytes, bytes, bytes]:
 
 
 def _events(messages: list[Any]) -> list[tuple[int, str]]:
-    """(revision, value), whichever door told it."""
+    """Pairs of revision and value, from either API."""
     found = []
     for m in messages:
         if "node" in m:
@@ -176,7 +176,7 @@ def _open_watches(peers: Peers) -> int:
 
 
 class Reader:
-    """One watch over a raw socket with a small buffer, read in a thread when it is told to."""
+    """One watch over a raw socket with a small buffer, read in a thread once it is started."""
 
     def __init__(self, port: int, ask: bytes, head: bytes) -> None:
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
@@ -217,12 +217,12 @@ class Reader:
         self.seen += [(at, int(value[:8]), now) for at, value in _events([message])]
 
     def await_all(self, count: int) -> bool:
-        """Whether so many events come."""
+        """Whether this many events arrive."""
         wait_until("the events of a reader", lambda: len(self.seen) >= count or self.ended)
         return len(self.seen) >= count
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         try:
             self._socket.shutdown(2)
         except OSError:
@@ -233,7 +233,7 @@ class Reader:
 
     @property
     def was_told(self) -> bool:
-        """Whether the last word was that it lagged, and where history begins now."""
+        """Whether the last message said that the reader lagged, and where the history now begins."""
         result = (self.last or {}).get("result", {})
         return (
             bool(result.get("canceled") and result.get("compact_revision")) or (self.last or {}).get("errorCode") == 401
@@ -242,7 +242,7 @@ class Reader:
 
 @dataclass
 class Flood:
-    """What came of 70 MB of events that one reader of each door did not read for a while."""
+    """The results of 70 MB of events that one reader of each API did not read for a while."""
 
     peers: Peers
     served: int
@@ -254,7 +254,7 @@ class Flood:
     memory: list[tuple[float, float]] = field(default_factory=list)
 
     def note_memory(self) -> None:
-        """As it is now."""
+        """Record the current memory use."""
         self.memory.append((self.peers.rss_mb(self.served), self.peers.rss_mb(self.other)))
 
     def peak_mb(self, number: int) -> float:
@@ -263,7 +263,7 @@ class Flood:
         return next(int(line.split()[1]) / 1024 for line in status.splitlines() if line.startswith("VmHWM:"))
 
     def __str__(self) -> str:
-        """For a test that fails."""
+        """A summary for the message of a failed test."""
         counts = {name: len(reader.seen) for name, reader in {**self.fast, **self.slow}.items()}
         return f"{len(self.written)} written, seen {counts}, memory {self.memory}"
 
@@ -323,7 +323,7 @@ def _assert_whole(flood: Flood, reader: Reader) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("door", ["v3", "v2"])
 def test_a_slow_reader_slows_nobody(flood: Flood, door: str) -> None:
-    """Whoever reads has every event, in order, while the others have read none."""
+    """The fast readers get every event, in order, while the slow ones have read none."""
     reader = flood.fast[door]
     assert len(reader.seen) == VALUES, str(flood)
     _assert_whole(flood, reader)
@@ -339,7 +339,7 @@ def test_a_slow_reader_costs_a_bounded_buffer(flood: Flood) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("door", ["v3", "v2"])
 def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, door: str) -> None:
-    """All that it missed, in order; or up to somewhere, and then that it lagged."""
+    """It gets all that it missed in order, or a prefix of it and then an error that it lagged."""
     reader = flood.slow[door]
     if len(reader.seen) < VALUES:
         assert reader.was_told, f"cut off without a word: {flood}"

@@ -16,7 +16,7 @@ from .test_containers import Host, Unit, all_containers, engine, make_host, pyte
 
 
 def assert_every_gap_has_a_marker(texts: list[str], count: int) -> None:
-    """Of the numbers from 1 to ``count``."""
+    """Assert that each number from 1 to ``count`` is in the log or covered by a marker."""
     expected, is_marked = 1, False
     for text in texts:
         if text.startswith("argosy: the last lines"):

@@ -1,4 +1,4 @@
-"""Containers as units of the cluster, in a real engine: everything that a service can, and adoption."""
+"""Containers as units of the cluster, in a real engine: the features of a service, and adoption."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def _no_units_are_left(cluster: Cluster, shared_engine: EngineHere) -> Iterator[
 
 
 def submit(cluster: Cluster, name: str, *lines: str, service: str = "", own: str = "") -> None:
-    """A file ``NAME.container``."""
+    """Submit a file ``NAME.container``."""
     text = f"[Container]\nImage={IMAGE}\nNetwork=host\nPull=never\n" + "\n".join(lines)
     path = cluster.write_unit(f"{name}.container", f"{text}\n[Service]\n{service}\n[X-Argosy]\n{STAYS}\n{own}\n")
     cluster.ok("unit", "submit", "--replace", str(path))
 
 
 def reaches(cluster: Cluster, unit: str, wanted: str) -> dict[str, Any]:
-    """Wait until a unit is so."""
+    """Wait until a unit has the given state."""
 
     def so() -> bool:
         row = cluster.row(unit)
@@ -66,7 +66,7 @@ def containers(engine: EngineHere) -> list[dict[str, Any]]:
 
 
 def test_a_container_is_a_unit_like_any_other(cluster: Cluster, shared_engine: EngineHere) -> None:
-    """Port=, HealthCheck=, Announce=, logs, status, restart and stop; labels say whose it is."""
+    """Port=, HealthCheck=, Announce=, logs, status, restart and stop work; labels identify the unit."""
     submit(
         cluster,
         "web",
@@ -90,7 +90,7 @@ def test_a_container_is_a_unit_like_any_other(cluster: Cluster, shared_engine: E
 
 
 def test_a_container_outlives_its_host_process(cluster: Cluster, shared_engine: EngineHere) -> None:
-    """The same container goes on, is adopted by its labels, and no log line is lost or doubled."""
+    """The container keeps running and is adopted by its labels; no log line is lost or duplicated."""
     submit(cluster, "steady", "Exec=sh -c 'n=0; while true; do n=$$((n+1)); echo line $$n; sleep 0.1; done'")
     cluster.start("steady")
     before = cluster.row("steady")
@@ -121,7 +121,7 @@ def test_how_a_container_ends(cluster: Cluster, words: str, service: str, wanted
 
 
 def test_the_health_check_of_a_container(cluster: Cluster) -> None:
-    """Notify=healthy waits for the first healthy look; HealthOnFailure=kill and Restart= replace it."""
+    """Notify=healthy waits for the first successful check; HealthOnFailure=kill and Restart= replace it."""
     submit(
         cluster,
         "well",
@@ -149,7 +149,7 @@ def test_the_health_check_of_a_container(cluster: Cluster) -> None:
 
 
 def test_a_container_that_cannot_run_reports_why(cluster: Cluster) -> None:
-    """A missing image with Pull=never; and what is for processes only is refused at submit."""
+    """A missing image with Pull=never is reported; keys that apply only to processes are refused at submit."""
     submit(cluster, "absent", "Image=argosy.test/none:1")
     cluster.ask("unit.start", units=["absent"], no_block=True)
     reaches(cluster, "absent", "failed/failed")
@@ -195,7 +195,7 @@ def test_a_unit_survives_a_restart_of_the_engine(cluster: Cluster, shared_engine
 
 
 def test_a_session_inside_a_container(cluster: Cluster) -> None:
-    """With pipes: input, both outputs apart, the exit status; and nothing runs on when the operator is gone."""
+    """Input, separate outputs and the exit status pass through pipes; the command ends when its client is gone."""
     submit(cluster, "c", "Exec=/bin/sleep 1000\nEnvironment=A=b")
     cluster.start("c")
     words = ["unit", "exec", "c", "--", "/bin/sh", "-c", 'read x; echo "$A $x $ARGOSY_UNIT"; echo wrong >&2; exit 9']
@@ -215,7 +215,7 @@ def test_a_session_inside_a_container(cluster: Cluster) -> None:
 
 @pytest.mark.thorough
 def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine: EngineHere) -> None:
-    """As a file and as a variable; shown to nobody, gone from the machine with the container; a missing one is said."""
+    """Secrets arrive as files and variables, are never shown, and are removed with it; a missing one is reported."""
     run = [argosy_command(), "--context", str(cluster.context)]
     subprocess.run(
         [*run, "secret", "set", "pw"], input=b"s3cret\n", check=True, env=environment(cluster.home), timeout=30
@@ -243,7 +243,7 @@ def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine
 
 
 def test_the_login_of_a_registry(cluster: Cluster) -> None:
-    """The engine shows it to the registry that the image names, and to that one only."""
+    """The engine sends the login only to the registry that the image names."""
     seen: list[str] = []
 
     class Registry(BaseHTTPRequestHandler):
@@ -295,7 +295,7 @@ def registry() -> Iterator[Registry]:
         made.shutdown()
 
 
-#: A start that is tried again within the time of a test would not end in it.
+#: The delay is so long that a retried start would outlast the test.
 ONCE = "Retry=3\nRetryDelay=1h\nPull=missing"
 
 

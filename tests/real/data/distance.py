@@ -1,4 +1,4 @@
-"""A long distance for UDP: distance.py PORT TARGET_PORT SECONDS delays datagrams in both directions."""
+"""A slow UDP link: distance.py PORT TARGET_PORT SECONDS delays datagrams in both directions."""
 
 import asyncio
 import socket

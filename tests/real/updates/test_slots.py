@@ -124,7 +124,7 @@ def check_every_cut(
 
 
 @pytest.mark.parametrize("good", [True, False])
-def test_u2_an_end_at_any_point_leaves_a_whole_version(
+def test_a_crash_at_any_point_leaves_a_complete_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, good: bool
 ) -> None:
     """The one before, or the new one; and the update can be done again afterwards."""
@@ -141,7 +141,7 @@ def test_u2_an_end_at_any_point_leaves_a_whole_version(
     check_every_cut(monkeypatch, restored, second, good)
 
 
-def test_u3_only_what_changed_is_fetched_and_a_damaged_piece_is_fetched_again(tmp_path: Path) -> None:
+def test_only_changed_or_damaged_chunks_are_fetched(tmp_path: Path) -> None:
     """Pieces of both slots are used; one that is damaged is found."""
     place = Slots(tmp_path / "home")
     big = os.urandom(40 * release.CHUNK_BYTES)
@@ -176,7 +176,7 @@ def test_u3_only_what_changed_is_fetched_and_a_damaged_piece_is_fetched_again(tm
     assert started(place) == "2"
 
 
-def test_a_slot_that_reads_back_otherwise_is_not_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_slot_that_fails_verification_is_not_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A disk that loses a write."""
     place = Slots(tmp_path / "home")
     first = offer(place, image(tmp_path, "1"), "1", 1)
@@ -237,7 +237,7 @@ def launched(home: Path) -> list[str]:
     ("script", "told"),
     [("raise SystemExit(3)", "ended 3 times"), ("import time; time.sleep(600)", "not found good in 2 s")],
 )
-def test_u4_the_launcher_falls_back_from_what_crashes_or_hangs(tmp_path: Path, script: str, told: str) -> None:
+def test_the_launcher_falls_back_from_a_version_that_crashes_or_hangs(tmp_path: Path, script: str, told: str) -> None:
     """By itself; what was installed first is started then."""
     home = tmp_path / "home"
     folder = launch(home, script, 2.0 if "sleep" in script else 600.0)
@@ -260,14 +260,14 @@ def test_an_intended_reboot_in_the_trial_costs_no_try(tmp_path: Path) -> None:
     assert len(marker.read_text()) == 5 + boot.TRIES and "ended 3 times" in boot.load(folder).last.reason
 
 
-def test_a_version_that_wants_to_be_started_anew_for_ever_is_given_up(tmp_path: Path) -> None:
+def test_a_version_in_a_restart_loop_is_abandoned(tmp_path: Path) -> None:
     home, marker = tmp_path / "home", tmp_path / "count"
     folder = launch(home, f"import sys\nwith open({str(marker)!r}, 'a') as f: f.write('x')\nsys.exit({boot.REBOOT})")
     launched(home)
     assert len(marker.read_text()) == boot.TRIES + boot.REFUNDS_MAX and not boot.load(folder).trial
 
 
-def test_with_a_full_disk_what_is_known_to_be_good_is_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_known_good_version_is_started_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The try of a new version cannot be written down: it is not started, and the machine runs."""
     folder = launch(tmp_path / "home", "import sys; sys.exit(3)")
     started: list[str] = []
@@ -282,14 +282,14 @@ def test_with_a_full_disk_what_is_known_to_be_good_is_started(tmp_path: Path, mo
     assert boot.load(folder).trial and boot.load(folder).tries == boot.TRIES
 
 
-def test_a_record_of_a_later_version_is_read_and_what_is_not_known_of_it_is_kept(tmp_path: Path) -> None:
+def test_a_record_of_a_later_version_keeps_its_unknown_fields(tmp_path: Path) -> None:
     record = boot.BootRecord(active="A", more={"invented": [1]})
     boot.save(tmp_path, record)
     boot.save(tmp_path, boot.load(tmp_path))
     assert (boot.load(tmp_path).active, boot.load(tmp_path).more) == ("A", {"invented": [1]})
 
 
-def test_one_file_holds_a_release_and_says_when_it_is_damaged(tmp_path: Path) -> None:
+def test_damage_to_a_release_file_is_detected(tmp_path: Path) -> None:
     """Built, signed, read; a flipped bit anywhere is found."""
     file = tmp_path / "r.release"
     tree = image(tmp_path, "1", os.urandom(100_000))
@@ -307,7 +307,7 @@ def test_one_file_holds_a_release_and_says_when_it_is_damaged(tmp_path: Path) ->
     assert sys.version_info >= (3, 11)
 
 
-def test_a_file_that_is_no_release_is_told_so(tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_release_is_refused(tmp_path: Path) -> None:
     """Whatever its first lines hold."""
     file = tmp_path / "r.release"
     for header in (

@@ -60,7 +60,7 @@ def states(stage: Stage) -> dict[str, Any]:
     return {row["machine"]: row["state"] for row in stage.fleet.do("release.status")["machines"]}
 
 
-def test_a_version_reaches_every_machine_one_at_a_time_and_nobody_notices(world: World, tmp_path: Path) -> None:
+def test_a_version_reaches_one_machine_at_a_time_without_downtime(world: World, tmp_path: Path) -> None:
     """At most one is away, five of six instances always run, the lock is free at the end."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -91,7 +91,7 @@ def test_a_version_reaches_every_machine_one_at_a_time_and_nobody_notices(world:
     assert sum(" loses power" in line for line in world.log) == 3
 
 
-def test_machines_without_a_vote_update_themselves(world: World, tmp_path: Path) -> None:
+def test_agents_update_themselves(world: World, tmp_path: Path) -> None:
     """They order their own drain and reboot, get the pieces from voters and from each other, and come back."""
     made: list[Publisher] = []
     stage = Stage(world, 1, 3, before=lambda fleet: made.append(Publisher(fleet, tmp_path)), agents=2)
@@ -103,7 +103,7 @@ def test_machines_without_a_vote_update_themselves(world: World, tmp_path: Path)
 
 
 @pytest.mark.parametrize("version", ["crash", "sick"])
-def test_u4_u5_a_version_that_does_not_work_rolls_back_once_and_a_newer_one_is_taken(
+def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     world: World, tmp_path: Path, version: str
 ) -> None:
     """It crashes at its start, or a required check fails: back by itself, never again by itself, the rollout halted."""
@@ -141,7 +141,7 @@ def test_a_floor_is_never_skipped(world: World, tmp_path: Path) -> None:
         assert runs == ["factory", "v1", "v2", "v3"]
 
 
-def test_l14_l15_a_closed_window_and_a_blocker_take_no_lock(world: World, tmp_path: Path) -> None:
+def test_no_lock_is_taken_outside_the_window_or_while_blocked(world: World, tmp_path: Path) -> None:
     """One that comes after the grant gives the lock back, and units come back."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -171,7 +171,7 @@ def test_l14_l15_a_closed_window_and_a_blocker_take_no_lock(world: World, tmp_pa
     stage.wait(lambda: len(stage.running()) == 8)
 
 
-def test_l11_a_machine_whose_lock_was_taken_away_does_not_reboot(world: World, tmp_path: Path) -> None:
+def test_a_machine_whose_lock_was_revoked_does_not_reboot(world: World, tmp_path: Path) -> None:
     """An operator releases it by force in the middle of the drain."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -190,7 +190,7 @@ def test_l11_a_machine_whose_lock_was_taken_away_does_not_reboot(world: World, t
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"}, 300)
 
 
-def test_an_updater_that_is_killed_at_any_moment_goes_on(world: World, tmp_path: Path) -> None:
+def test_an_updater_that_is_killed_at_any_moment_resumes(world: World, tmp_path: Path) -> None:
     """And so does the whole host process: L7."""
     stage, publisher = rolling(world, tmp_path)
     crashes: Counter[str] = Counter()  # a version that ends three times on a machine is bad for it, and rightly so
@@ -233,7 +233,7 @@ def _page(stage: Stage) -> str:
 
 
 @pytest.mark.thorough
-def test_l8_a_holder_that_never_returns_is_overdue_and_still_holds(world: World, tmp_path: Path) -> None:
+def test_a_holder_that_never_returns_is_overdue_and_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """Its machine is lost; the page and the status say so; nobody else is granted the lock."""
     stage, _ = yard(world, tmp_path)
     stage.fleet.do("lock.acquire", machine="m3", reason="by hand", wait=0.0)
@@ -247,7 +247,7 @@ def test_l8_a_holder_that_never_returns_is_overdue_and_still_holds(world: World,
     assert not stage.fleet.do("lock.acquire", machine="m1", reason="update", wait=0.0)["granted"]
 
 
-def test_l12_the_lock_is_kept_until_the_machine_is_well(world: World, tmp_path: Path) -> None:
+def test_the_lock_is_kept_until_the_machine_is_healthy(world: World, tmp_path: Path) -> None:
     """A required check fails for half a minute after the reboot; the version is kept all the same."""
     stage, publisher = yard(world, tmp_path)
     stage.fleet.do("release.policy", policy={"trial_limit": 120.0})
@@ -265,7 +265,7 @@ def test_l12_the_lock_is_kept_until_the_machine_is_well(world: World, tmp_path: 
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"} and not _holders(stage), 300)
 
 
-def test_l12_a_machine_that_stays_unwell_keeps_the_lock(world: World, tmp_path: Path) -> None:
+def test_a_machine_that_stays_unhealthy_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """Also after it went back to the old version: another one in its place would be the next to fall."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: bool(_holders(stage)), 120)
@@ -281,7 +281,7 @@ def test_l12_a_machine_that_stays_unwell_keeps_the_lock(world: World, tmp_path: 
     stage.wait(lambda: not _holders(stage), 60)
 
 
-def test_l13_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: World, tmp_path: Path) -> None:
+def test_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: World, tmp_path: Path) -> None:
     """The machine loses power in its drain, the window closes meanwhile: its lock is free soon after it is back."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -301,7 +301,7 @@ def test_l13_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: Worl
 
 
 @pytest.mark.thorough
-def test_l16_a_drain_that_does_not_end_is_called_off(
+def test_a_drain_that_does_not_finish_is_canceled(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The machine takes units again, then the lock is free; nothing is started anew, and the next attempt comes later."""
@@ -337,7 +337,7 @@ def test_l16_a_drain_that_does_not_end_is_called_off(
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"} and not _holders(stage), 2000)
 
 
-def test_l16_what_an_operator_drained_stays_so(world: World, tmp_path: Path) -> None:
+def test_a_machine_that_an_operator_drained_stays_drained(world: World, tmp_path: Path) -> None:
     """The machine is updated as well, and is as empty afterwards."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -350,7 +350,7 @@ def test_l16_what_an_operator_drained_stays_so(world: World, tmp_path: Path) -> 
 
 
 @pytest.mark.thorough
-def test_r2_every_machine_is_in_one_state_and_it_is_counted(world: World, tmp_path: Path) -> None:
+def test_every_machine_is_counted_in_exactly_one_state(world: World, tmp_path: Path) -> None:
     """One label of the metric is 1 at any moment, and it is the one that the status shows."""
     stage, publisher = rolling(world, tmp_path)
     seen: set[str] = set()
@@ -375,7 +375,7 @@ def _page_of(machine: Any) -> str:
 # -- found by looking for ways to break it ---------------------------------------------------------------
 
 
-def test_a_plan_that_is_no_numbers_is_refused_and_one_that_is_stored_ends_no_host(world: World, tmp_path: Path) -> None:
+def test_an_invalid_plan_is_refused_and_a_stored_one_crashes_no_host(world: World, tmp_path: Path) -> None:
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
     for plan in ({"canaries": 1.5}, {"waves": [50.5, 100]}, {"canaries": True}, {"waves": "100"}, {"soak": "1"}):
@@ -397,7 +397,7 @@ def test_a_plan_that_is_no_numbers_is_refused_and_one_that_is_stored_ends_no_hos
     assert set(states(stage).values()) == {"halted"}
 
 
-def test_what_was_never_started_is_not_kept(world: World, tmp_path: Path) -> None:
+def test_a_version_that_never_started_is_not_kept(world: World, tmp_path: Path) -> None:
     """The updater dies between the order and the reboot; and where no launcher switches slots nothing is done at all."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("crash", 1)
@@ -423,7 +423,7 @@ def _statement(stage: Stage) -> Any:
     return release.statement(json.loads(item.value)["signed"])
 
 
-def test_the_lock_of_somebody_else_is_not_the_updaters(world: World, tmp_path: Path) -> None:
+def test_the_updater_does_not_adopt_a_foreign_lock(world: World, tmp_path: Path) -> None:
     """An operator holds it for the canary: it is not given back, and not used."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -456,7 +456,7 @@ def test_only_the_release_that_was_named_is_taken(world: World, tmp_path: Path) 
     assert all("expired" in row["reason"] for row in stage.fleet.do("release.status")["machines"])
 
 
-def test_a_failure_that_was_seen_or_forgotten_holds_up_nobody(world: World, tmp_path: Path) -> None:
+def test_an_acknowledged_or_forgotten_failure_blocks_no_machine(world: World, tmp_path: Path) -> None:
     """resume goes on past the machines that failed; forget lets one try again; a removed machine does not count."""
     stage, publisher = yard(world, tmp_path)
     publisher.sick = {"m1", "m2", "m3"}
@@ -496,7 +496,7 @@ def test_keys_that_changed_twice_while_a_machine_was_away_reach_it(world: World,
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"}, 400)
 
 
-def test_l17_the_quorum_is_asked_again_before_the_reboot(world: World, tmp_path: Path) -> None:
+def test_the_quorum_is_checked_again_before_the_reboot(world: World, tmp_path: Path) -> None:
     """Another voter is lost during the drain: the update is called off, the majority stays."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: bool(_holders(stage)), 120)
@@ -527,7 +527,7 @@ def test_a_release_is_offered_when_all_of_it_can_be_fetched(world: World, tmp_pa
     assert stage.fleet.do("release.rollout", version="2.0", plan=FAST)["sequence"] == 2
 
 
-def test_a_lock_is_waited_for_so_many_seconds(world: World, tmp_path: Path) -> None:
+def test_waiting_for_a_lock_has_a_timeout(world: World, tmp_path: Path) -> None:
     """A time that is no number is refused."""
     stage, _ = yard(world, tmp_path)
     for wait in (float("nan"), -1.0, 1e9):
@@ -535,7 +535,7 @@ def test_a_lock_is_waited_for_so_many_seconds(world: World, tmp_path: Path) -> N
             stage.fleet.do("lock.acquire", machine="x", wait=wait, seconds=2.0)
 
 
-def test_keys_that_a_disk_lost_stop_updates_with_a_sentence(world: World, tmp_path: Path) -> None:
+def test_lost_signing_keys_stop_updates_with_a_message(world: World, tmp_path: Path) -> None:
     """And nothing else; the machine is seen."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
@@ -554,7 +554,7 @@ def test_keys_that_a_disk_lost_stop_updates_with_a_sentence(world: World, tmp_pa
 
 
 @pytest.mark.thorough
-def test_l10_machines_that_die_in_their_reboots_are_never_two(world: World, tmp_path: Path) -> None:
+def test_two_machines_never_reboot_at_once_even_if_they_crash(world: World, tmp_path: Path) -> None:
     """Nothing is reaped: who died holding is overdue and holds, until an operator takes the machine out."""
     stage, publisher = yard(world, tmp_path, size=5)
     publisher.publish("2.0", 1)
@@ -576,7 +576,7 @@ def test_l10_machines_that_die_in_their_reboots_are_never_two(world: World, tmp_
         removed.add(holder["machine"])
 
 
-def test_l15_users_and_metrics_block_one_machine_and_the_others_go_on(
+def test_users_and_metrics_block_only_their_machine(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Somebody is logged in on one; a query that gives something stops everybody; after the grant it gives the lock back."""
@@ -606,7 +606,7 @@ def test_l15_users_and_metrics_block_one_machine_and_the_others_go_on(
     stage.wait(lambda: publisher.versions()["m2"] == "2.0", 300)
 
 
-def test_l6_without_a_quorum_nobody_is_granted_and_nobody_reboots(world: World, tmp_path: Path) -> None:
+def test_without_a_quorum_no_lock_is_granted_and_no_machine_reboots(world: World, tmp_path: Path) -> None:
     """Asking fails in its time, the status says that it is stale; an update that has begun goes no further."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: "draining" in states(stage).values(), 60)
@@ -639,9 +639,7 @@ def test_l6_without_a_quorum_nobody_is_granted_and_nobody_reboots(world: World, 
         ("damaged", {}),
     ],
 )
-def test_u1_what_was_tampered_with_changes_no_slot(
-    world: World, tmp_path: Path, code: str, change: dict[str, Any]
-) -> None:
+def test_a_tampered_release_changes_no_slot(world: World, tmp_path: Path, code: str, change: dict[str, Any]) -> None:
     """Written past the checks of the door, straight into the store: each machine refuses by itself, with the reason."""
     stage, publisher = yard(world, tmp_path)
     publisher.publish("1.0", 1)

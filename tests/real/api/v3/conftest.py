@@ -17,13 +17,13 @@ def _three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peers]:
 
 @pytest.fixture
 def peers(_three: Peers) -> Iterator[Peers]:
-    """Three peers, shared by the examples."""
+    """Three peers that the tests share."""
     with undisturbed(_three) as whole:
         yield whole
 
 
 @pytest.fixture
 def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Peers]:
-    """One peer of an example's own, which may be ruined."""
+    """A single peer for one test, which may break it."""
     with running(tmp_path_factory.mktemp("lone"), 1) as made, undisturbed(made) as whole:
         yield whole

@@ -14,9 +14,9 @@ from gateway.v3.request import PATHS
 from ....waiting import wait_until
 from ...peers import ALL, ANSWER_S, Background, Peers, b64, create, prefix, text
 
-#: Bodies that no path takes.
+#: Bodies that are invalid on every path.
 BAD = (b"nope", b"[]", b'"text"', b"7", b"{", b'{"key":}', b"\xff\xfe", b"[" * 2000, b'{"x":' * 400 + b"1", b"NaN")
-#: Fields with values of a wrong type; those that a path does not have are passed over.
+#: Fields with values of a wrong type; a path ignores the fields that it does not have.
 WRONG: tuple[dict[str, Any], ...] = (
     {"key": 7},
     {"key": "a"},
@@ -49,7 +49,7 @@ WRONG: tuple[dict[str, Any], ...] = (
 
 @pytest.mark.parametrize("path", sorted(PATHS))
 def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
-    """Never a hang, never a broken peer; the JSON of an error names its code three ways."""
+    """No request hangs or breaks a peer; the JSON of an error gives its code in three ways."""
     connection = HTTPConnection("127.0.0.1", peers.doors[0], timeout=ANSWER_S)
     try:
         for body in BAD:
@@ -90,7 +90,7 @@ def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
     ],
 )
 def test_fields_of_a_wrong_type_are_refused(peers: Peers, path: str) -> None:
-    """What has no meaning changes nothing and breaks nothing."""
+    """An invalid request changes nothing and breaks nothing."""
     for message in WRONG:
         answer = peers.v3(0, path, message)
         assert answer.status in (200, 400, 404, 412), (message, answer.text)
@@ -109,7 +109,7 @@ def test_fields_of_a_wrong_type_are_refused(peers: Peers, path: str) -> None:
 def test_streams_refuse_a_bad_document_among_good_ones(
     peers: Peers, path: str, good: str, bad: tuple[str, ...]
 ) -> None:
-    """The whole request, before anything has begun."""
+    """The whole request is refused before any part of it takes effect."""
     for wrong in ("[]", "{", "1", *bad):
         answer = peers.v3(0, path, f"{good} {wrong}".encode())
         assert (answer.status, answer.json()["code"]) == (500, 2), (wrong, answer.text)
@@ -133,7 +133,7 @@ def test_oversized_requests_are_refused_with_the_limit(peers: Peers) -> None:
 
 
 def test_methods_and_paths_that_do_not_exist(peers: Peers) -> None:
-    """Text, as the gateway says it; nothing else happens."""
+    """The answers are plain text, as from etcd's gateway, and have no other effect."""
     for method in ("GET", "PUT", "DELETE", "HEAD"):
         answer = peers.ask(0, method, "/v3/kv/range", b"{}" if method == "PUT" else None)
         assert answer.status == 405, method
@@ -148,7 +148,7 @@ def test_methods_and_paths_that_do_not_exist(peers: Peers) -> None:
 
 
 def test_a_limit_beyond_int64_is_harmless(lone: Peers) -> None:
-    """One reader's number is refused, and the peer goes on in the same life."""
+    """The number is refused, and the peer does not restart."""
     lone.put(0, "a")
     answer = lone.v3(0, "kv/range", {**ALL, "limit": str(2**63)})
     assert answer.status == 400, answer.text
@@ -168,7 +168,7 @@ def test_no_transaction_crashes_the_cluster(lone: Peers) -> None:
 
 
 def test_a_deep_path_can_be_listed(lone: Peers) -> None:
-    """What v2 takes it lists; what is deeper it refuses, and does not look for where v3 has put it."""
+    """v2 lists every path that it accepts. It refuses deeper paths, and ignores those that v3 has written."""
     assert lone.v2(0, "PUT", "/a" * 100, {"value": "1"}).status == 201
     refused = lone.v2(0, "PUT", "/a" * 101, {"value": "1"})
     assert (refused.status, "100 elements" in refused.text) == (400, True)
@@ -211,7 +211,7 @@ def test_numbers_must_consist_of_digits(peers: Peers, number: str) -> None:
     assert peers.v3(0, "kv/range", {"key": "YQ==", "limit": number}).status == 400
 
 
-# -- what etcd answers to the odd ones -------------------------------------------------------------
+# -- edge cases of etcd ----------------------------------------------------------------------------
 
 
 def test_a_fresh_store_may_be_compacted_to_nothing(lone: Peers) -> None:
@@ -225,7 +225,7 @@ def test_a_fresh_store_may_be_compacted_to_nothing(lone: Peers) -> None:
 
 
 def test_leases_with_negative_ids_are_not_found(peers: Peers) -> None:
-    """The id comes back as it was given; none can be granted here."""
+    """The id is returned as it was given; a negative id cannot be granted here."""
     assert peers.did(0, "lease/timetolive", {"ID": -6, "keys": True}) | {"header": {}} == {
         "header": {},
         "ID": "-6",
@@ -245,7 +245,7 @@ def test_leases_with_negative_ids_are_not_found(peers: Peers) -> None:
 
 
 def test_unknown_enum_values(peers: Peers) -> None:
-    """As etcd takes them; where it would fall over, they are refused."""
+    """They are treated as in etcd, but refused where etcd would crash."""
     made = [peers.put(0, f"enum/{n}", value) for n, value in enumerate("ba")]
     for order in (3, 9, -1):
         for target in ("KEY", "VALUE"):
@@ -280,7 +280,7 @@ def test_unknown_enum_values(peers: Peers) -> None:
 
 
 def test_invalid_peer_urls(peers: Peers) -> None:
-    """In etcd's sentences, different at either door."""
+    """The messages are etcd's, which differ between v2 and v3."""
     for urls, sentence in (
         ([], "no valid URLs given"),
         (None, "no valid URLs given"),

@@ -61,7 +61,7 @@ def test_locks_are_granted_in_queue_order(peers: Peers) -> None:
 
 
 def test_a_waiter_that_disconnects_leaves_the_queue(peers: Peers) -> None:
-    """Its claim goes at once, and the next one behind it is served."""
+    """Its claim is removed at once, and the next waiter is served."""
     name = b64("lock-gone")
     held = peers.did(0, "lock/lock", {"name": name, "lease": _lease(peers)})["key"]
     raw = _raw_lock(peers, 1, {"name": name, "lease": _lease(peers)})
@@ -76,7 +76,7 @@ def test_a_waiter_that_disconnects_leaves_the_queue(peers: Peers) -> None:
 
 
 def test_a_waiter_that_hangs_up_at_once_holds_nothing(peers: Peers) -> None:
-    """Whoever asked for a lock and went before the answer does not keep it; nobody is answered while it is held."""
+    """A client that disconnects before the answer does not keep the lock; none is answered while it is held."""
     name = b64("lock-dash")
     held = peers.did(0, "lock/lock", {"name": name, "lease": _lease(peers)})["key"]
     for n in range(5):
@@ -88,7 +88,7 @@ def test_a_waiter_that_hangs_up_at_once_holds_nothing(peers: Peers) -> None:
 
 
 def test_a_lease_that_ends_while_its_lock_waits(peers: Peers) -> None:
-    """The waiter is told, and the holder keeps the lock."""
+    """The waiter gets an error, and the holder keeps the lock."""
     name = b64("lock-lease")
     held = peers.did(0, "lock/lock", {"name": name, "lease": _lease(peers)})["key"]
     answer = peers.v3(1, "lock/lock", {"name": name, "lease": _lease(peers, 2)}, seconds=SOON_S)
@@ -138,7 +138,7 @@ def test_an_election_from_campaign_to_resignation(peers: Peers) -> None:
         peers.did(0, "election/resign", {"leader": first})
         elected = second.join().json()["leader"]
         assert seen() == "b1"
-        peers.did(0, "election/resign", {"leader": first})  # not its turn any more: without effect
+        peers.did(0, "election/resign", {"leader": first})  # no longer the leader: no effect
         assert peers.did(0, "election/leader", {"name": name})["kv"]["key"] == elected["key"]
         peers.did(0, "election/resign", {"leader": elected})
     assert peers.v3(2, "election/leader", {"name": name}).json()["code"] == 2
@@ -148,7 +148,7 @@ def test_an_election_from_campaign_to_resignation(peers: Peers) -> None:
 
 
 def test_leases_survive_and_expire_under_a_new_leader(peers: Peers) -> None:
-    """Never longer than granted once the change is over; a keepalive renews it at any peer."""
+    """After the change a lease lasts no longer than its TTL; a keepalive renews it at any peer."""
     long, short = _lease(peers, 30), _lease(peers, 3)
     peers.put(0, "lease/long", lease=long)
     peers.put(0, "lease/short", lease=short)
@@ -166,7 +166,7 @@ def test_leases_survive_and_expire_under_a_new_leader(peers: Peers) -> None:
 
 
 def test_a_lease_that_was_granted_is_known_everywhere(peers: Peers) -> None:
-    """Granted at one peer, asked for at the others at once."""
+    """A lease that one peer granted is known to the others at once."""
     wrong = 0
     for _ in range(100):
         lease = peers.did(0, "lease/grant", {"TTL": 60})["ID"]

@@ -38,7 +38,7 @@ def test_v2_sees_what_v3_writes(peers: Peers) -> None:
 
 
 def test_v3_does_not_show_directories(peers: Peers) -> None:
-    """Directories count revisions and show no key; the keys in them go in one revision."""
+    """Directories take revisions but are not keys; the keys in one are deleted in one revision."""
     made = peers.v2(0, "PUT", "/three", {"dir": "true"}).json()["node"]["modifiedIndex"]
     found = peers.did(1, "kv/range", {"key": b64("/three")})
     assert "kvs" not in found and int(found["header"]["revision"]) >= made
@@ -56,7 +56,7 @@ def test_v3_does_not_show_directories(peers: Peers) -> None:
 
 
 def test_v3_keys_make_directories_for_v2(peers: Peers) -> None:
-    """A v3 key implies the directories above it, which stay when the key goes, as in v2."""
+    """A v3 key implies its parent directories, which remain after it is deleted, as in v2."""
     peers.put(0, "/four/x/y", "1")
     found = peers.v2(1, "GET", "/four?recursive=true&quorum=true").json()["node"]
     assert found["dir"] and found["nodes"][0]["nodes"][0]["value"] == "1"
@@ -66,7 +66,7 @@ def test_v3_keys_make_directories_for_v2(peers: Peers) -> None:
 
 
 def test_keys_that_are_invalid_in_v2_do_not_break_it(peers: Peers) -> None:
-    """A file and a directory of one name, empty elements and the like: v2 lists and deletes on."""
+    """With a file and a directory of one name, or empty path elements, v2 still lists and deletes."""
     odd = ("/five", "/five/a", "//five", "/", "/five//b", "/five/", "/five/../c", "/five/./", "five", "/_five/a")
     for key in odd:
         peers.put(0, key, "v")
@@ -81,7 +81,7 @@ def test_keys_that_are_invalid_in_v2_do_not_break_it(peers: Peers) -> None:
 
 
 def test_v3_sees_an_expired_ttl_as_a_deletion(peers: Peers) -> None:
-    """Both doors tell of the same revision: v2 of an expiry, v3 of a deletion."""
+    """Both APIs report the same revision: v2 as an expiry, v3 as a deletion."""
     with peers.watch(1, create("/six/", prev_kv=True)) as watch:
         watch.created()
         with peers.stream(2, "/v2/keys/six?wait=true&stream=true&recursive=true") as stream:
@@ -97,7 +97,7 @@ def test_v3_sees_an_expired_ttl_as_a_deletion(peers: Peers) -> None:
 
 
 def test_v2_sees_an_expired_lease(peers: Peers) -> None:
-    """The keys of a lease end in one revision, as deletions with what was there."""
+    """The keys of a lease are deleted in one revision, and the events carry their previous values."""
     lease = peers.did(0, "lease/grant", {"TTL": 2})["ID"]
     with peers.stream(2, "/v2/keys/seven?wait=true&stream=true&recursive=true") as stream:
         peers.put(0, "/seven/a", "1", lease=lease)
@@ -109,7 +109,7 @@ def test_v2_sees_an_expired_lease(peers: Peers) -> None:
 
 
 def test_a_long_poll_shows_the_first_key_of_a_transaction(peers: Peers) -> None:
-    """A long poll has one event: whoever goes on at index + 1 passes over the rest, and a stream shows all."""
+    """A long poll has one event: a client that resumes at index + 1 skips the rest, while a stream shows all."""
     puts = [{"request_put": {"key": b64(f"/eight/{n}"), "value": ""}} for n in range(3)]
     first = at = int(peers.did(0, "kv/txn", {"success": puts})["header"]["revision"])
     peers.put(0, "/eight/last")
@@ -126,7 +126,7 @@ def test_a_long_poll_shows_the_first_key_of_a_transaction(peers: Peers) -> None:
 
 
 def test_v2_does_not_show_keys_that_are_not_text(peers: Peers) -> None:
-    """Binary keys are v3's alone; v2 goes on beside them, and a watcher does not hear of them."""
+    """Binary keys exist only in v3; v2 keeps working, and its watchers do not see them."""
     names = [b"\xff\xfe", b"/nine/\xff", b"nine", b"/nine/\x00", b"/\xff/nine"]
     with peers.stream(1, "/v2/keys/?wait=true&stream=true&recursive=true") as stream:
         for name in names:

@@ -14,7 +14,7 @@ from ...peers import Peers, b64, create, text
 
 
 def test_a_member_is_added_joins_is_promoted_and_removed(peers: Peers) -> None:
-    """A new process joins under the URL that was corrected, votes, serves, and goes."""
+    """A new process joins under its updated URL, votes, serves requests, and is removed."""
     before = peers.put(0, "member/before", "1")
     wrong, right = "http://127.0.0.1:1", f"http://127.0.0.1:{peers.links[3]}"
     added = wait_until(
@@ -83,7 +83,7 @@ def newcomer(peers: Peers) -> Iterator[Callable[[], str]]:
 
 
 def test_a_membership_change_is_answered_once_it_is_applied(peers: Peers, newcomer: Callable[[], str]) -> None:
-    """A member list at the same peer has it, and another change may follow."""
+    """The member list at the same peer shows the change, and another change may follow at once."""
     number = (peers.leader() + 1) % 3
     for _ in range(5):
         member = newcomer()
@@ -94,7 +94,7 @@ def test_a_membership_change_is_answered_once_it_is_applied(peers: Peers, newcom
 
 
 def test_a_follower_says_why_a_learner_cannot_vote(peers: Peers, newcomer: Callable[[], str]) -> None:
-    """With the code and sentence of etcd, at every peer alike."""
+    """Every peer answers with etcd's code and message."""
     member = newcomer()
     for number in range(3):
         wait_until("the member to be known", partial(_knows, peers, number, member))
@@ -128,6 +128,6 @@ def test_only_the_leader_transfers_leadership_and_only_to_a_voter(peers: Peers) 
 
 @pytest.mark.parametrize("path", ["/v2/members", "/v3/cluster/member/add"])
 def test_an_unparsable_peer_url_is_refused(peers: Peers, path: str) -> None:
-    """With 400, soon."""
+    """It is refused promptly, with status 400."""
     body = json.dumps({"peerURLs": ["http://[::1"]}).encode()
     assert peers.ask(0, "POST", path, body, {"Content-Type": "application/json"}, seconds=2).status == 400

@@ -38,7 +38,7 @@ def _create_reserved_key(peers: Peers) -> None:
     ],
 )
 def test_no_range_shows_reserved_keys(peers: Peers, more: dict[str, Any]) -> None:
-    """However it is asked, now or in the past."""
+    """This holds for every option, and for past revisions."""
     _create_reserved_key(peers)
     now = peers.did(0, "kv/range", OWN)["header"]["revision"]
     for asked in (OWN, OWN_RANGE, {"key": b64("/_argosy/"), "range_end": "AA=="} | {"limit": 0}):
@@ -55,7 +55,7 @@ def test_no_range_shows_reserved_keys(peers: Peers, more: dict[str, Any]) -> Non
 
 
 def test_no_write_reaches_reserved_keys(peers: Peers) -> None:
-    """Puts are refused, deletions pass by, comparisons see nothing there."""
+    """Puts are refused, deletions skip them, and comparisons see them as missing."""
     _create_reserved_key(peers)
     put = {"request_put": {**OWN, "value": ""}}
     refused = [
@@ -90,7 +90,7 @@ def test_no_write_reaches_reserved_keys(peers: Peers) -> None:
 
 
 def test_no_watch_reports_reserved_keys(peers: Peers) -> None:
-    """Neither live nor out of history."""
+    """This holds for live events and for the history."""
     _create_reserved_key(peers)
     start = int(peers.did(0, "kv/range", OWN)["header"]["revision"]) + 1
     requests = [{"create_request": {**asked, "start_revision": start}} for asked in (OWN, OWN_RANGE, ALL)]
@@ -116,7 +116,7 @@ def test_no_proclamation_reaches_reserved_keys(lone: Peers) -> None:
 
 
 def test_leases_of_machines_are_out_of_reach(make_cluster: Made) -> None:
-    """No v3 client sees or ends what keeps a machine alive, or the names of its keys."""
+    """No v3 client can see or revoke a machine's lease, or list its keys."""
     cluster = make_cluster(1)
     port = cluster.client_port(1)
 

@@ -20,6 +20,6 @@ def test_a_snapshot_is_complete_and_needs_root(lone: Peers) -> None:
     kept = b"".join(base64.b64decode(piece["blob"]) for piece in pieces)
     assert snapshot.load("kept", snapshot.unseal(kept))[1].revision == int(pieces[0]["header"]["revision"])
     lone.did(0, "auth/enable", {})
-    assert lone.v3(0, "maintenance/snapshot", {}).status == 400  # nobody in particular
+    assert lone.v3(0, "maintenance/snapshot", {}).status == 400  # anonymous
     token = lone.did(0, "auth/authenticate", {"name": "root", "password": "snapshot"})["token"]
     assert lone.v3(0, "maintenance/snapshot", {}, token).status == 200

@@ -10,7 +10,7 @@ from ...peers import Peers, b64, create, text
 
 
 def test_several_watches_on_one_stream(peers: Peers) -> None:
-    """Each with its own id, filters and previous values; one may end without the others."""
+    """Each has its own id, filters and previous values; one can end without the others."""
     watched = (
         create("w/", watch_id=7, prev_kv=True),
         create("w/", filters=["NOPUT"]),
@@ -73,7 +73,7 @@ def test_a_watch_starts_in_the_past_and_in_the_future(peers: Peers) -> None:
 
 
 def test_a_watch_of_a_compacted_revision_says_so(peers: Peers) -> None:
-    """Created, then canceled with the revision from which there is history; reads say so, too."""
+    """It is created, then canceled with the first available revision; reads report compaction too."""
     old = peers.put(0, "y/a", "1")
     now = peers.put(0, "y/a", "2")
     peers.did(0, "kv/compaction", {"revision": str(now)})
@@ -87,7 +87,7 @@ def test_a_watch_of_a_compacted_revision_says_so(peers: Peers) -> None:
 
 
 def test_progress_is_reported_on_request(peers: Peers) -> None:
-    """With a revision that the store has reached, on no watch in particular."""
+    """The notification has a revision that the store has reached, and belongs to no single watch."""
     now = peers.put(0, "z/a")
     with peers.watch(0, create("z/"), {"progress_request": {}}) as watch:
         first, second = watch.message(), watch.message()
@@ -96,7 +96,7 @@ def test_progress_is_reported_on_request(peers: Peers) -> None:
 
 
 def test_progress_follows_the_events_that_it_covers(peers: Peers) -> None:
-    """etcd's promise (bookmarkable): nothing up to that revision is to come any more."""
+    """etcd's guarantee (bookmarkable): no event up to that revision arrives afterwards."""
     made = [peers.put(0, f"p/{n}") for n in range(5)]
     with peers.watch(0, create("p/", start_revision=made[0]), {"progress_request": {}}) as watch:
         reached, late = 0, []
@@ -147,7 +147,7 @@ def test_a_watch_outlives_leaders_and_crashes_elsewhere(peers: Peers) -> None:
 
 
 def test_a_watch_resumes_at_another_peer(peers: Peers) -> None:
-    """The peer that served it is killed: from the next revision on, another one has the rest."""
+    """After its peer is killed, another peer delivers the rest from the next revision on."""
     victim = next(n for n in range(3) if n != peers.leader())
     other = (victim + 1) % 3
     with peers.watch(victim, create("v/")) as watch:
