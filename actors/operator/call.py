@@ -4,7 +4,7 @@ A command's function reads from top to bottom::
 
     async def forget(call: Call, args: MachineArguments) -> bool:
         machine = call.fleet.find_machine(args.machine)
-        return bool(await call.transaction([], [["delete", key_of(ORDERS, machine)]]))
+        return bool(await call.transaction([], [commands.delete(key_of(ORDERS, machine))]))
 
 It may run on any host; ``actors/operator/table.py`` lists all of them.
 """
@@ -18,6 +18,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 
+from brain import commands
 from brain.store import Store
 from fleet.records import Role
 from kernel._aliases import keep_old_names
@@ -124,9 +125,9 @@ class Call:
             logged.is_stored = result["succeeded"]
         return result
 
-    async def transaction(self, guards: Sequence[list[Any]], steps: Sequence[list[Any]]) -> int:
+    async def transaction(self, guards: Sequence[Any], steps: Sequence[Any]) -> int:
         """Commit all steps if all guards hold: the revision, or 0 if one does not."""
-        result = await self.change(["txn", list(guards), list(steps), []])
+        result = await self.change(commands.txn(guards, steps))
         return int(result["revision"]) if result["succeeded"] else 0
 
     async def status(self) -> ReplicaStatus:
@@ -144,9 +145,9 @@ class Call:
         """Have a machine, by its id, carry out a command; answers plain data."""
         return self.ask(self._control(machine), command, timeout)
 
-    def on_all(self, commands: Sequence[tuple[str, Command]], timeout: float = 6.0) -> Wait[list[Any]]:
+    def on_all(self, requests: Sequence[tuple[str, Command]], timeout: float = 6.0) -> Wait[list[Any]]:
         """The same for several (machine, command) at once; an exception stands for a missing answer."""
-        questions = [(self._control(machine), command) for machine, command in commands]
+        questions = [(self._control(machine), command) for machine, command in requests]
         return self.actor.ask_all(questions, timeout)
 
     def _control(self, machine: str) -> Any:

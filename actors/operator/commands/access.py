@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from brain.store import Store, prefix_end
 from fleet.records import ACCESS, AUDIT, MACHINES, REFUSALS, Access, AuditEntry, Role, key_of, name_in
 from fleet.version import KNOWS_ROLES, older_voters
@@ -70,7 +71,7 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
         granted = replace(granted, certificate=granted.certificate or drawn[:12])
         # before anything is stored: a wrong request changes nothing
         certificate = authority.sign(request, f"{name}.{granted.certificate}", CLIENT)
-    if not await call.transaction([[key, "mod", "=", revision]], [["put", key, granted.dump()]]):
+    if not await call.transaction([commands.modified_at(key, revision)], [commands.put(key, granted.dump())]):
         raise Failed(f"the access of {name} was changed by somebody else at the same time; try again")
     if request is None or authority is None:
         return {"token": f"{TOKEN_PREFIX}.{name}.{drawn}", "ends": granted.ends}
@@ -98,8 +99,8 @@ async def revoke(call: Call, args: NameArguments) -> bool:
     args.check()
     key = key_of(ACCESS, args.name)
     if args.name == FOUNDER:  # the cluster's first certificate needs no record, so it gets one that has ended
-        await call.change(["put", key, Access(Role.ADMINISTRATOR, 0.0).dump()])
-    elif not await call.transaction([[key, "version", "!=", 0]], [["delete", key]]):
+        await call.change(commands.put(key, Access(Role.ADMINISTRATOR, 0.0).dump()))
+    elif not await call.transaction([commands.compare(key, "version", "!=", 0)], [commands.delete(key)]):
         raise Missing(f"nobody called {args.name} has access")
     return True
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
+from brain.commands import Compare, Operation
 from brain.store import prefix_end
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
@@ -22,7 +22,7 @@ UNITS_MAX, EDIT_BATCH = 10_000, 100
 #: Attempts to change units that others change at the same time.
 EDIT_TRIES = 10
 #: The store command that changes each unit.
-Edits = dict[str, list[Any]]
+Edits = dict[str, Operation]
 
 
 def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
@@ -144,7 +144,7 @@ async def change_units(
     left, newest = list(units), 0
     for _ in range(EDIT_TRIES):
         known = await _stored_now(call)
-        edits: list[tuple[str, list[Any], list[Any]]] = []
+        edits: list[tuple[str, Compare, Operation]] = []
         for part in parts(left) if in_parts and not known.are_related(left) else [left]:
             edits += [(unit, known.guard(unit), step) for unit, step in change(known, part).items()]
             await call.actor.sleep(0)

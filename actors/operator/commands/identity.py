@@ -5,11 +5,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
-from typing import Any
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Operation
 from brain.store import Store
 from fleet.records import AGENTS, REMOVED, TOKENS, AgentRecord, JoinToken, key_of
 from fleet.version import VERSION
@@ -63,8 +64,8 @@ async def make_token(call: Call, args: TokenArguments) -> dict[str, str | int]:
     draw = call.host.ports.rng.token
     ident, secret, lease = draw()[:12], draw(), int(draw()[:15], 16) + 1
     record = JoinToken(_digest(secret.encode()), args.role)
-    await call.change(["lease_grant", lease, ttl_s * 1000])
-    await call.change(["put", key_of(TOKENS, ident), record.dump(), lease])
+    await call.change(commands.lease_grant(lease, ttl_s * 1000))
+    await call.change(commands.put_leased(key_of(TOKENS, ident), record.dump(), lease))
     return {"token": f"{ident}.{secret}.{pin}", "ttl_s": ttl_s}
 
 
@@ -113,10 +114,10 @@ async def join(call: Call, args: JoinArguments) -> Joined:
     except IdentityError as error:
         raise BadRequest(f"request: {error}") from None
     if used != token:  # else the answer was lost, and the machine asks again
-        steps: list[list[Any]] = [["put", key, used.dump(), None]]
+        steps: list[Operation] = [commands.put_leased(key, used.dump(), None)]
         if used.role == "agent":
-            steps.append(["put", key_of(AGENTS, used.machine), AgentRecord(args.name, args.address).dump()])
-        if not await call.transaction([[key, "mod", "=", revision]], steps):
+            steps.append(commands.put(key_of(AGENTS, used.machine), AgentRecord(args.name, args.address).dump()))
+        if not await call.transaction([commands.modified_at(key, revision)], steps):
             raise BadRequest("--token: it was used by another machine at the same time")
     if used.role != "agent":
         await _add_learner(call, used.machine, (args.name, args.address, args.url))

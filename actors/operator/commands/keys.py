@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from brain import auth
+from brain import auth, commands
 from brain.store import OWN_PREFIX, Item, Store, prefix_end
 from fleet.records import SECRETS
 from kernel.errors import BadRequest
@@ -145,10 +145,10 @@ async def put(call: Call, args: PutArguments) -> dict[str, int]:
         raise BadRequest(f"a value has at most {VALUE_BYTES_MAX} bytes, this one {len(data)}")
     key = _writable(args.key)
     if args.ttl is None:
-        return {"revision": (await call.change(["put", key, data, 0]))["revision"]}
+        return {"revision": (await call.change(commands.put_leased(key, data, 0)))["revision"]}
     if not args.key.startswith("/"):
         raise BadRequest("--ttl: only keys that start with /")
-    return {"revision": (await call.change(["v2_set", args.key, data, int(args.ttl * 1000), False])).index}
+    return {"revision": (await call.change(commands.v2_set(args.key, data, int(args.ttl * 1000), False))).index}
 
 
 async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:
@@ -156,5 +156,5 @@ async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:
     key = _writable(args.key)
     if args.prefix and OWN_PREFIX.startswith(key):
         raise BadRequest("this prefix would delete Argosy's own keys")
-    result = await call.change(["delete", key, prefix_end(key) if args.prefix else None])
+    result = await call.change(commands.delete_range(key, prefix_end(key) if args.prefix else None))
     return {"revision": result["revision"], "deleted": result["deleted"]}

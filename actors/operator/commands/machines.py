@@ -9,6 +9,7 @@ from collections.abc import Callable
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import asdict, replace
 
+from brain import commands
 from brain.store import Item, prefix_end
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
 from kernel.errors import BadRequest, Failed, Missing
@@ -169,10 +170,10 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
         await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))
     groups = await call.read(lambda store: [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))])
     for group in groups:  # it holds no lock any more, and waits for none
-        call.actor.propose(["lock", group, "forget", {"machine": name}])
-    await call.change(["lease_grant", lease, REMOVED_S * 1000])
-    gone = [["delete", key_of(prefix, machine)] for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
-    await call.transaction([], [*gone, ["put", key_of(REMOVED, machine), b"{}", lease]])
+        call.actor.propose(commands.lock_forget(group, name))
+    await call.change(commands.lease_grant(lease, REMOVED_S * 1000))
+    gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
+    await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
     return True
 
 
@@ -204,8 +205,8 @@ async def change_orders(call: Call, machine: str, change: Callable[[Orders], Ord
     key = key_of(ORDERS, machine)
     item: Item | None = await call.read(lambda store: store.live.get(key))
     changed = change(orders(item))
-    guard = [key, "mod", "=", item.mod if item is not None else 0]
-    revision = await call.transaction([guard], [["put", key, changed.dump()]])
+    guard = commands.modified_at(key, item.mod if item is not None else 0)
+    revision = await call.transaction([guard], [commands.put(key, changed.dump())])
     if not revision:
         raise Failed(f"somebody else changes {call.fleet.machine_name(machine)} right now; try again")
     return revision

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from brain import commands
 from brain.protocol import EXTERNAL
 from brain.store import Store
 from fleet.cluster import voters as electorate
@@ -47,7 +48,7 @@ async def voters(call: Call, args: VotersArguments) -> Voters:
     if args.size is not None:
         if args.size not in electorate.VOTERS_ACCEPTED:
             raise BadRequest(f"voters: one of {', '.join(map(str, electorate.VOTERS_ACCEPTED))}, not {args.size}")
-        await call.change(["put", ELECTORATE, VoterCount(args.size).dump()])
+        await call.change(commands.put(ELECTORATE, VoterCount(args.size).dump()))
     status = await call.status()
 
     def size(store: Store) -> int:

@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
 from fleet.scheduling import placement
@@ -305,7 +306,7 @@ def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> E
         key = key_of(UNITS, unit)
         if unit in destroyed:
             if unit in units:
-                edits[unit] = ["delete", key]
+                edits[unit] = commands.delete(key)
             continue
         stored = units[unit].record if unit in units else None
         record = stored or _created(made, units, unit)
@@ -318,7 +319,7 @@ def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> E
             desired=Desired.LAUNCHED if runs else record.desired,
         )
         if changed != stored:
-            edits[unit] = ["put", key, changed.dump()]
+            edits[unit] = commands.put(key, changed.dump())
     return edits
 
 

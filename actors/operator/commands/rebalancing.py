@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from brain import commands
 from fleet.records import REBALANCE, RebalancePlan
 from fleet.scheduling import placement
 from kernel.errors import BadRequest
@@ -40,5 +41,5 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
     moves = placement.rebalance(call.fleet.placements())
     if args.apply and moves:
-        await call.change(["put", REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()])
+        await call.change(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
     return Rebalance([Move(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

@@ -8,6 +8,7 @@ from functools import partial
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from fleet.unitfile import names
@@ -81,7 +82,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
             if call.keeps_rights:
                 check_change(unit, stored.wanted(unit), stored.content(unit, active.old))
             record = rollout.back(active, "an operator asked for it")
-            steps = [["put", key_of(ROLLOUTS, unit), record.dump()]]
+            steps = [commands.put(key_of(ROLLOUTS, unit), record.dump())]
             return Change(Begun(unit, "rollout", active.old), [stored.guard(ROLLOUTS, unit)], steps)
         version = _earlier(stored, unit, to)
         if call.keeps_rights:
@@ -135,7 +136,7 @@ async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
             now = f"its rollout is {record.phase}" if record is not None else "it is not being rolled out"
             raise Failed(f"{unit}: nothing to {action}: {now}")
         changed = _ACTIONS[action](record, call.wall())
-        steps = [["put", key_of(ROLLOUTS, unit), changed.dump()]]
+        steps = [commands.put(key_of(ROLLOUTS, unit), changed.dump())]
         return Change(_row(call.fleet, unit, changed), [stored.guard(ROLLOUTS, unit)], steps)
 
     return await transact(call, change)

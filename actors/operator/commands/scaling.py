@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
@@ -48,10 +49,10 @@ def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) ->
         if unit == template:
             record = replace(stored[template].record, replicas=count)
             if record != stored[template].record:
-                edits[unit] = ["put", key_of(UNITS, unit), record.dump()]
+                edits[unit] = commands.put(key_of(UNITS, unit), record.dump())
         elif _number(unit) > count:
             if unit in stored:
-                edits[unit] = ["delete", key_of(UNITS, unit)]
+                edits[unit] = commands.delete(key_of(UNITS, unit))
         elif (step := stored.change(unit, Desired.LAUNCHED, again=False)) is not None:
             edits[unit] = step
     return edits

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from brain import commands
 from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.records import SECRETS, key_of, name_in
@@ -33,7 +34,7 @@ async def put(call: Call, args: SetArguments) -> bool:
     if name not in known and len(known) >= secrets.SECRETS_MAX:
         raise Failed(f"secrets_max: {secrets.SECRETS_MAX} secrets are kept already")
     stored = await call.ask(_keys(call), Encrypt(name, value), KEYS_S)
-    await call.change(["put", key_of(SECRETS, name), stored])
+    await call.change(commands.put(key_of(SECRETS, name), stored))
     return True
 
 
@@ -67,7 +68,7 @@ async def delete(call: Call, args: SecretArguments) -> bool:
     """Delete a secret; units that run keep their copy."""
     name = args.stored_name()
     key = key_of(SECRETS, name)
-    if not await call.transaction([[key, "version", "!=", 0]], [["delete", key]]):
+    if not await call.transaction([commands.compare(key, "version", "!=", 0)], [commands.delete(key)]):
         raise Missing(f"no login is stored for {args.registry}" if args.registry else f"no secret is called {name}")
     return True
 

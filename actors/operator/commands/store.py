@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from brain import commands
 from brain.store import Store
 from kernel.errors import BadRequest
 
@@ -61,5 +62,5 @@ async def keep_history(call: Call, args: HistoryArguments) -> History:
     known = await call.read(_history)
     if not args.revisions and not args.age_s:
         return known
-    await call.change(["history", args.revisions or known.revisions, (args.age_s or known.age_s) * 1000])
+    await call.change(commands.set_history(args.revisions or known.revisions, (args.age_s or known.age_s) * 1000))
     return await call.read(_history)

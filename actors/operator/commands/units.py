@@ -7,6 +7,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import parser
@@ -80,7 +81,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
                 changes[unit], record = "replaced", replace(old, content=files[unit], hash=digest, next=None)
             if args.unload:
                 record = replace(record, desired=Desired.INACTIVE)
-            edits[unit] = ["put", key_of(UNITS, unit), record.dump()]
+            edits[unit] = commands.put(key_of(UNITS, unit), record.dump())
         return edits
 
     revision = await change_units(call, list(files), store)
@@ -111,7 +112,7 @@ async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
         if missing:
             raise Missing(f"no unit is called {', '.join(missing)}")
         plan = dependencies.plan("stop", left, known.related(), known.spec)
-        gone: Edits = {unit: ["delete", key_of(UNITS, unit)] for unit in left}
+        gone: Edits = {unit: commands.delete(key_of(UNITS, unit)) for unit in left}
         stops = want(fleet, known, known.launched(plan.stop), Desired.LOADED)
         stopped.update(stops)
         return stops | gone

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.deploy import rollout
 from fleet.deploy.rollout import surge_names
@@ -88,9 +90,9 @@ class Stored:
         item = (self.rollouts if prefix == ROLLOUTS else self.versions).get(key_of(prefix, unit))
         return item.mod if item is not None else 0
 
-    def guard(self, prefix: bytes, unit: str) -> list[Any]:
+    def guard(self, prefix: bytes, unit: str) -> Compare:
         """The condition that a unit's rollout, or its versions, have not changed."""
-        return [key_of(prefix, unit), "mod", "=", self.revision(prefix, unit)]
+        return commands.modified_at(key_of(prefix, unit), self.revision(prefix, unit))
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +100,8 @@ class Change(Generic[T]):
     """A transaction, and what the command answers once it is written."""
 
     answer: T
-    guards: list[Any]
-    steps: list[Any]
+    guards: list[Compare]
+    steps: list[Operation]
 
 
 def _read(store: Store) -> Stored:
@@ -137,7 +139,7 @@ def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, no
             return Change(Begun(unit, "none"), [], [])
     elif active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return Change(Begun(unit, "under way"), [], [])
-    kept = ["put", key_of(VERSIONS, unit), dump_list(_with_version(stored, unit, digest, content, now))]
+    kept = commands.put(key_of(VERSIONS, unit), dump_list(_with_version(stored, unit, digest, content, now)))
     guards = [stored.guard(ROLLOUTS, unit), stored.guard(VERSIONS, unit)]
     is_at_rest = not stored.units.launched(targets)
     if spec is None or (is_at_rest and len(targets) <= AT_ONCE_MAX):
@@ -149,26 +151,26 @@ def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, no
     old = active.old if active is not None else stored.units[unit].record.hash
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
-    steps = [["put", key_of(ROLLOUTS, unit), record.dump()], kept]
-    steps += [["delete", key_of(UNITS, name)] for name in sorted(over)]
+    steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
+    steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]
     return Change(Begun(unit, "rollout"), guards, steps)
 
 
 def _replace_files(
-    stored: Stored, unit: str, targets: list[str], content: str, now: float, guards: list[Any], kept: list[Any]
+    stored: Stored, unit: str, targets: list[str], content: str, now: float, guards: list[Compare], kept: Operation
 ) -> Change[Begun]:
     """Give units that do not run their new file at once; a rollout that is under way ends."""
     units = sorted({unit, *targets})
     digest = parser.content_hash(content)
     steps = [
-        ["put", key_of(UNITS, name), replace(stored.units[name].record, content=content, hash=digest).dump()]
+        commands.put(key_of(UNITS, name), replace(stored.units[name].record, content=content, hash=digest).dump())
         for name in units
     ]
     active = stored.active(unit)
     if active is not None:
         ended = replace(active, phase=RolloutPhase.FAILED, reason="a newer file came", ended=round(now, 3))
-        steps.append(["put", key_of(ROLLOUTS, unit), ended.dump()])
-        steps += [["delete", key_of(UNITS, name)] for name in sorted(_surge_left(stored, unit, active))]
+        steps.append(commands.put(key_of(ROLLOUTS, unit), ended.dump()))
+        steps += [commands.delete(key_of(UNITS, name)) for name in sorted(_surge_left(stored, unit, active))]
     return Change(Begun(unit, "replaced"), [*map(stored.units.guard, units), *guards], [*steps, kept])
 
 

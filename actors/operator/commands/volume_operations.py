@@ -8,6 +8,7 @@ from typing import Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.records import (
     LAST_VOLUME_OPERATION,
     MACHINES,
@@ -146,9 +147,11 @@ async def _begin(call: Call, draft: VolumeOperation) -> OperationRow:
             if _request(other) == _request(draft) and not other.canceled:
                 return _row(fleet, other)
         operation = _planned(fleet, draft)
-        guard = [LAST_VOLUME_OPERATION, "mod", "=", last.mod if last is not None else 0]
-        record = ["put", key_of(VOLUME_OPERATIONS, operation.id), operation.dump()]
-        if revision := await call.transaction([guard], [record, ["put", LAST_VOLUME_OPERATION, operation.id.encode()]]):
+        guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
+        record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
+        if revision := await call.transaction(
+            [guard], [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode())]
+        ):
             await fleet.catch_up(VOLUME_OPERATIONS, revision)
             return _row(fleet, operation)
     raise Failed("other operations on volumes are beginning right now; try again")
@@ -203,7 +206,7 @@ async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
         if not may_cancel(operation):
             raise Failed(f"it is too late to cancel: {operations.summary(operation)}")
         changed = replace(operation, canceled=True)
-        if await call.transaction([[key, "mod", "=", item.mod]], [["put", key, changed.dump()]]):
+        if await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, changed.dump())]):
             return _row(fleet, changed)
     raise Failed(f"volume {args.volume} is being changed right now; try again")
 
@@ -215,8 +218,8 @@ async def _release(call: Call, args: VolumeArguments) -> OperationRow:
     if not copy.target:
         raise Failed(f"volume {args.volume} is neither being moved nor restored")
     key = key_of(VOLUMES, machine, args.volume)
-    guard = [key, "mod", "=", call.fleet.items(VOLUMES)[key].mod]
-    if not await call.transaction([guard], [["put", key, replace(copy, target="").dump()]]):
+    guard = commands.modified_at(key, call.fleet.items(VOLUMES)[key].mod)
+    if not await call.transaction([guard], [commands.put(key, replace(copy, target="").dump())]):
         raise Failed(f"volume {args.volume} is being changed right now; try again")
     return OperationRow("", args.volume, copy.machine, units=copy.units)
 
