@@ -17,10 +17,14 @@ from msgspec import Struct
 from fleet.volumes import backups
 from kernel.actor import Actor, handles
 from kernel.backups import Repository, Snapshot
-from kernel.errors import ArgosyError, BadRequest
+from kernel.errors import ArgosyError, BadRequest, Failed
 from kernel.ports import Rng, Room, VolumeError, Volumes
 from transport.router import Router
 
+from .blobs.kinds import VOLUME
+from .blobs.pieces import Piece, Position
+from .blobs.remote import RemoteStore
+from .blobs.transfer import Transfer
 from .operator.command import Command
 
 T = TypeVar("T")
@@ -65,7 +69,7 @@ class Step(Struct, frozen=True, tag=True):
     ticket: str = ""
 
 
-class Piece(Struct, frozen=True, tag=True):
+class StreamPiece(Struct, frozen=True, tag=True):
     """Write the next piece of a stream; without data, read it.  ``offset`` exposes a lost or repeated request."""
 
     volume: str
@@ -86,7 +90,7 @@ class ListBackups(Struct, frozen=True, tag=True):
     machine: str = ""
 
 
-Request = TakeTicket | Step | Piece | ListBackups
+Request = TakeTicket | Step | StreamPiece | ListBackups
 
 
 class Progress(Struct, frozen=True):
@@ -126,13 +130,52 @@ class Workers:
 
     async def ask(self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
         """The answer of a machine's worker."""
-        ref = self._actor.system.find(WORKER) if machine == self._here else self._router.ref(machine, WORKER)
         command = Command(WORKER, msgspec.to_builtins(request, builtin_types=(bytes,)))
-        return msgspec.convert(await self._actor.ask(ref, command, seconds), kind, builtin_types=(bytes,))
+        answer = await self._actor.ask(self._ref(machine, WORKER), command, seconds)
+        return msgspec.convert(answer, kind, builtin_types=(bytes,))
 
     async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
         """The snapshots in a repository, as a machine finds it."""
         return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
+
+    def streams(self, machine: str, ticket: str) -> RemoteStore:
+        """The stream that was opened on a machine with a ticket, as a source or a sink."""
+        return RemoteStore(self._actor, self._ref(machine, "control"), VOLUME, ticket)
+
+    def transfer(self, machine: str, ticket: str) -> Transfer:
+        """A transfer into the stream that was opened on a machine with a ticket."""
+        return Transfer(self._actor, VOLUME, self.streams(machine, ticket))
+
+    def _ref(self, machine: str, path: str) -> object:
+        ref = self._actor.system.find(path) if machine == self._here else self._router.ref(machine, path)
+        if ref is None:
+            raise Failed(f"the actor {path} does not run on this machine")
+        return ref
+
+
+class StreamStore:
+    """This machine's open streams as a :class:`~actors.blobs.pieces.BlobStore`; the worker checks ticket and offset."""
+
+    def __init__(self, workers: Workers, here: str, ticket: str) -> None:
+        self._workers = workers
+        self._here = here
+        self._ticket = ticket
+
+    async def read(self, positions: list[Position]) -> list[Piece]:
+        """The next piece of each stream; an empty one ends it."""
+        pieces = []
+        for position in positions:
+            data = await self._ask(StreamPiece(position.name, self._ticket, position.offset))
+            pieces.append(Piece(position.name, position.offset, data, is_last=not data))
+        return pieces
+
+    async def write(self, pieces: list[Piece]) -> None:
+        """Append to streams.  The step "finish" verifies the result."""
+        for piece in pieces:
+            await self._ask(StreamPiece(piece.name, self._ticket, piece.offset, piece.data))
+
+    async def _ask(self, request: StreamPiece) -> bytes:
+        return await self._workers.ask(self._here, request, bytes, VOLUME.timeout_s)
 
 
 class VolumeWorker(Actor):
@@ -159,7 +202,7 @@ class VolumeWorker(Actor):
             return self._new_ticket(request.volume)
         if isinstance(request, Step):
             return await self._step(request)
-        if isinstance(request, Piece):
+        if isinstance(request, StreamPiece):
             return await self._piece(request)
         if request.machine:
             return await self._pass_on(request)
@@ -220,7 +263,7 @@ class VolumeWorker(Actor):
         self._volumes.call(lambda: _carry_out(self._volumes, step), self.in_turn(ended))
         return job
 
-    async def _piece(self, piece: Piece) -> bytes:
+    async def _piece(self, piece: StreamPiece) -> bytes:
         turn, data = self._turn(piece.volume, piece.ticket), piece.data
         if piece.offset != turn.offset:
             raise NotNow(f"a piece of {piece.volume} is out of order")

@@ -12,10 +12,11 @@ from kernel.backups import Repository
 from kernel.errors import code_of
 from kernel.ports import Room, VolumeError
 
-from ..volume_worker import POLL_S, Action, Piece, Progress, Step, TakeTicket, Workers
+from ..blobs import transfer
+from ..volume_worker import POLL_S, Action, Progress, Step, TakeTicket, Workers
 
-#: Seconds to wait for a machine's answer, and for one piece of a volume.
-ANSWER_S, PIECE_S = POLL_S + 4.0, 60.0
+#: Seconds to wait for a machine's answer.
+ANSWER_S = POLL_S + 4.0
 
 
 class VolumeWork:
@@ -82,22 +83,25 @@ class VolumeWork:
         reading, writing = await self._ticket(source, volume), await self._ticket(target, volume)
         await self._step(source, volume, "send", ticket=reading)
         await self._step(target, volume, "stage", ticket=writing)
-        offset = 0
-        while data := await self._piece(source, Piece(volume, reading, offset)):
-            await self._piece(target, Piece(volume, writing, offset, data))
-            offset += len(data)
-            self._copied += len(data)
+        copied_before = self._copied
+
+        async def report(progress: transfer.Progress) -> bool:
+            self._copied = copied_before + progress.written_bytes
             await self._confirm(self._copied)
+            return True
+
+        try:
+            await self._workers.transfer(target, writing).run(
+                [volume], [self._workers.streams(source, reading)], report
+            )
+        except transfer.Unavailable as error:
+            raise self._named(source, error.cause or error) from None
+        except Exception as error:
+            raise self._named(target, error) from None
         await self._step(target, volume, "finish", ticket=writing)
 
     async def _ticket(self, machine: str, volume: str) -> str:
         return await self._workers.ask(machine, TakeTicket(volume), str, ANSWER_S)
-
-    async def _piece(self, machine: str, piece: Piece) -> bytes:
-        try:
-            return await self._workers.ask(machine, piece, bytes, PIECE_S)
-        except Exception as error:
-            raise self._named(machine, error) from None
 
     async def _step(
         self, machine: str, volume: str, action: Action, room: Room = Room(0), ticket: str = ""

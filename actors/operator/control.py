@@ -18,6 +18,7 @@ from transport.router import FromAgent, FromClient, Router
 
 from ..agent.errors import UnknownAgent
 from ..agent.server import is_known
+from ..blobs.kinds import find_kind
 from ..ports import Ports
 from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
@@ -29,10 +30,11 @@ from .audit import AuditLog
 from .call import Authority, Call, Definition, HostInfo, plain
 from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
+from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
 #: What a machine without a vote may ask of the control actor of another machine.
-AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks")
+AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", blob.READ_HERE.name)
 #: What somebody without a certificate may ask for.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.
@@ -104,6 +106,8 @@ class Control(StoreClient):
             raise BadRequest(f"an agent asks another machine for {', '.join(AGENTS_VERBS)} only")
         if not self.knows_agent(message.agent):
             raise UnknownAgent(f"machine {message.agent} is no agent of this cluster")
+        if command.verb == blob.READ_HERE.name:
+            find_kind(command.args.get("kind")).check_agent()
         return await self._on_command(command)
 
     @handles(EtcdRequest)

@@ -9,6 +9,7 @@ from .call import Call, Definition, Right
 from .commands import (
     access,
     actors,
+    blobs,
     cluster,
     drains,
     events,
@@ -23,6 +24,8 @@ from .commands import (
     members,
     plans,
     rebalancing,
+    release_chunks,
+    release_rollouts,
     releases,
     rollouts,
     scaling,
@@ -30,13 +33,15 @@ from .commands import (
     sessions,
     store,
     units,
+    update_policy,
     volume_backups,
+    volume_copies,
     volume_operations,
     volumes,
 )
 from .verb import A, Verb
 from .verbs import access as access_verbs
-from .verbs import actor, deploy, kv, lock, machine, release, secret, unit, volume
+from .verbs import actor, blob, deploy, kv, lock, machine, release, secret, unit, volume
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
 
@@ -107,18 +112,18 @@ _ROWS = (
     _define(volume.OPERATION, LOOK, volume_operations.show),
     _define(volume.BACKUPS, ADMINISTER, volume_backups.list_backups, is_logged=False),
     _define(volume.INIT_REPOSITORY, ADMINISTER, volume_backups.initialize),
-    _define(volume.MOVE, ADMINISTER, volumes.move),
-    _define(volume.BEGIN, ADMINISTER, volumes.begin, is_logged=False),
-    _define(volume.COPY, ADMINISTER, volumes.copy_piece, is_logged=False),
-    _define(volume.FINISH, ADMINISTER, volumes.finish, is_logged=False),
+    _define(volume.MOVE, ADMINISTER, volume_copies.move),
+    _define(volume.BEGIN, ADMINISTER, volume_copies.begin, is_logged=False),
+    _define(volume.COPY, ADMINISTER, volume_copies.copy_piece, is_logged=False),
+    _define(volume.FINISH, ADMINISTER, volume_copies.finish, is_logged=False),
     _define(volume.PATH, ADMINISTER, volumes.show_path, is_logged=False),
     _define(volume.PATH_HERE, ADMINISTER, volumes.path_here),
-    _define(volume.SEND_HERE, ADMINISTER, volumes.send_here),
-    _define(volume.READ_HERE, ADMINISTER, volumes.read_here),
-    _define(volume.RECEIVE_HERE, ADMINISTER, volumes.receive_here),
-    _define(volume.WRITE_HERE, ADMINISTER, volumes.write_here),
-    _define(volume.FINISH_HERE, ADMINISTER, volumes.finish_here),
-    _define(volume.DELETE_HERE, ADMINISTER, volumes.delete_here),
+    _define(volume.SEND_HERE, ADMINISTER, volume_copies.send_here),
+    _define(volume.READ_HERE, ADMINISTER, volume_copies.read_here),
+    _define(volume.RECEIVE_HERE, ADMINISTER, volume_copies.receive_here),
+    _define(volume.WRITE_HERE, ADMINISTER, volume_copies.write_here),
+    _define(volume.FINISH_HERE, ADMINISTER, volume_copies.finish_here),
+    _define(volume.DELETE_HERE, ADMINISTER, volume_copies.delete_here),
     # the cluster
     _define(cluster_verbs.VERSION, LOOK, cluster.show_version),
     _define(cluster_verbs.STATUS, LOOK, cluster.show_status),
@@ -167,18 +172,21 @@ _ROWS = (
     _define(actor.KILL, ADMINISTER, actors.kill),
     # releases
     _define(release.LIST, LOOK, releases.list_releases),
-    _define(release.STATUS, LOOK, releases.status),
+    _define(release.STATUS, LOOK, release_rollouts.status),
     _define(release.TRUST, ADMINISTER, releases.trust, only_shows=lambda args: not args.envelope),
-    _define(release.POLICY, ADMINISTER, releases.policy, only_shows=lambda args: not args.policy),
-    _define(release.PUT, ADMINISTER, releases.put_pieces, is_logged=False),
-    _define(release.MISSING, ADMINISTER, releases.missing_pieces, is_logged=False),
+    _define(release.POLICY, ADMINISTER, update_policy.policy, only_shows=lambda args: not args.policy),
+    _define(release.PUT, ADMINISTER, release_chunks.put_pieces, is_logged=False),
+    _define(release.MISSING, ADMINISTER, release_chunks.missing_pieces, is_logged=False),
     _define(release.PUBLISH, ADMINISTER, releases.publish),
-    _define(release.ROLLOUT, ADMINISTER, releases.roll_out),
-    _define(release.PAUSE, ADMINISTER, releases.pause),
-    _define(release.RESUME, ADMINISTER, releases.resume),
-    _define(release.HALT, ADMINISTER, releases.halt),
-    _define(release.FORGET, ADMINISTER, releases.forget),
-    _define(release.FORGET_BAD_HERE, ADMINISTER, releases.forget_on_host),
-    _define(release.CHUNKS_HERE, ADMINISTER, releases.read_pieces, is_logged=False),
+    _define(release.ROLLOUT, ADMINISTER, release_rollouts.roll_out),
+    _define(release.PAUSE, ADMINISTER, release_rollouts.pause),
+    _define(release.RESUME, ADMINISTER, release_rollouts.resume),
+    _define(release.HALT, ADMINISTER, release_rollouts.halt),
+    _define(release.FORGET, ADMINISTER, update_policy.forget),
+    _define(release.FORGET_BAD_HERE, ADMINISTER, update_policy.forget_on_host),
+    _define(release.CHUNKS_HERE, ADMINISTER, release_chunks.read_pieces, is_logged=False),
+    # blobs
+    _define(blob.READ_HERE, ADMINISTER, blobs.read, is_logged=False),
+    _define(blob.WRITE_HERE, ADMINISTER, blobs.write, is_logged=False),
 )
 COMMANDS: dict[str, Definition[Any]] = dict(_ROWS)

@@ -29,6 +29,7 @@ from ..machine import Identity
 from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
 from ..store_client import StoreClient
+from .chunks import in_slots
 from .download import Download
 from .health import Health
 from .mirror import UpdateMirror, updates_of
@@ -138,8 +139,7 @@ class Updater(StoreClient):
         self._boot = await self._in_slots(lambda: self._slots.change_record(change))
 
     async def _in_slots(self, work: Callable[[], T]) -> T:
-        result: T = await self.outcome(lambda done: self._slots.call(work, done))
-        return result
+        return await in_slots(self, self._slots, work)
 
     async def _check_health(self) -> None:
         while True:

@@ -1,0 +1,1 @@
+"""The transfer of blobs between machines: the chunks of releases, and the data of volumes."""

@@ -1,0 +1,56 @@
+"""The kinds of blobs, with their limits, their timeouts, and who may read them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fleet.updates.release import MANIFEST_BYTES_MAX
+from kernel.errors import BadRequest
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """The rules for transferring one kind of blobs."""
+
+    name: str  # on the wire
+    #: The number of pieces that a transfer requests at once, and the most that a host accepts in one request.
+    batch: int
+    batch_max: int
+    piece_bytes_max: int
+    #: Seconds to wait for the answer to one request.
+    timeout_s: float
+    #: Whether every agent may read every blob of this kind.  Voters and administrators always may; no agent may write.
+    agents_may_read: bool = False
+
+    def check_agent(self) -> None:
+        """Raise :class:`BadRequest` unless agents may read this kind."""
+        if not self.agents_may_read:
+            raise BadRequest(f"an agent may not read a {self.name}")
+
+    def check_count(self, pieces: int) -> None:
+        """Raise :class:`BadRequest` if a request has too many pieces."""
+        if pieces > self.batch_max:
+            raise BadRequest(f"pieces_max: {self.batch_max}")
+
+    def check_size(self, data: bytes) -> None:
+        """Raise :class:`BadRequest` if a piece is too large."""
+        if len(data) > self.piece_bytes_max:
+            raise BadRequest(f"piece_bytes_max: a piece of a {self.name} has at most {self.piece_bytes_max} bytes")
+
+
+#: A chunk or the manifest of a system image, named by its SHA-256.  Each is a single piece.
+RELEASE = Kind(
+    "release", batch=8, batch_max=64, piece_bytes_max=MANIFEST_BYTES_MAX, timeout_s=20.0, agents_may_read=True
+)
+#: A volume as a tar stream, named after the volume.  It can be read only once, in order, and with a ticket.
+VOLUME = Kind("volume", batch=1, batch_max=1, piece_bytes_max=4 * 1024 * 1024, timeout_s=60.0)
+
+KINDS = (RELEASE, VOLUME)
+
+
+def find_kind(name: object) -> Kind:
+    """The kind that a request names; raises :class:`BadRequest`."""
+    for kind in KINDS:
+        if kind.name == name:
+            return kind
+    raise BadRequest(f"unknown kind of blob {name!r:.80}; the kinds are {', '.join(kind.name for kind in KINDS)}")
