@@ -16,15 +16,15 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "up": ("commands.local", "up"),
     "down": ("commands.local", "down"),
     "local": ("commands.local", "local"),
-    "start": ("commands.local", "start"),
-    "check-config": ("commands.local", "check_config"),
-    "version": ("commands.local", "version"),
-    "demo": ("commands.local", "demo"),
-    "demo-update": ("commands.local", "demo_update"),
+    "start": ("commands.host", "start"),
+    "check-config": ("commands.host", "check_config"),
+    "version": ("commands.version", "version"),
+    "demo": ("commands.demo", "demo"),
+    "demo-update": ("commands.demo", "demo_update"),
     "examples": ("examples", "examples"),
     "cluster": ("commands.cluster", "cluster"),
     "machine": ("commands.machine", "machine"),
-    "unit": ("commands.deploy", "unit"),
+    "unit": ("commands.unit", "unit"),
     "kv": ("commands.kv", "kv"),
     "lock": ("commands.lock", "lock"),
     "actor": ("commands.actor", "actor"),
@@ -47,7 +47,7 @@ SECTIONS = {
 }
 
 
-class Commands(click.Group):
+class RootGroup(click.Group):
     """The groups and commands of :data:`COMMANDS`, each loaded when it is asked for."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -76,7 +76,7 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 
 
 @click.group(
-    cls=Commands, context_settings=_SETTINGS, epilog="New here?  Start with 'argosy up --detach', then 'argosy top'."
+    cls=RootGroup, context_settings=_SETTINGS, epilog="New here?  Start with 'argosy up --detach', then 'argosy top'."
 )
 @click.option("--context", envvar="ARGOSY_CONTEXT", default="", help="File with a cluster's endpoints and your key.")
 @click.option(

@@ -1,34 +1,17 @@
-"""Commands about the cluster: its members, its history, its backups."""
+"""Commands about the cluster: its members, its voters, its history and its balance."""
 
 from __future__ import annotations
 
-from dataclasses import asdict, replace
-from pathlib import Path
 from typing import Any
 
 import click
 
 from actors.operator.verbs import cluster as cluster_verbs
-from actors.operator.verbs import identity as identity_verbs
-from fleet.cluster.user_data import Invitation, installation, user_data
-from host.config import JOINED_DATA_DIR, HostConfig
-from kernel.atomic_file import AtomicFile
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..provision.join_tokens import (
-    FILE,
-    invite,
-    invite_from_afar,
-    labels_of,
-    metadata_option,
-    public_keys_of,
-    role_option,
-    ttl_option,
-    tunnel_of,
-    wireguard_option,
-)
-from ..session import FAILED, USAGE, Session, die
+from ..session import Session
+from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
 
@@ -45,7 +28,14 @@ _MEMBER_COLUMNS: show.Columns = [
 _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
 
 
-@click.group()
+def _more_commands() -> list[click.Command]:
+    from .join import cluster_add, cluster_token, cluster_user_data
+    from .recovery import cluster_recover, snapshot
+
+    return [cluster_add, cluster_token, cluster_user_data, snapshot, cluster_recover]
+
+
+@click.group(cls=LazyGroup, load=_more_commands)
 def cluster() -> None:
     """Add hosts, back the cluster up, and see how it is."""
 
@@ -82,82 +72,6 @@ def cluster_status(session: Session) -> Answer:
     if len(differing) > DRIFT_SHOWN:
         parts.append(f"{len(differing) - DRIFT_SHOWN} more machines differ; --json lists all")
     return Answer(status, *parts)
-
-
-# -- members --------------------------------------------------------------------------------------
-
-
-@cluster.command("add")
-@role_option
-@ttl_option
-@answers
-@pass_session
-def cluster_add(session: Session, role: str, ttl: int) -> Answer:
-    """Print the command that lets a new machine join."""
-    invitation = invite(session, role, ttl, {})
-    join = ",".join(invitation.members)
-    command = f"argosy start --join {join} --token {invitation.token}"
-    return Answer(
-        {"command": command, "token": invitation.token, "join": join},
-        f"On the new machine, as root (options change its name, its address and {JOINED_DATA_DIR}):",
-        f"  {command}",
-    )
-
-
-@cluster.command("token")
-@role_option
-@ttl_option
-@answers
-@pass_session
-def cluster_token(session: Session, role: str, ttl: int) -> Answer:
-    """Print a token with which one host may join."""
-    answer = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))
-    return Answer(answer, answer["token"])
-
-
-@cluster.command("user-data")
-@role_option
-@ttl_option
-@metadata_option
-@click.option(
-    "--package",
-    default="",
-    help="Where the machine finds Argosy's package: https://..., http://...#sha256=DIGEST, or a path; "
-    "not needed if its image has Argosy.",
-)
-@click.option("--bootstrap", is_flag=True, help="For the first machine, which creates the cluster.")
-@click.option("--address", default="", help="The machine's address or network interface for other hosts.")
-@click.option("--ssh-key", "ssh_keys", multiple=True, type=FILE, help="A public key that may log in; repeatable.")
-@wireguard_option
-@pass_session
-def cluster_user_data(
-    session: Session,
-    role: str,
-    ttl: int,
-    metadata: tuple[str, ...],
-    package: str,
-    bootstrap: bool,
-    address: str,
-    ssh_keys: tuple[Path, ...],
-    wireguard: Path | None,
-) -> None:
-    """Print cloud-init user-data with which one machine joins by itself.
-
-    Give it to the cloud when you create the machine.  It contains a token that admits one machine.
-    """
-    labels, tunnel, keys = labels_of(metadata), tunnel_of(wireguard), public_keys_of(ssh_keys)
-    if address and tunnel:
-        die("--address and --wireguard exclude each other: the tunnel has the address", USAGE)
-    if address.count(":") == 1:
-        die(f"--address {address}: an address or an interface, without a port", USAGE)
-    if bootstrap and (role != "voter" or not (address or tunnel)):
-        die("--bootstrap: the first machine is a voter, and needs --address or --wireguard", USAGE)
-    try:
-        install = installation(package)
-    except ValueError as error:
-        die(f"--package: {error}", USAGE)
-    invitation = Invitation((), "", role, labels) if bootstrap else invite_from_afar(session, role, ttl, labels)
-    click.echo(user_data(replace(invitation, address=address, wireguard=tunnel), install, keys), nl=False)
 
 
 @cluster.command("remove")
@@ -227,98 +141,4 @@ def cluster_history(session: Session, revisions: int | None, age: int | None) ->
         answer,
         f"{answer['kept']} revisions kept, of at most {answer['revisions']} and none older than "
         f"{answer['age_s']} s; compacted up to {answer['compacted']}",
-    )
-
-
-# -- backups ----------------------------------------------------------------------------------------
-
-
-@cluster.group("snapshot")
-def snapshot() -> None:
-    """Back up the store, and restore it as a new cluster."""
-
-
-@snapshot.command("save")
-@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
-@answers
-@pass_session
-def snapshot_save(session: Session, file: Path) -> Answer:
-    """Write the whole store, as it is now, to FILE."""
-    made = session.call(cluster_verbs.SNAPSHOT())
-    temporary = file.with_name(file.name + ".part")
-    with (
-        AtomicFile(file, mode=0o600, sync=True, temporary=temporary) as out,
-        show.progress("snapshot", made["bytes"]) as advance,
-    ):
-        for number in range(made["chunks"]):
-            piece = session.call(cluster_verbs.SNAPSHOT(token=made["token"], chunk=number))["data"]
-            out.write(piece)
-            advance(len(piece))
-    return Answer({"file": str(file), "bytes": made["bytes"]}, f"{file}: {made['bytes']} bytes")
-
-
-@snapshot.command("restore")
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.option("--data-dir", required=True, help="Where the new cluster's first host will keep its state.")
-@click.option("--name", required=True, help="The name of that host.")
-@click.option("--transport", default="127.0.0.1:7001", show_default=True, help="HOST:PORT for other hosts.")
-@click.option("--client", multiple=True, help="HOST:PORT for HTTP; repeatable.")
-@click.option(
-    "--recovery-key",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="What `argosy secret recovery-key` printed; without it the secrets in FILE cannot be read.",
-)
-@answers
-def snapshot_restore(
-    file: Path, data_dir: str, name: str, transport: str, client: tuple[str, ...], recovery_key: Path | None
-) -> Answer:
-    """Found a new cluster of one host from FILE.
-
-    Other hosts join it with a token.  The revision jumps ahead, so that watches and caches of the old
-    cluster notice.
-    """
-    from host import repair
-    from host.membership import HostError
-
-    config = HostConfig(name=name, data_dir=data_dir, transport=transport, client=list(client))
-    try:
-        restored = repair.restore(file, config, recovery_key)
-    except HostError as error:
-        die(str(error), FAILED)
-    addresses = "".join(f" --client {address}" for address in client)
-    lines = [
-        f"{data_dir}: {restored.keys} keys at revision {restored.revision}; start it with",
-        f"  argosy start --data-dir {data_dir} --name {name} --transport {transport}{addresses}",
-    ]
-    for secret, units in restored.locked.items():
-        needed = f"; these units cannot start without it: {', '.join(units)}" if units else ""
-        lines.append(f"secret {secret}: its key is missing{needed}")
-    if restored.locked:
-        lines.append(
-            "'argosy secret recover FILE' gives the running cluster a recovery key; 'secret set' replaces a secret"
-        )
-    return Answer(asdict(restored), *lines)
-
-
-@cluster.command("recover")
-@click.option("--data-dir", required=True, help="Of a host that survived, and is stopped.")
-@click.option("--confirm", required=True, help="The name of that host, as a confirmation.")
-@answers
-def cluster_recover(data_dir: str, confirm: str) -> Answer:
-    """Start over with one host after most voters are lost for good.
-
-    Refused while a majority can be reached.  Writes that only the lost hosts had are gone.  The old members
-    cannot return: they join again with a token and an empty directory.
-    """
-    from host import repair
-    from host.membership import HostError
-
-    try:
-        recovered = repair.recover(Path(data_dir).absolute(), confirm)
-    except HostError as error:
-        die(str(error), FAILED)
-    return Answer(
-        asdict(recovered),
-        f"{recovered.keys} keys at revision {recovered.revision} (before: {recovered.was}); "
-        f"the old state lies in {recovered.aside}.  Start the host, then let others join.",
     )

@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import sys
 from dataclasses import asdict
-from pathlib import Path
 from typing import Protocol
 
 import click
 
-from actors.operator.arguments import DropIn, UnitFile
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
 from fleet.unitfile import names
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, Session, die, print_json
+from ..session import FAILED, USAGE, Session, print_json
 from ..units.arguments import as_name, resolve
-from .logs import unit_logs
+from ..units.files import read_file
+from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
 _FILE_COLUMNS: show.Columns = [
@@ -42,7 +41,15 @@ _HISTORY_COLUMNS: show.Columns = [
 ]
 
 
-@click.group()
+def _more_commands() -> list[click.Command]:
+    from .deploy import unit_rollback, unit_rollout, unit_scale, unit_update, unit_versions
+    from .logs import unit_logs
+    from .plan import unit_apply, unit_plan
+
+    return [unit_logs, unit_scale, unit_update, unit_rollback, unit_rollout, unit_versions, unit_plan, unit_apply]
+
+
+@click.group(cls=LazyGroup, load=_more_commands)
 def unit() -> None:
     """Run services, containers, jobs and timers."""
 
@@ -96,20 +103,6 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
         print_json(found)
     if any(not row["accepted"] for row in found):
         raise SystemExit(USAGE)
-
-
-def read_file(path: str) -> UnitFile:
-    """A unit file, and its drop-ins in ``PATH.d``, as hosts take them."""
-    parts = sorted(Path(f"{path}.d").glob("*.conf"))
-    return UnitFile(Path(path).name, _text(path), path, [DropIn(str(part), _text(str(part))) for part in parts])
-
-
-def _text(path: str) -> str:
-    try:
-        return Path(path).read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        reason = getattr(error, "strerror", None) or "not text in UTF-8"
-        die(f"{path}: {reason}", USAGE)
 
 
 @unit.command("files")
@@ -272,6 +265,3 @@ def unit_history(session: Session, name: str) -> Answer:
     """List a unit's last runs, how they ended, and its moves."""
     rows = session.call(unit_verbs.HISTORY(unit=name))
     return Answer(rows, Table(rows, _HISTORY_COLUMNS))
-
-
-unit.add_command(unit_logs)

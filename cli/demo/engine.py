@@ -33,7 +33,7 @@ class EngineError(Exception):
     """There is no engine, or no image can be made; the text says what is missing."""
 
 
-def find(wanted: str, folder: Path) -> tuple[str, Engine | None]:
+def find(wanted: str, folder: Path) -> tuple[str, DemoEngine | None]:
     """The address of an engine, and the one that was started for it.
 
     ``wanted``: an address, or ``docker`` for the machine's own; where that one does not answer
@@ -48,7 +48,7 @@ def find(wanted: str, folder: Path) -> tuple[str, Engine | None]:
         raise EngineError(f"no engine answers at {url}; only root may start one")
     if not shutil.which("dockerd", path=SEARCH_PATH):
         raise EngineError(f"no engine answers at {url}, and none is installed (apt-get install docker.io iptables)")
-    started = Engine(folder)
+    started = DemoEngine(folder)
     return started.url, started
 
 
@@ -62,7 +62,7 @@ def answers(url: str) -> bool:
     return True
 
 
-class Engine:
+class DemoEngine:
     """A ``dockerd`` for one demo: its own files, the usual bridge, no rules in the firewall."""
 
     def __init__(self, folder: Path) -> None:

@@ -19,8 +19,9 @@ from actors.operator.verbs import unit as unit_verbs
 
 from ..provision import local_cluster
 from ..session import Session
-from . import failover
-from .failover import APIS, LBS, MACHINES, STEP_S, Client, DemoFailed, Stage
+from .application import APIS, LBS, lb_ports, submit
+from .stage import MACHINES, STEP_S, DemoFailed, Stage, play
+from .traffic import Traffic
 
 #: What an image of this program holds.
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
@@ -40,7 +41,7 @@ def run(folder: Path, offset: int, once: bool) -> int:
         (folder / local_cluster.DEMO_MARK).touch()
         (folder / RELEASES).mkdir(mode=0o700)
 
-    return failover.play(folder, offset, once, create, lambda stage, session: _play(stage, session, folder))
+    return play(folder, offset, once, create, lambda stage, session: _play(stage, session, folder))
 
 
 def _remove_earlier_demo(folder: Path) -> None:
@@ -59,9 +60,9 @@ def _remove_earlier_demo(folder: Path) -> None:
 
 def _play(stage: Stage, session: Session, folder: Path) -> None:
     stage.say(f"{MACHINES} machines with two slots each are up, with the version that was installed")
-    failover.submit(stage, session)
+    submit(stage, session)
     session.call(kv_verbs.PUT(key="/config/db", value="db-1.example:5432"))
-    client = Client(failover.lb_ports(session))
+    client = Traffic(lb_ports(session))
     client.start()
     try:
         stage.await_("six servers behind the balancers", lambda: len(client.served_by) == len(APIS))
@@ -125,7 +126,7 @@ def _ports(session: Session) -> list[int]:
     return [row["ports"]["http"] for row in rows if row["unit"].startswith("lb@") and row["ports"]]
 
 
-def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
+def _new_version(stage: Stage, session: Session, folder: Path, client: Traffic) -> None:
     _publish(folder, NEW, 1, broken=False)
     stage.say(f"version {NEW} is built, signed and published; it is rolled out: a canary, then half, then all")
     session.call(release_verbs.ROLLOUT(version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0}))
@@ -151,7 +152,7 @@ def _new_version(stage: Stage, session: Session, folder: Path, client: Client) -
     stage.say(f"all machines run {NEW}; the client saw {client.good} pages, {client.failed} failures")
 
 
-def _broken_version(stage: Stage, session: Session, folder: Path, client: Client) -> None:
+def _broken_version(stage: Stage, session: Session, folder: Path, client: Traffic) -> None:
     _publish(folder, BROKEN, 2, broken=True)
     session.call(release_verbs.POLICY(policy={"trial_limit": 3.0}))
     stage.say(f"version {BROKEN}, which fails its own check, is rolled out")

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
-from cli.demo import failover
+from cli.demo import application
+from cli.demo.stage import Stage
+from cli.demo.traffic import Traffic, fetch
 from cli.session import Session
 
 from ...waiting import wait_until
@@ -19,12 +21,12 @@ MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys", "volume-operations"
 
 
 @pytest.fixture(scope="module")
-def picture(cluster: Cluster) -> Iterator[failover.Client]:
+def picture(cluster: Cluster) -> Iterator[Traffic]:
     """Six API servers behind two load balancers, and a client that never stops asking."""
     session = Session(str(cluster.context), "", 60.0)
-    failover.submit(failover.Stage(session), session)
+    application.submit(Stage(session), session)
     session.ask("kv.put", key="/config/db", value="db.example:5432")
-    client = failover.Client(failover.lb_ports(session))
+    client = Traffic(application.lb_ports(session))
     client.start()
     try:
         wait_until("six servers behind each balancer", lambda: all(_has_all(port) for port in client.ports))
@@ -35,14 +37,14 @@ def picture(cluster: Cluster) -> Iterator[failover.Client]:
 
 
 def _has_all(port: int) -> bool:
-    return len({failover.fetch(port)["unit"] for _ in range(2 * len(failover.APIS))}) == len(failover.APIS)
+    return len({fetch(port)["unit"] for _ in range(2 * len(application.APIS))}) == len(application.APIS)
 
 
 def _actors(cluster: Cluster) -> dict[str, dict[str, Any]]:
     return {row["path"]: row for row in cluster.ask("actor.list")}
 
 
-def _begin(cluster: Cluster, client: failover.Client) -> dict[str, Any]:
+def _begin(cluster: Cluster, client: Traffic) -> dict[str, Any]:
     """Forget single connections that a reload of a balancer refused before; the units as they are."""
     client.last_error = ""
     return _pids(cluster)
@@ -66,7 +68,7 @@ def _kill(cluster: Cluster, path: str) -> None:
     )
 
 
-def _serves(cluster: Cluster, client: failover.Client, pids: dict[str, Any]) -> None:
+def _serves(cluster: Cluster, client: Traffic, pids: dict[str, Any]) -> None:
     """Nobody noticed: more pages, not one connection failed at either balancer, the same processes,
     all healthy and announced."""
     good = client.good
@@ -79,18 +81,18 @@ def _serves(cluster: Cluster, client: failover.Client, pids: dict[str, Any]) -> 
     assert announced == {f"/services/api/{n}" for n in range(1, 7)} | {"/services/lb/1", "/services/lb/2"}
 
 
-def _change_database(cluster: Cluster, client: failover.Client, address: str) -> None:
+def _change_database(cluster: Cluster, client: Traffic, address: str) -> None:
     """The API servers follow a key by long polls, which must have outlived the kill."""
     cluster.ask("kv.put", key="/config/db", value=address)
     wait_until(
         "the changed key on every page",
-        lambda: all(failover.fetch(port)["database"] == address for port in client.ports for _ in failover.APIS),
+        lambda: all(fetch(port)["database"] == address for port in client.ports for _ in application.APIS),
         10,
     )
 
 
 @pytest.mark.parametrize("name", OWN_ACTORS)
-def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: failover.Client, name: str) -> None:
+def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: Traffic, name: str) -> None:
     """The actor comes back on each machine, the leader's last; not one request fails; no unit is
     touched; and what the actor is for works afterwards."""
     pids = _begin(cluster, picture)
@@ -110,7 +112,7 @@ def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: fail
     cluster.destroy("api@9")
 
 
-def test_unit_actors_are_killed(cluster: Cluster, picture: failover.Client) -> None:
+def test_unit_actors_are_killed(cluster: Cluster, picture: Traffic) -> None:
     """A unit's supervisor finds its running process again: same pid, same counter, still announced."""
     pids = _begin(cluster, picture)
     for unit, (machine, _, _) in sorted(pids.items()):
@@ -118,7 +120,7 @@ def test_unit_actors_are_killed(cluster: Cluster, picture: failover.Client) -> N
     _serves(cluster, picture, pids)
 
 
-def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: failover.Client) -> None:
+def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: Traffic) -> None:
     """Every actor of the leader's host at the same time: still nobody notices."""
     pids = _begin(cluster, picture)
     leader = cluster.leader()

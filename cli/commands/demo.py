@@ -1,0 +1,43 @@
+"""The commands that run the demos."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ..session import USAGE, die
+from .options import directory
+
+
+@click.command()
+@directory
+@click.option("--port-offset", "offset", default=0, show_default=True)
+@click.option("--once", is_flag=True, help="Stop everything at the end.")
+@click.option("--engine", default="", help="Run it in containers: 'docker', or the address of an engine.")
+@click.option("--store", type=click.Choice(["etcd"]), help="Let an etcd of the demo's own keep the cluster's log.")
+def demo(folder: str, offset: int, once: bool, engine: str, store: str | None) -> None:
+    """Watch a service survive the loss of a machine.
+
+    Two load balancers stand in front of six API servers.  Then a machine dies, and later the cluster loses its
+    quorum, and no request fails.
+    """
+    from ..demo.failover import run
+
+    if engine and store:
+        die("--engine and --store exclude each other", USAGE)
+    raise SystemExit(run(Path(folder).absolute(), offset, once, engine, store or ""))
+
+
+@click.command("demo-update")
+@directory
+@click.option("--port-offset", "offset", default=0, show_default=True)
+@click.option("--once", is_flag=True, help="Stop everything at the end.")
+def demo_update(folder: str, offset: int, once: bool) -> None:
+    """Watch machines update themselves under a running service.
+
+    A broken version follows, and the first machine that tries it returns to the old one by itself.
+    """
+    from ..demo.update import run
+
+    raise SystemExit(run(Path(folder).absolute(), offset, once))

@@ -1,0 +1,64 @@
+"""Commands that run this machine's host process, or check its configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import fields
+from typing import Any
+
+import click
+
+from host.config import KEYS, ConfigError, HostConfig, load, parse_metadata
+
+from ..session import FAILED, USAGE, die
+
+
+def host_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """A flag for each setting of a host."""
+    for setting in reversed(fields(HostConfig)):
+        name, kind = setting.name.replace("_", "-"), KEYS[setting.name.replace("_", "-")]
+        flag = f"--{name}/--no-{name}" if setting.default is True else f"--{name}"
+        more = {"is_flag": True, "default": None} if kind is bool else {"multiple": kind is not str}
+        command = click.option(flag, help=setting.metadata["help"], **more)(command)  # type: ignore[arg-type]
+    return command
+
+
+@click.command()
+@click.option("--config", "path", type=click.Path(dir_okay=False), help="A configuration file (TOML).")
+@host_options
+def start(path: str | None, **flags: Any) -> None:
+    """Run this machine's host in the foreground.
+
+    Every option is also a key of the configuration file, and a variable: --data-dir is ARGOSY_DATA_DIR.
+    """
+    from host.membership import HostError
+    from host.process import run
+
+    from ..output.terminal import log_to_stderr
+
+    problems: list[str] = []
+    flags["metadata"] = parse_metadata(flags["metadata"], problems)
+    flags["join"] = [part for text in flags["join"] for part in text.split(",") if part]
+    flags = {key.replace("_", "-"): value for key, value in flags.items()}
+    try:
+        config = load(path, flags)
+        if problems:
+            raise ConfigError(problems)
+    except ConfigError as error:
+        die(str(error), USAGE)
+    log_to_stderr()
+    try:
+        raise SystemExit(run(config))
+    except HostError as error:
+        die(str(error), FAILED)
+
+
+@click.command("check-config")
+@click.argument("file")
+def check_config(file: str) -> None:
+    """Check a host's configuration file."""
+    try:
+        config = load(file, {})
+    except ConfigError as error:
+        die(str(error), USAGE)
+    click.echo(f"{file}: host {config.name}, transport {config.transport}, HTTP {', '.join(config.client)}")

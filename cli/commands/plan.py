@@ -1,0 +1,166 @@
+"""Commands that show and apply the difference between a set of unit files and the cluster."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import click
+
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import deploy as deploy_verbs
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.deploy import PlanArguments
+from fleet.deploy.pruning import set_name
+from fleet.unitfile import names
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, Session, die, print_json, warn
+from ..units.files import read_file
+from ..units.origins import origin_of
+from .deploy import watch_rollout
+from .options import as_json_option, no_block_option, pass_session
+
+#: Files in a directory that `plan` and `apply` read.
+_PATTERNS = ("*.service", "*.timer", "*.container")
+_PLAN_COLUMNS = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
+
+
+def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """The files that `plan` and `apply` read, and what they make up."""
+    for option in (
+        click.option("--prune", is_flag=True, help="Destroy this application's units whose files are gone."),
+        click.option(
+            "--set",
+            "group",
+            default="",
+            help="The set that these files make up, from wherever they are applied; default: the directory's name.",
+        ),
+        click.argument("paths", nargs=-1, required=True, type=click.Path(exists=True)),
+    ):
+        command = option(command)
+    return command
+
+
+def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments:
+    """What hosts take for a plan: unit files, those in directories too, the name of the set, and its origin."""
+    found: list[UnitFile] = []
+    for path in map(Path, paths):
+        inside = sorted(file for pattern in _PATTERNS for file in path.glob(pattern)) if path.is_dir() else [path]
+        if not inside:
+            die(f"{path}: there are no unit files ({', '.join(_PATTERNS)})", USAGE)
+        found += [read_file(str(file)) for file in inside]
+    folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
+    origin = origin_of([Path(path) for path in paths], named=bool(group))
+    return PlanArguments(found, set=group or set_name(folder), prune=prune, origin=origin)
+
+
+def _plan(session: Session, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
+    """Ask for a plan.  ``needs_origin``: it prunes without ``--set``, which hosts before 0.3.0 do by name alone."""
+    plan: dict[str, Any] = session.call(deploy_verbs.PLAN.of(arguments))
+    if needs_origin and "application" not in plan:
+        given = {names.parse(file.name).full for file in arguments.files}
+        destroyed = [row["unit"] for row in plan["rows"] if row["change"] == "destroy"]
+        if pruned := [unit for unit in destroyed if names.parse(unit).template not in given]:
+            die(
+                f"--prune: nothing was changed, because this host's version cannot tell whether {', '.join(pruned)} "
+                "belong to another application. If they do, give each application its own set with --set NAME; "
+                f"if not, '--set {arguments.set}' destroys them",
+                USAGE,
+            )
+    return plan
+
+
+@click.command("plan")
+@plan_options
+@as_json_option
+@pass_session
+def unit_plan(session: Session, paths: tuple[str, ...], group: str, prune: bool, as_json: bool) -> None:
+    """Show what `apply` would change, and where units would run.
+
+    Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
+    """
+    arguments = _arguments(paths, group, prune)
+    try:
+        plan = _plan(session, arguments, prune and not group)
+    except SystemExit as ended:
+        raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
+    print_json(plan) if as_json else _show_plan(plan)
+    if plan["changes"]:
+        raise SystemExit(FAILED)
+
+
+def _changed(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    return [row for row in rows if row["change"] != "none"]
+
+
+def _show_plan(plan: dict[str, Any]) -> None:
+    from rich.markup import escape
+
+    from ..output.screen import console
+
+    for warning in plan["warnings"]:
+        click.echo(f"argosy: {warning}", err=True)
+    changed = _changed(plan["rows"])
+    if changed:
+        show.table(changed, _PLAN_COLUMNS)
+    for row in changed:
+        for line in row["diff"]:
+            colour = "green" if line.startswith("+") else "red" if line.startswith("-") else "dim"
+            console.print(f"[{colour}]{escape(line)}[/]", soft_wrap=True)
+    same = len(plan["rows"]) - len(changed)
+    click.echo(f"{len(changed)} to change, {same} as they are; plan {plan['token']}")
+
+
+@click.command("apply")
+@plan_options
+@click.option("--plan", "token", default="", help="Change it only if the changes are those that this plan showed.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask, in a terminal.")
+@no_block_option
+@as_json_option
+@pass_session
+def unit_apply(
+    session: Session,
+    paths: tuple[str, ...],
+    group: str,
+    prune: bool,
+    token: str,
+    yes: bool,
+    no_block: bool,
+    as_json: bool,
+) -> None:
+    """Run what files or directories describe.
+
+    New units are started, existing ones are updated by rollouts, and templates get the number of instances
+    in their Replicas=.  Units that a timer starts are only stored.
+
+    --prune refuses to act if units of the set may belong to another application; --set settles that.
+    """
+    arguments, needs_origin = _arguments(paths, group, prune), prune and not group
+    asks = not token and not yes and not as_json and sys.stdout.isatty()
+    if asks:
+        plan = _plan(session, arguments, needs_origin)
+        _show_plan(plan)
+        if not plan["changes"]:
+            return
+        click.confirm("Apply these changes?", abort=True)
+        token = plan["token"]
+    elif needs_origin and "application" not in (plan := _plan(session, arguments, needs_origin)):
+        token = token or plan["token"]  # an older host makes only the changes that were checked here
+    answer = session.call(
+        deploy_verbs.APPLY(arguments.files, arguments.set, arguments.prune, arguments.origin, plan=token)
+    )
+    for warning in () if asks else answer["warnings"]:
+        warn(warning)
+    new = [row["unit"] for row in answer["rows"] if row["change"] in ("create", "start") and row["machine"]]
+    if new and not no_block:
+        session.call(unit_verbs.START(units=new, within=session.timeout), session.timeout + 5)
+    rollouts = [watch_rollout(session, name, no_block, as_json) for name in answer["rollouts"]]
+    changed = _changed(answer["rows"])
+    Answer(answer, Table(changed, _PLAN_COLUMNS) if changed else "nothing to change").print(as_json)
+    bad = [row for row in rollouts if row["phase"] in ("rolled-back", "failed", "paused")]
+    if bad:
+        die("; ".join(f"{row['unit']}: {row['phase']}: {row['reason']}" for row in bad), FAILED)

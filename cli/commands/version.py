@@ -1,0 +1,17 @@
+"""The command that prints the version."""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+
+import click
+
+from fleet.version import VERSION
+
+
+@click.command()
+def version() -> None:
+    """Print the version of this program, and whether its hot path is compiled."""
+    raft = find_spec("brain.raft")
+    is_compiled = raft is not None and str(raft.origin).endswith(".so")
+    click.echo(f"argosy {VERSION}{' (compiled)' if is_compiled else ''}")

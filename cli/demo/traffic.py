@@ -1,0 +1,70 @@
+"""An HTTP client that loads the example application throughout a demo, and counts failures."""
+
+from __future__ import annotations
+
+import http.client
+import threading
+import time
+from dataclasses import dataclass, field
+from typing import Any
+
+
+@dataclass(slots=True)
+class Traffic:
+    """Asks both load balancers in turn, without pause, and counts what failed."""
+
+    ports: list[int]
+    good: int = 0
+    failed: int = 0
+    slowest_s: float = 0.0
+    served_by: dict[str, int] = field(default_factory=dict)
+    last_error: str = ""
+    _stop: threading.Event = field(default_factory=threading.Event)
+    _thread: threading.Thread | None = None
+
+    def start(self) -> None:
+        """Begin."""
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def stop(self) -> None:
+        """End, and wait for the last request."""
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join(15)
+
+    def _run(self) -> None:
+        turn = 0
+        while not self._stop.is_set():
+            turn += 1
+            begun = time.monotonic()
+            ports = list(self.ports)
+            for port in ports[turn % 2 :] + ports[: turn % 2]:
+                try:
+                    body = fetch(port)
+                    self.good += 1
+                    self.served_by[body["unit"]] = self.served_by.get(body["unit"], 0) + 1
+                    break
+                except (OSError, http.client.HTTPException, ValueError) as error:
+                    self.last_error = f"port {port}: {error!r}"
+            else:
+                self.failed += 1
+            self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
+            time.sleep(0.01)
+
+
+def fetch(port: int) -> dict[str, Any]:
+    """The page behind a port."""
+    import json
+
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=6)
+    try:
+        connection.request("GET", "/")
+        reply = connection.getresponse()
+        body = reply.read()
+        if reply.status != 200:
+            raise ValueError(f"HTTP {reply.status}")
+        page: dict[str, Any] = json.loads(body)
+        return page
+    finally:
+        connection.close()
