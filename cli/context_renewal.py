@@ -8,7 +8,6 @@ import time
 from dataclasses import replace
 
 from actors.operator.verbs import cluster as cluster_verbs
-from actors.operator.verbs import identity as identity_verbs
 from transport import tls
 from transport.client import Client, ClientTimeout, UnreachableError
 from transport.context import Context
@@ -54,6 +53,7 @@ def _renew(client: Client, context: Context) -> Context:
     identity = context.identity
     if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < LOOK_S:
         return context
+    from actors.operator.verbs import identity as identity_verbs
     from transport import ca
 
     now = ca.utc_now()

@@ -14,6 +14,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from actors.operator.command import Command
+from actors.operator.verbs import identity as identity_verbs
+from actors.operator.verbs.identity import CertificateArguments
 from metrics.sample import Sample
 from transport import tls
 from transport.handshake import AGENT
@@ -106,12 +108,12 @@ class CertificateKeeper:
 
     async def _learn_as_voter(self, others: list[str]) -> bool:
         """Fetch the authorities and their keys from the other voters; whether there was a new one."""
-        proof = {"certificate": self._identity.certificate, "request": self._identity.request()}
+        proof = CertificateArguments(self._identity.certificate, self._identity.request())
         is_new = False
         failure: Exception | None = None
         for voter in others:
             try:
-                answer = await self._ask(voter, Command("authority.keys", proof))
+                answer = await self._ask(voter, identity_verbs.AUTHORITY_KEYS.of(proof))
             except Exception as error:  # it is off, or of an older version
                 failure = error
                 continue
@@ -121,12 +123,12 @@ class CertificateKeeper:
         return is_new
 
     async def _learn(self, voters: list[str]) -> bool:
-        answer = await self._of_any(voters, Command("authority", {}))
+        answer = await self._of_any(voters, identity_verbs.AUTHORITY())
         return self._identity.trust(answer["certificate"])
 
     async def _renew(self, signers: list[str]) -> None:
-        proof = {"certificate": self._identity.certificate, "request": self._identity.request()}
-        answer = await self._of_any(signers, Command("certificate.renew", proof))
+        proof = CertificateArguments(self._identity.certificate, self._identity.request())
+        answer = await self._of_any(signers, identity_verbs.RENEW.of(proof))
         self._identity.trust(answer["authorities"])
         self._identity.renew(answer["certificate"])
         logger.info("this host's certificate was renewed")

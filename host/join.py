@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors.operator.command import Command
+from actors.operator.verbs import identity as identity_verbs
 from fleet import version
 from kernel.errors import BadRequest
 from transport import tls
@@ -84,15 +84,11 @@ def _join_at(address: str, config: HostConfig, folder: Path, token: _Token, requ
     tls.write_private(identity_dir / "ca.crt", _authority_at(address, token))
     guest = Client([address], Credentials(identity_dir / "ca.crt"), guest=True)
     name, transport, url = config.member
-    wanted = {
-        "token": token.secret,
-        "name": name,
-        "address": transport,
-        "request": request,
-        "role": config.role if config.role == AGENT else "",
-        "url": url,
-    }
-    welcome = guest.ask(Command("join", wanted), ADMIT_S)
+    wanted_role = config.role if config.role == AGENT else ""
+    join = identity_verbs.JOIN(
+        token=token.secret, name=name, address=transport, url=url, request=request, role=wanted_role
+    )
+    welcome = guest.ask(join, ADMIT_S)
     guest.close()
     tls.write_private(identity_dir / "host.crt", welcome["certificate"])
     role = welcome["role"]
@@ -107,7 +103,7 @@ def _authority_at(address: str, token: _Token) -> bytes:
     from transport import ca
 
     stranger = Client([address], Credentials(), guest=True)
-    answer = stranger.ask(Command("authority", {}), AUTHORITY_S)
+    answer = stranger.ask(identity_verbs.AUTHORITY(), AUTHORITY_S)
     stranger.close()
     if "version" not in answer:
         raise UnreachableError(

@@ -44,7 +44,7 @@ from fleet.records import (
 from kernel.errors import BadRequest
 from transport.router import Router
 
-from ..operator.command import Command
+from ..operator.verbs import deploy as deploy_verbs
 from ..ports import Ports
 from .leader_actor import LeaderActor, NotWritten, Transaction
 from .stored_units import StoredUnits, new_record
@@ -241,7 +241,7 @@ class Rollouts(LeaderActor):
         control = self.system.find("control") if is_here else self._router.ref(what.machine, "control")
         term, why = self.term, None
         try:
-            why = str(await self.ask(control, Command("host.fetch", {"unit": what.unit, "content": content}), FETCH_S))
+            why = str(await self.ask(control, deploy_verbs.FETCH_HERE(unit=what.unit, content=content), FETCH_S))
         except Exception as error:  # the next look asks again
             if getattr(error, "code", "") == BadRequest.code:
                 why = ""  # an earlier version, which fetches an image when it starts the unit

@@ -14,7 +14,7 @@ from brain.messages import Message
 from kernel.actor import Actor
 from transport.router import Router
 
-from ..operator.command import Command
+from ..operator.verbs import cluster as cluster_verbs
 from .messages import ReplicaStatus
 
 #: Seconds that hosts have to answer in an ordinary failover, and when there is reason for doubt.
@@ -53,7 +53,7 @@ class Survey:
     async def take(self, own: ReplicaStatus, record: LogRecord) -> None:
         """Ask all other hosts."""
         others = [host for host in own.voters if host != own.id]
-        questions = [(self._router.ref(host, "control"), Command("raft.status", {})) for host in others]
+        questions = [(self._router.ref(host, "control"), cluster_verbs.RAFT_STATUS()) for host in others]
         is_ordinary = own.is_current and not record.is_incomplete
         answers = await self._actor.ask_all(questions, ANSWER_S if is_ordinary else PATIENT_S)
         statuses = [own, *(msgspec.convert(answer, ReplicaStatus) for answer in answers if isinstance(answer, dict))]
