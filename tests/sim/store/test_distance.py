@@ -6,7 +6,7 @@ import pytest
 
 from kernel.sim import Faults, World
 
-from ...brain.test_distance import far_apart
+from ...actors.replica.test_distance import far_apart
 from ..stage import Stage
 
 MACHINES = ("m1", "m2", "m3")

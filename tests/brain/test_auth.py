@@ -7,11 +7,8 @@ from typing import Any
 
 import pytest
 
-from actors.replica.messages import Propose
 from brain import auth
 from brain.store import Store, StoreError
-
-from .peers import Cluster
 
 #: As a host without :class:`auth.User` wrote it.
 WRITTEN = json.dumps(
@@ -99,20 +96,6 @@ def test_a_change_that_makes_the_book_too_large_is_not_proposed(monkeypatch: pyt
     check("user_password", name="a", hash="x" * 500)
     check("user_delete", name="a")
     check("user_delete", name="unknown here, and not to the leader")
-
-
-def test_every_peer_refuses_to_propose_such_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever takes it in: the leader, or a follower that would forward it."""
-    monkeypatch.setattr(auth, "BYTES_MAX", 1000)
-    cluster = Cluster("abc")
-    with cluster.world:
-        cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")
-        for name in "abc":
-            adds = Propose(["auth", "user_add", {"name": name, "hash": "x" * 1000}], 5.0)
-            future = cluster.ref(name).ask(adds, block=False)
-            cluster.world.run(1)
-            assert "bytes_max" in str(future.error)
-        assert auth.KEY not in cluster.replica("a").store.live
 
 
 def test_a_change_in_the_log_is_made_whatever_limit_a_peer_has(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,6 +8,7 @@ from brain.raft import Config, HardState, Kind, Message, Raft, Ready, Role, Sett
 from brain.raftlog import Entry, EntryKind, RaftLog
 
 SETTINGS = Settings(heartbeat_ticks=1, election_ticks=10)
+ELECTION = SETTINGS.election_ticks
 Filter = Callable[[Message], bool]
 
 
@@ -92,6 +93,14 @@ def persist(core: Raft, ready: Ready, done: Done) -> None:
             done.messages.append(message)
 
 
+def follower(term: int = 1, **options: object) -> Raft:
+    """A follower that has heard of leader 2."""
+    core = raft(term=term, **options)  # type: ignore[arg-type]
+    core.step(Message(Kind.HEARTBEAT, "2", "1", term))
+    drive(core)
+    return core
+
+
 def candidate(core: Raft) -> Raft:
     """Make a follower a candidate, past the pre-vote of everybody."""
     ticks(core, 2 * core.settings.election_ticks)
@@ -120,6 +129,14 @@ def ack(core: Raft, *peers: str, index: int | None = None) -> None:
     for peer in peers:
         at = core.log.last_index if index is None else index
         core.step(Message(Kind.APPEND_REPLY, peer, core.id, core.term, index=at))
+
+
+def established(**options: object) -> Raft:
+    """A leader whose first entry is committed."""
+    core = leader(raft(**options))  # type: ignore[arg-type]
+    ack(core, *sorted(core.config.voters - {core.id}))
+    drive(core)
+    return core
 
 
 def log_terms(core: Raft) -> list[int]:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
+import pytest
+
 from actors.replica.messages import Propose
+from brain import auth
 
 from .peers import Cluster
 
@@ -34,3 +37,19 @@ def test_the_quota_refuses_growth_and_clears_itself() -> None:
         assert peers[0].store.size < 10_000
         assert ask(["put", b"y", b"", 0]) is None
         assert len({peer.store.compacted for peer in peers}) == 1
+
+
+def test_every_peer_refuses_to_propose_a_change_that_makes_the_auth_state_too_large(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Whoever takes it in: the leader, or a follower that would forward it."""
+    monkeypatch.setattr(auth, "BYTES_MAX", 1000)
+    cluster = Cluster("abc")
+    with cluster.world:
+        cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")
+        for name in "abc":
+            adds = Propose(["auth", "user_add", {"name": name, "hash": "x" * 1000}], 5.0)
+            future = cluster.ref(name).ask(adds, block=False)
+            cluster.world.run(1)
+            assert "bytes_max" in str(future.error)
+        assert auth.KEY not in cluster.replica("a").store.live

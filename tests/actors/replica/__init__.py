@@ -1,0 +1,1 @@
+"""Tests of the Raft peer and its parts, on simulated machines."""

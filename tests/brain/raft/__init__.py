@@ -1,0 +1,1 @@
+"""The Raft core against the rules of the paper and of Ongaro's dissertation; each test names its section."""
