@@ -30,7 +30,7 @@ def small_disk(folder: Path, options: str) -> Iterator[Path]:
 
 @contextmanager
 def filled(folder: Path) -> Iterator[None]:
-    """The file system of a directory has no free block meanwhile."""
+    """Keep the file system of a directory full for the duration of the block."""
     filler = folder / "filler"
     try:
         with filler.open("wb", buffering=0) as file, pytest.raises(OSError) as full:

@@ -1,7 +1,7 @@
-"""A Docker engine of a test's own, started by hand and out of the way of the machine's.
+"""A Docker engine for one test, separate from the machine's.
 
-It makes no firewall rules and has a bridge of its own, so it changes nothing for another engine here.
-With ``--bridge=none`` it would delete ``docker0``.
+It makes no firewall rules and has a bridge of its own, so it changes nothing for another engine here. With
+``--bridge=none`` it would delete ``docker0``.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class EngineHere:
         _ip("address", "add", f"198.18.{socket.if_nametoindex(self._bridge) % 256}.1/24", "dev", self._bridge)
 
     def start(self) -> None:
-        """Up and answering."""
+        """Start the engine and wait until it answers."""
         environment = {**os.environ, "PATH": SEARCH_PATH}
         address = f"{self.dir}/runtime.sock"
         with (self.dir / "log").open("ab") as log:
@@ -143,11 +143,11 @@ class EngineHere:
             connection.close()
 
     def client(self) -> Any:
-        """For what a test does by itself."""
+        """A client for the test's own requests."""
         return docker.APIClient(base_url=self.url, version="auto", timeout=30)
 
     def make_image(self) -> None:
-        """An image of busybox, made from a tar."""
+        """Import an image of busybox from a tar archive."""
         data = io.BytesIO()
         with tarfile.open(fileobj=data, mode="w") as tar:
             tar.add(BUSYBOX.resolve(), "bin/busybox")
@@ -165,12 +165,12 @@ class EngineHere:
         client.close()
 
     def signal(self, number: int) -> None:
-        """To the engine itself, not to the runtime below it."""
+        """Signal the engine itself, not the runtime below it."""
         assert self.process is not None
         self.process.send_signal(number)
 
     def stop(self) -> None:
-        """As a service manager stops it: its containers end with it."""
+        """Stop the engine as a service manager does; its containers stop too."""
         if self.process is None:
             return
         self.signal(signal.SIGCONT)
@@ -179,14 +179,14 @@ class EngineHere:
         self.process = None
 
     def crash(self) -> None:
-        """Killed: its containers outlive it, until the next engine ends them."""
+        """Kill the engine; its containers keep running until the next engine stops them."""
         assert self.process is not None
         self.process.kill()
         self.process.wait(60)
         self.process = None
 
     def remove_all(self) -> None:
-        """No container is left."""
+        """Remove all containers."""
         client = self.client()
         for found in client.containers(all=True):
             try:
@@ -196,7 +196,7 @@ class EngineHere:
         client.close()
 
     def end(self) -> None:
-        """Gone with its directories."""
+        """Stop the engine, and remove its bridge and directories."""
         if self.process is not None and self.process.poll() is None:
             self.signal(signal.SIGCONT)
             try:

@@ -18,13 +18,13 @@ from .cluster import argosy_command, environment, port_offset, processes_of, run
 class Hosts:
     """Hosts h1, h2, ..., each in the foreground of a process of its own; h1 founds the cluster."""
 
-    #: words before the command line of an operator, of a program that runs it elsewhere
+    #: the command prefix of a program that runs the operator's command line elsewhere
     operator: tuple[str, ...] = ()
     #: where they serve HTTP and gRPC
     loopback = "127.0.0.1"
 
     def __init__(self, folder: Path, offset: int, *before: str) -> None:
-        """``before``: words before a host's command, of a program that runs it."""
+        """``before`` is the command prefix of a program that runs each host."""
         self._before = before
         self.folder = folder
         self.offset = offset
@@ -33,7 +33,7 @@ class Hosts:
     @classmethod
     @contextmanager
     def at_free_ports(cls, folder: Path, machines: int, *before: str) -> Iterator[Self]:
-        """None yet, and none afterwards."""
+        """An empty set of hosts on free ports; all hosts are stopped afterwards."""
         with port_offset(machines) as offset:
             hosts = cls(folder, offset, *before)
             try:
@@ -42,14 +42,14 @@ class Hosts:
                 hosts.stop()
 
     def address(self, number: int) -> str:
-        """Of a host's transport."""
+        """The address of a host's transport."""
         return f"127.0.0.1:{7000 + self.offset + number}"
 
     def port(self, number: int) -> int:
         """Where a host serves HTTP."""
         return 4000 + self.offset + number
 
-    # -- life ------------------------------------------------------------------------------
+    # -- life cycle ------------------------------------------------------------------------
 
     def start(self, number: int, *more: str) -> None:
         """Start a host, with whatever its directory holds."""
@@ -79,7 +79,7 @@ class Hosts:
         self.start(number, "--join", self.address(1), "--token", self.token("--role", role), *more)
 
     def found(self, voters: int = 1, agents: int = 0, *more: str) -> None:
-        """Start so many hosts, and wait until all are ready; ``more``: options of the founder."""
+        """Start hosts and wait until all are ready; ``more`` holds options of the founder."""
         self.start(1, "--bootstrap", *more)
         wait_until("the founder", lambda: self.voters() == 1)
         for number in range(2, voters + 1):
@@ -91,18 +91,18 @@ class Hosts:
         wait_until("all machines", lambda: sorted(self.ready()) == sorted(everybody))
 
     def kill(self, number: int) -> None:
-        """SIGKILL to a host process; what it ran goes on."""
+        """Send SIGKILL to a host process; its units keep running."""
         self.running[number].kill()
         self.running[number].wait(10)
 
     def stop(self) -> None:
-        """End the hosts, and all that they ran."""
+        """Stop the hosts and their units."""
         for number in self.running:
             self.kill(number)
         for process in processes_of(self.folder):
             os.kill(process.pid, signal.SIGKILL)
 
-    # -- asking ----------------------------------------------------------------------------
+    # -- requests --------------------------------------------------------------------------
 
     def argosy(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run the command line against the first three hosts."""
@@ -122,7 +122,7 @@ class Hosts:
         return json.loads(self.ok(*arguments, "--json"))
 
     def rows(self, *listing: str) -> list[dict[str, Any]]:
-        """A listing; empty when nobody answers."""
+        """A listing; empty if no host answers."""
         done = self.argosy("--timeout", "5", *listing, "--json")
         return list(json.loads(done.stdout)) if done.returncode == 0 else []
 
@@ -131,7 +131,7 @@ class Hosts:
         return {row["unit"]: row for row in self.rows("unit", "list")}
 
     def voters(self) -> int:
-        """How many members vote, as far as somebody answers."""
+        """The number of voters, if a host answers."""
         done = self.argosy("cluster", "status", "--json")
         members = json.loads(done.stdout)["members"] if done.returncode == 0 else []
         return sum(member["role"] in ("voter", "leader") for member in members)

@@ -1,10 +1,9 @@
-"""Members that can be hurt one by one, and clients that keep a history of what they were told.
+"""Members that can be faulted one by one, and clients that record a history of their operations.
 
-A client thread writes, reads, swaps and deletes a few shared keys through any member, over
-both doors (v2 and v3), and notes when it asked and when it was answered; it also writes keys
-that nobody else touches.  :meth:`Load.judge` then checks three things: the history of every
-shared key is linearizable; every acknowledged key of one's own is there with the revision
-that was told; and nothing happened twice.
+A client thread writes, reads, swaps and deletes a few shared keys through any member, by v2 and v3, and records the
+times of each call and its answer. It also writes keys that no other client touches. :meth:`Load.verify` then checks
+that the history of every shared key is linearizable, that every acknowledged private key exists with the reported
+revision, and that nothing happened twice.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ def b64(data: bytes | str) -> str:
 
 
 def prefix(start: str) -> dict[str, str]:
-    """The v3 range of all keys that start so."""
+    """The v3 range of all keys with a prefix."""
     return {"key": b64(start), "range_end": b64(start[:-1].encode() + bytes([ord(start[-1]) + 1]))}
 
 
@@ -70,11 +69,11 @@ class Members(Server):
         return self.homes.get(number, self.folder / f"j{number}")
 
     def log(self, number: int) -> str:
-        """What a member has said up to now."""
+        """A member's log so far."""
         return (self.folder / f"j{number}.log").read_text(errors="replace")
 
     def start(self, number: int, beside: Sequence[int] | None = None) -> None:
-        """Start a member, for the first time or again; with ``beside`` it was added to those."""
+        """Start or restart a member; ``beside`` names the members of the cluster to which it was added."""
         command = self.command(number, self.folder)
         command[command.index("--data-dir") + 1] = self.home(number)
         members = range(self.founders) if beside is None else sorted({*beside, number})
@@ -111,7 +110,7 @@ class Members(Server):
         process.wait(10)
 
     def kill_all(self) -> None:
-        """The end of everything that was started here."""
+        """Kill all members."""
         for process in self.processes.values():
             process.kill()
         for number in list(self.processes):
@@ -125,7 +124,7 @@ class Members(Server):
         """SIGCONT."""
         signal_process(self.processes[number].pid, signal.SIGCONT)
 
-    # -- asking --------------------------------------------------------------------------------
+    # -- requests ------------------------------------------------------------------------------
 
     def call(self, number: int, method: str, target: str, body: bytes | None = None, seconds: float = 8.0) -> Answer:
         """One request on a connection of its own, from any thread."""
@@ -146,10 +145,10 @@ class Members(Server):
         body = urlencode({"value": value}).encode()
         return self.call(number, "PUT", f"/v2/keys{key}", body, seconds)
 
-    # -- looking -------------------------------------------------------------------------------
+    # -- status --------------------------------------------------------------------------------
 
     def status(self, number: int) -> Any:
-        """Of one member, as it sees itself."""
+        """The status that a member reports."""
         return self.did(number, "maintenance/status", {}, 2.0)
 
     def leader(self, among: Sequence[int] | None = None, seconds: float = SOON_S) -> int:
@@ -168,7 +167,7 @@ class Members(Server):
         wait_until(f"member {number}", lambda: self.is_healthy(number))
 
     def is_healthy(self, number: int) -> bool:
-        """Whether a member says so."""
+        """Whether a member reports that it is healthy."""
         if number in self.processes and self.processes[number].poll() is not None:
             raise AssertionError(f"member {number} ended: {self.log(number)[-2000:]}")
         return self.call(number, "GET", "/health", seconds=2.0).status == 200
@@ -192,7 +191,7 @@ class Members(Server):
         raise AssertionError(f"no metric {name}")
 
     def assert_unbroken(self) -> None:
-        """No member has logged a fault of its own making."""
+        """Assert that no member has logged an internal error."""
         for path in sorted(self.folder.glob("j*.log")):
             said = path.read_text(errors="replace").splitlines()
             broken = [line for line in said if "Traceback" in line or "CRITICAL" in line]
@@ -203,7 +202,7 @@ class Members(Server):
 def members_up(
     folder: Path, founders: int = 3, spare: int = 0, flags: Sequence[str] = (), homes: dict[int, Path] | None = None
 ) -> Iterator[Members]:
-    """Members that are up, and gone afterwards in every case."""
+    """Running members, which are always killed afterwards."""
     with ExitStack() as stack:
         count = founders + spare
         while True:
@@ -236,14 +235,14 @@ def exchange(connection: HTTPConnection, method: str, target: str, body: bytes |
 
 
 class UnansweredError(Exception):
-    """Nobody can say whether it was done."""
+    """The outcome of the request is unknown."""
 
 
 class NotDoneError(Exception):
-    """It was refused in words that say that nothing was done."""
+    """The request was refused with an error that guarantees that it had no effect."""
 
 
-#: Words of the store in v2's errors, and v3's sentences, that promise that nothing was changed.
+#: Parts of v2 and v3 error messages that guarantee that nothing was changed.
 _NOT_DONE = ("no_leader: ", "overloaded: ", "no_space: ", "etcdserver: no leader", "too many requests")
 
 
@@ -265,7 +264,7 @@ class Client:
         self._connections: dict[int, HTTPConnection] = {}
 
     def run(self) -> None:
-        """Ask until told to stop."""
+        """Send requests until stopped."""
         load, rng = self._load, self._rng
         actions = (self._get, self._put, self._swap, self._delete, self._own)
         while not load.stopping.wait(load.rest_s):
@@ -273,18 +272,18 @@ class Client:
             key = rng.choice(load.keys)
             try:
                 action(rng.choice(load.doors), key)
-            except Exception as error:  # an answer that is no answer: the test must hear of it
+            except Exception as error:  # an invalid answer: the test must report it
                 load.surprises.append(f"{self.name}: {action.__name__}: {error!r}")
         self.close()
 
     def close(self) -> None:
-        """Hang up everywhere."""
+        """Close all connections."""
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()
 
     def look(self, number: int, key: str) -> None:
-        """One read more, by whoever owns this client."""
+        """Do one more read, in the caller's thread."""
         self._get(number, key)
 
     # -- the wire ------------------------------------------------------------------------------
@@ -337,7 +336,7 @@ class Client:
             if kind != "get":
                 load.acknowledged.append(returned)
 
-    # -- what it does --------------------------------------------------------------------------
+    # -- operations ----------------------------------------------------------------------------
 
     def _value(self) -> str:
         self._count += 1
@@ -444,7 +443,7 @@ def _before(found: dict[str, Any]) -> bytes | None:
 
 
 class Load:
-    """Clients at work; see the module docstring."""
+    """Concurrent clients that record their operations while a test injects faults."""
 
     def __init__(
         self,
@@ -504,7 +503,7 @@ class Load:
         )
 
     def judge(self, numbers: Sequence[int] | None = None) -> None:
-        """Read everything through these members (all that run), then check; see the module docstring."""
+        """Read all keys through these members (by default all that run), then check the history."""
         readers = list(self.members.processes if numbers is None else numbers)
         assert not self.surprises, self.surprises[:10]
         for number in readers:

@@ -53,7 +53,7 @@ class Network:
         return f"argosy-{self._tag}-{name}"
 
     def open(self) -> None:
-        """Make it."""
+        """Create the namespaces."""
         _run("ip", "netns", "add", self._hub)
         self._inside(self._hub, "ip", "link", "add", "bridge", "type", "bridge")
         self._inside(self._hub, "ip", "link", "set", "bridge", "up")
@@ -70,7 +70,7 @@ class Network:
                 self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
 
     def close(self) -> None:
-        """Take it away."""
+        """Remove the namespaces."""
         for space in [*map(self.space, self.addresses), self._hub]:
             subprocess.run(["ip", "netns", "del", space], capture_output=True, check=False)
 
@@ -81,7 +81,7 @@ class Network:
             self._inside(self.space(name), "iptables", "-A", chain, way, "eth0", "-j", "DROP")
 
     def heal(self, name: str) -> None:
-        """Let everything pass."""
+        """Remove the firewall rules."""
         self._inside(self.space(name), "iptables", "-F")
 
     def command(self, name: str, *words: str) -> list[str]:

@@ -32,7 +32,7 @@ T = TypeVar("T")
 ANSWER_S = 8.0
 #: Seconds within which a cluster has a leader again, or an event has come.
 SOON_S = PATIENCE_S
-#: Words in a log that say that something broke.
+#: Strings in a log that indicate a failure.
 BROKEN = ("Traceback", " failed", "CRITICAL")
 ALL = {"key": "AA==", "range_end": "AA=="}
 
@@ -43,17 +43,17 @@ def b64(data: bytes | str) -> str:
 
 
 def text(data: str) -> str:
-    """The reverse, of what is text."""
+    """Decode a base64 string as text."""
     return base64.b64decode(data).decode()
 
 
 def prefix(start: str) -> dict[str, str]:
-    """The range of all keys that start so."""
+    """The range of all keys with a prefix."""
     return {"key": b64(start), "range_end": b64(start[:-1].encode() + bytes([ord(start[-1]) + 1]))}
 
 
 class Peers:
-    """So many ``etcd`` processes, each of which may be killed and started again."""
+    """``etcd`` processes, each of which may be killed and started again."""
 
     def __init__(self, folder: Path, offset: int, founders: int, more: int = 0) -> None:
         self.folder = folder
@@ -118,7 +118,7 @@ class Peers:
         process.wait(10)
 
     def kill_all(self) -> None:
-        """The end."""
+        """Kill all peers."""
         for number in list(self.processes):
             self.kill(number)
 
@@ -129,7 +129,7 @@ class Peers:
                 return int(line.split()[1]) / 1024
         raise AssertionError("no VmRSS")
 
-    # -- asking ----------------------------------------------------------------------------------
+    # -- requests --------------------------------------------------------------------------------
 
     def ask(
         self,
@@ -155,7 +155,7 @@ class Peers:
         return self.ask(number, "POST", f"/v3/{path}", body, headers, seconds)
 
     def did(self, number: int, path: str, message: Any, token: str = "") -> Any:
-        """The same, which must succeed."""
+        """As :meth:`v3`, but the request must succeed; returns its JSON."""
         answer = self.v3(number, path, message, token)
         assert answer.status == 200, f"{path} {message}: {answer.status} {answer.text}"
         return answer.json()
@@ -200,7 +200,7 @@ class Peers:
         with self.stream(number, "/v3/watch", body, token) as stream:
             yield Watcher(stream)
 
-    # -- looking ---------------------------------------------------------------------------------
+    # -- status ----------------------------------------------------------------------------------
 
     def await_whole(self) -> None:
         """Wait until every running peer says that it is healthy."""
@@ -208,7 +208,7 @@ class Peers:
             wait_until(f"peer {number}", partial(self.is_healthy, number))
 
     def is_healthy(self, number: int) -> bool:
-        """Whether a peer says so."""
+        """Whether a peer reports that it is healthy."""
         return self.ask(number, "GET", "/health").status == 200
 
     def members(self, number: int) -> list[str]:
@@ -216,7 +216,7 @@ class Peers:
         return [m["ID"] for m in self.did(number, "cluster/member/list", {})["members"]]
 
     def status(self, number: int) -> Any:
-        """Of one peer, as it sees itself."""
+        """The status that a peer reports."""
         return self.did(number, "maintenance/status", {})
 
     def leader(self) -> int:
@@ -230,17 +230,17 @@ class Peers:
         return wait_until("one leader", look)[0]
 
     def move_leadership(self, source: int, target: int) -> None:
-        """Hand it over, and wait until it is there."""
+        """Transfer the leadership, and wait until the target leads."""
         member = self.status(target)["header"]["member_id"]
         self.did(source, "maintenance/transfer-leadership", {"targetID": member})
         wait_until("the new leader", lambda: self.leader() == target)
 
     def mark(self) -> None:
-        """What is logged up to now is known."""
+        """Ignore what has been logged so far."""
         self._seen = {n: self.log(n).stat().st_size for n in range(len(self.doors)) if self.log(n).exists()}
 
     def complaints(self) -> list[str]:
-        """Lines since the mark that say that something broke."""
+        """Lines since the mark that indicate a failure."""
         found = []
         for number in range(len(self.doors)):
             if self.log(number).exists():
@@ -266,13 +266,13 @@ class Watcher:
         return result
 
     def created(self) -> int:
-        """The watch stands; its revision."""
+        """Wait until the watch is created; returns its revision."""
         result = self.message()
         assert result.get("created") and not result.get("canceled"), result
         return int(result["header"]["revision"])
 
     def events(self, count: int) -> list[dict[str, Any]]:
-        """So many events."""
+        """The next ``count`` events."""
         found: list[dict[str, Any]] = []
         while len(found) < count:
             found += self.message().get("events", [])
@@ -282,7 +282,7 @@ class Watcher:
 
 @contextmanager
 def running(folder: Path, founders: int, more: int = 0) -> Iterator[Peers]:
-    """Peers that are up, and gone afterwards."""
+    """Running peers, which are killed afterwards."""
     with port_offset(founders + more) as offset:
         peers = Peers(folder, offset, founders, more)
         try:
@@ -296,7 +296,7 @@ def running(folder: Path, founders: int, more: int = 0) -> Iterator[Peers]:
 
 @contextmanager
 def undisturbed(peers: Peers) -> Iterator[Peers]:
-    """An example finds the peers whole, and leaves nothing in their logs."""
+    """Wait until the peers are healthy, and assert afterwards that they logged no failure."""
     peers.await_whole()
     peers.mark()
     yield peers
@@ -309,7 +309,7 @@ def create(start: str, **more: Any) -> dict[str, Any]:
 
 
 class Background:
-    """A call in a thread of its own: what waits for its turn."""
+    """A blocking call in its own thread."""
 
     def __init__(self, call: Callable[[], T]) -> None:
         self.result: Any = None
@@ -353,7 +353,7 @@ class OpenRequest:
         self.send_raw(b"%x\r\n%b\r\n" % (len(body), body))
 
     def send_raw(self, data: bytes) -> None:
-        """Bytes of no particular form."""
+        """Send bytes without chunk framing."""
         self._raw.sendall(data)
 
     def end(self) -> None:
@@ -371,7 +371,7 @@ class OpenRequest:
                 elif line.startswith(b"{"):
                     self._got = b"\n".join([*lines[n + 1 :], self._got])
                     return json.loads(line)
-            if self._got.startswith(b"{") and self._got.endswith(b"}"):  # an answer of an error has no end of line
+            if self._got.startswith(b"{") and self._got.endswith(b"}"):  # an error body has no final newline
                 with suppress(ValueError):  # or it is a piece of a message that ends like one
                     found = json.loads(self._got)
                     self._got = b""
@@ -381,7 +381,7 @@ class OpenRequest:
             self._got += data
 
     def ended(self) -> bool:
-        """Whether nothing more is said, and the connection is given up."""
+        """Whether the connection is closed without a further message."""
         self._raw.settimeout(SOON_S)
         rest = self._got
         while data := self._raw.recv(65536):
@@ -389,7 +389,7 @@ class OpenRequest:
         return b"{" not in rest
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._raw.close()
 
     def __enter__(self) -> OpenRequest:

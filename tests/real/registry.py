@@ -79,4 +79,4 @@ class _Handler(BaseHTTPRequestHandler):
     do_HEAD = do_GET
 
     def log_message(self, *_: object) -> None:
-        """Quiet."""
+        """Log nothing."""

@@ -32,7 +32,7 @@ PASSWORD = "a long one"
 def write_certificate(
     folder: Path, stem: str = "etcd", kind: x509.ObjectIdentifier = NameOID.ORGANIZATION_NAME
 ) -> tuple[Path, Path]:
-    """A certificate for 127.0.0.1 that is its own authority, and its key; ``kind``: of the name in its subject."""
+    """Write a self-signed certificate for 127.0.0.1 and its key; ``kind`` is the attribute of its subject."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(kind, stem)])
     now = datetime.datetime.now(datetime.UTC)
@@ -99,7 +99,7 @@ def _is_up(ask: Callable[[], bool]) -> bool:
 
 
 def answer(ask: Callable[..., None], *arguments: Any) -> Any:
-    """What a method of the port gives; raises its error."""
+    """The result of a method of the port; raises its error."""
     answers: Queue[tuple[Any, Any]] = Queue()
     ask(*arguments, lambda value, error: answers.put((value, error)))
     value, error = answers.get(timeout=60)
@@ -110,7 +110,7 @@ def answer(ask: Callable[..., None], *arguments: Any) -> Any:
 
 @pytest.fixture
 def client(access: EtcdAccess) -> Iterator[EtcdClient]:
-    """Its first endpoint does not answer."""
+    """A client whose first endpoint does not answer."""
     made = EtcdClient(access._replace(endpoints=("127.0.0.1:1", *access.endpoints)))
     yield made
     made.close()

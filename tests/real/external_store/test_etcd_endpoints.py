@@ -51,7 +51,7 @@ def endpoint(status: int, body: bytes) -> Iterator[str]:
 
 
 def error_of(*endpoints: str) -> str:
-    """Why a change fails."""
+    """The error with which a write fails."""
     with closing(EtcdClient(EtcdAccess(endpoints))) as client, pytest.raises(EtcdError) as raised:
         answer(client.change, CHANGE)
     return str(raised.value)

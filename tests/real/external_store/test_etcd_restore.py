@@ -71,7 +71,7 @@ def await_status(cluster: Cluster, text: str) -> str:
 
 
 def test_no_acknowledged_write_is_lost_with_a_restore(tmp_path: Path) -> None:
-    """While all hosts run; then while one is off, for which the others wait."""
+    """etcd is restored while all hosts run, and then while one is off, for which the others wait."""
     with cluster_with_etcd(tmp_path) as (cluster, etcd):
         with cluster.writer("/kept") as writer:
             writer.await_more(5)

@@ -29,7 +29,7 @@ def etcd(folder: Path, members: int) -> Iterator[servers.Server]:
 
 @contextmanager
 def hosts(folder: Path, store: servers.Server) -> Iterator[Cluster]:
-    """Three machines whose log is there."""
+    """Three machines that keep their log in this etcd."""
     with port_offset() as offset:
         cluster = Cluster(folder, offset)
         try:

@@ -1,4 +1,4 @@
-"""``actor kill`` of every actor of every machine while the founding picture serves its pages."""
+"""``actor kill`` of every actor of every machine while ``examples/picture`` serves its pages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ...waiting import wait_until
 from ..cluster import Cluster
 
 OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manager", "updater", "control", "gateway")
-#: Killed one by one with machines that need them (``test_agents``), and here all at once.
+#: ``test_agents`` kills these one by one, with agents that need them; here they are killed all at once.
 MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys", "volume-operations", "volumes")
 
 
@@ -45,7 +45,7 @@ def _actors(cluster: Cluster) -> dict[str, dict[str, Any]]:
 
 
 def _begin(cluster: Cluster, client: Traffic) -> dict[str, Any]:
-    """Forget single connections that a reload of a balancer refused before; the units as they are."""
+    """Discard earlier connection failures caused by reloads of a balancer; returns the current units."""
     client.last_error = ""
     return _pids(cluster)
 
@@ -55,7 +55,7 @@ def _pids(cluster: Cluster) -> dict[str, Any]:
 
 
 def _kill(cluster: Cluster, path: str) -> None:
-    """Kill an actor by the command line; it must be back, in its next life."""
+    """Kill an actor through the command line, and wait until it has restarted."""
     before = wait_until("the actor to be listed", lambda: _actors(cluster).get(path))
     cluster.ask("actor.kill", path=path)
     wait_until(
@@ -69,8 +69,7 @@ def _kill(cluster: Cluster, path: str) -> None:
 
 
 def _serves(cluster: Cluster, client: Traffic, pids: dict[str, Any]) -> None:
-    """Nobody noticed: more pages, not one connection failed at either balancer, the same processes,
-    all healthy and announced."""
+    """Assert that pages are served without a failure, by the same processes, all healthy and announced."""
     good = client.good
     wait_until("more pages", lambda: client.good > good + 20)
     assert (client.failed, client.last_error) == (0, "")
@@ -93,8 +92,7 @@ def _change_database(cluster: Cluster, client: Traffic, address: str) -> None:
 
 @pytest.mark.parametrize("name", OWN_ACTORS)
 def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: Traffic, name: str) -> None:
-    """The actor comes back on each machine, the leader's last; not one request fails; no unit is
-    touched; and what the actor is for works afterwards."""
+    """The actor restarts on each machine, the leader's last. No request fails, no unit is touched, and it works."""
     pids = _begin(cluster, picture)
     leader = cluster.leader()
     for machine in sorted(cluster.names(), key=lambda m: m == leader):
@@ -108,7 +106,7 @@ def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: Traf
     granted = cluster.ask("lock.acquire", machine="m1", group=name)
     cluster.ask("lock.release", machine="m1", group=name, token=granted["token"])
     _change_database(cluster, picture, f"after-{name}.example")
-    cluster.start("api@9")  # placing, starting and announcing go on
+    cluster.start("api@9")  # placement, starts and announcements still work
     cluster.destroy("api@9")
 
 
@@ -121,7 +119,7 @@ def test_unit_actors_are_killed(cluster: Cluster, picture: Traffic) -> None:
 
 
 def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: Traffic) -> None:
-    """Every actor of the leader's host at the same time: still nobody notices."""
+    """Clients notice nothing when every actor of the leader's host is killed at the same time."""
     pids = _begin(cluster, picture)
     leader = cluster.leader()
     before = _actors(cluster)
@@ -129,7 +127,7 @@ def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: 
     order = ["units", *(name for name in (*OWN_ACTORS, *MORE_ACTORS) if name != "control"), "control"]
     for path in sorted(mine, key=lambda path: order.index(path.split("/")[1])):
         cluster.ask("actor.kill", path=path)
-    own = [path for path in mine if "/units/" not in path]  # a unit's may be a new child of a new parent
+    own = [path for path in mine if "/units/" not in path]  # a unit's actor may be the new child of a new parent
     wait_until(
         "all of them to come back",
         lambda: (

@@ -1,4 +1,4 @@
-"""Log files that a crash or a bad disk left behind: torn tails are cut, damage is named."""
+"""Log files after a crash or disk damage: torn tails are truncated, and corruption is reported."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def _segment(cluster: Cluster, machine: str) -> Path:
     return sorted((cluster.dir / machine / "raft").glob("wal-*.log"))[-1]
 
 
-#: How one more batch, which was never acknowledged, may lie on the disk after a power cut: which
-#: of its sectors were written, and whether the file's new length was.
+#: The ways in which an unacknowledged batch may be on the disk after a power cut: which of its sectors were written,
+#: and whether the file's new length was.
 TEARS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
     "only the first sectors": lambda sectors: [s if n < 3 else bytes(len(s)) for n, s in enumerate(sectors)],
     "all but the first sector": lambda sectors: [bytes(len(sectors[0])), *sectors[1:]],
@@ -65,7 +65,7 @@ def test_torn_tail_is_cut(cluster: Cluster, tear: str) -> None:
     victim = next(name for name in cluster.names() if name != leader)
     number = int(victim[1:])
     assert cluster.http(1, "PUT", "/v2/keys/torn/before", {"value": tear}).status in (200, 201)
-    assert cluster.http(number, "GET", "/v2/keys/torn/before?quorum=true").status == 200  # it has it, too
+    assert cluster.http(number, "GET", "/v2/keys/torn/before?quorum=true").status == 200  # this host has it too
     cluster.local("kill", victim)
     segment = _segment(cluster, victim)
     segment.write_bytes(_torn(segment.read_bytes(), tear))
@@ -82,8 +82,10 @@ def _flip(data: bytes, at: int) -> bytes:
 
 
 def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
-    """Damage where the log was durable: the host ends with the file and the place, and stays away;
-    the others serve on; with the file made whole it is a member again."""
+    """Corruption in the durable part of the log stops the host, with the file and the offset in its message.
+
+    The others keep serving, and the host is a member again once the file is repaired.
+    """
     cluster.await_whole()
     for number in range(8):
         cluster.http(1, "PUT", f"/v2/keys/flip/{number}", {"value": str(number) * 200})
@@ -115,7 +117,7 @@ def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
 
 
 def test_flipped_bit_in_a_snapshot_refuses_to_start(cluster: Cluster) -> None:
-    """The same for a snapshot: never half a store."""
+    """The same holds for a snapshot: a partial store is never loaded."""
     cluster.await_whole()
     leader = cluster.leader()
     victim = next(name for name in cluster.names() if name != leader)

@@ -1,7 +1,7 @@
 """Faults under load: whatever happens to members, nothing acknowledged is lost and no read is stale.
 
-Every test has members of its own and clients that keep a history (see ``load.py``).  What is
-promised under each fault stands in the test's first line.
+Every test has its own members, and clients that record a history (see ``load.py``). Each test's docstring states
+the guarantee under its fault.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ..load import SOON_S, Load, Members, b64, exchange, members_up, prefix
 
 #: A value that fills a log quickly.
 LARGE = 100_000
-#: Room on a small disk: a segment of the log, what else a member needs, and another segment.
+#: The size of a small disk: two segments of the log, and the other files of a member.
 DISK_MB, FILLER_MB = 48, 30
 
 
@@ -45,12 +45,12 @@ def members(folder: Path) -> Iterator[Members]:
         made.assert_unbroken()
 
 
-# -- members that end, stand still, and are replaced ---------------------------------------------
+# -- members that stop, freeze, and are replaced -------------------------------------------------
 
 
 @pytest.mark.thorough
 def test_rolling_restart_under_load(members: Members) -> None:
-    """Each member is told to end, and started again: no write is lost, and no pause is long."""
+    """Each member is stopped and started again: no write is lost, and no pause is long."""
     with Load(members) as load:
         load.await_more(50)
         for number in range(3):
@@ -64,7 +64,7 @@ def test_rolling_restart_under_load(members: Members) -> None:
 
 
 def test_leader_is_killed_three_times_under_load(members: Members) -> None:
-    """SIGKILL to whoever leads, again and again."""
+    """The current leader gets SIGKILL, repeatedly."""
     with Load(members) as load:
         load.await_more(50)
         for _ in range(3):
@@ -78,7 +78,7 @@ def test_leader_is_killed_three_times_under_load(members: Members) -> None:
 
 
 def test_all_are_killed_at_once_under_load(members: Members) -> None:
-    """SIGKILL to every member in one moment: what was acknowledged is on the disks."""
+    """Every member gets SIGKILL at the same moment: acknowledged writes are on the disks."""
     with Load(members) as load:
         load.await_more(150)
         members.kill_all()
@@ -91,7 +91,7 @@ def test_all_are_killed_at_once_under_load(members: Members) -> None:
 
 
 class _Asker:
-    """One read in a thread of its own, asked while nobody can answer it."""
+    """A read in its own thread, sent while no member can answer it."""
 
     def __init__(self, members: Members, number: int, target: str, body: bytes | None, seconds: float) -> None:
         self.status = 0
@@ -112,7 +112,7 @@ class _Asker:
         self.returned = time.monotonic()
 
     def join(self) -> None:
-        """Wait for its end."""
+        """Wait for the read to finish."""
         self._thread.join(20)
         assert not self._thread.is_alive()
 
@@ -131,7 +131,7 @@ def _decoded(text: str) -> str:
 
 
 def _reads(members: Members, number: int, key: str, count: int, seconds: float) -> list[_Asker]:
-    """Linearizable reads of a key through one member, half of each door."""
+    """Linearizable reads of a key through one member, half by v2 and half by v3."""
     body = json.dumps({"key": b64(key)}).encode()
     out = []
     for n in range(count):
@@ -143,7 +143,7 @@ def _reads(members: Members, number: int, key: str, count: int, seconds: float) 
 
 
 def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
-    """Nothing that is asked of it meanwhile, or right after it wakes, is answered from the past."""
+    """No request during the pause, or right after it, gets a stale answer."""
     key = "/still"
     leader = members.leader()
     others = [n for n in range(3) if n != leader]
@@ -159,7 +159,7 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
             assert members.put(number, key, "after").status == 200
         waited = time.monotonic() - elected
         load.await_more(50)
-        early = _reads(members, leader, key, 20, 15.0)  # they lie in its sockets when it wakes
+        early = _reads(members, leader, key, 20, 15.0)  # they are queued in its sockets when it resumes
         load.doors = [leader, *others]
         wait_until("five seconds to pass", lambda: time.monotonic() >= asleep + 5.0)
         members.resume(leader)
@@ -184,7 +184,7 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
 
 @pytest.mark.thorough
 def test_members_are_replaced_under_load(folder: Path) -> None:
-    """Three new members come and the three old ones go, the leader among them."""
+    """Three new members replace the three old ones, including the leader."""
     with members_up(folder, spare=3) as members, Load(members, seconds=1.5) as load:
         load.await_more(50)
         current = [0, 1, 2]
@@ -213,7 +213,7 @@ def test_members_are_replaced_under_load(folder: Path) -> None:
 
 
 def test_a_removed_member_knows_it(members: Members) -> None:
-    """As etcd's, it ends and says why; or it refuses at once in words that say why."""
+    """Like etcd, it exits and says why, or it refuses requests at once with the reason."""
     leader = members.leader()
     old = (leader + 1) % 3
     assert members.put(leader, "/left", "1").status == 201
@@ -230,7 +230,7 @@ def test_a_removed_member_knows_it(members: Members) -> None:
 
 
 def _add(members: Members, door: int, new: int, beside: list[int]) -> None:
-    """A member that votes."""
+    """Add a voting member."""
     url = f"http://127.0.0.1:{members.peer_ports[new]}"
     body = json.dumps({"peerURLs": [url]}).encode()
 
@@ -247,7 +247,7 @@ def _add(members: Members, door: int, new: int, beside: list[int]) -> None:
 
 
 def _remove(members: Members, door: int, old: int) -> None:
-    """A member that is no member any more."""
+    """Remove a member."""
     ident = f"{int(members.id_of(old)):x}"
 
     def removed() -> bool:
@@ -257,7 +257,7 @@ def _remove(members: Members, door: int, old: int) -> None:
     wait_until(f"member {old} to be removed", removed)
 
 
-# -- disks that are full -------------------------------------------------------------------------
+# -- full disks ----------------------------------------------------------------------------------
 
 
 class _Disks:
@@ -276,7 +276,7 @@ class _Disks:
         return {n: place / "data" for n, place in self.folders.items()}
 
     def fill(self, number: int, megabytes: int = FILLER_MB) -> None:
-        """Take room away, so that the next segment of the log finds none; or all that there is."""
+        """Fill a disk so that the next segment of the log does not fit, or fill it completely."""
         try:
             with (self.folders[number] / "filler").open("wb", buffering=0) as file:
                 for _ in range(megabytes * 256):
@@ -285,17 +285,17 @@ class _Disks:
             assert megabytes > FILLER_MB
 
     def enlarge(self, number: int, megabytes: int) -> None:
-        """A bigger disk."""
+        """Enlarge a disk."""
         words = ["mount", "-o", f"remount,size={megabytes}m", str(self.folders[number])]
         subprocess.run(words, check=True, timeout=10)
 
     def make_room(self, number: int) -> None:
-        """Give it back."""
+        """Free the space again."""
         (self.folders[number] / "filler").unlink()
 
 
 class _Filler:
-    """Writes of large values to a few keys, one after another, and what was said of them."""
+    """Writes large values to a few keys in sequence, and records the outcomes."""
 
     def __init__(self, members: Members, door: int) -> None:
         self._members = members
@@ -304,7 +304,7 @@ class _Filler:
         self.acknowledged: dict[str, int] = {}
 
     def write(self, seconds: float = 8.0) -> str:
-        """One more write; an error's text, or nothing."""
+        """Write once more; returns the error message, if any."""
         self._count += 1
         key = f"/fill/{self._count % 8}"
         try:
@@ -325,7 +325,7 @@ class _Filler:
         raise AssertionError("60 MB were written, and no disk is full")
 
     def judge(self, door: int) -> None:
-        """Every acknowledged value is there, or a later one whose fate was not known."""
+        """Assert that each key has its last acknowledged value, or a later one whose outcome is unknown."""
         found = self._members.did(door, "kv/range", prefix("/fill/"), 15.0).get("kvs", [])
         there = {_decoded(kv["key"]): int(_decoded(kv["value"])[:8]) for kv in found}
         lost = {key: number for key, number in self.acknowledged.items() if there.get(key, 0) < number}
@@ -334,7 +334,7 @@ class _Filler:
 
 @pytest.fixture
 def disks(folder: Path) -> Iterator[_Disks]:
-    """Three small disks, unmounted in every case."""
+    """Three small disks, which are always unmounted afterwards."""
     made = _Disks(folder)
     with ExitStack() as stack:
         made.mount(stack)
@@ -370,7 +370,7 @@ def _names_the_disk(text: str) -> bool:
 
 
 def _assert_reads(members: Members, numbers: Sequence[int], key: str, value: str) -> None:
-    """Linearizable reads are answered through these members, by both doors."""
+    """Linearizable reads through these members succeed, by v2 and by v3."""
     for number in numbers:
         asked = _reads(members, number, key, 4, 8.0)
         for asker in asked:
@@ -379,7 +379,7 @@ def _assert_reads(members: Members, numbers: Sequence[int], key: str, value: str
 
 
 def _write_of_each_door(members: Members, number: int, seconds: float = 12.0) -> list[str]:
-    """One write through each door of a member; for each nothing, or an error's text."""
+    """Write through a member by v2 and by v3; returns the error message of each, if any."""
     put = json.dumps({"key": b64("/probe/v3"), "value": b64("p")}).encode()
     with ThreadPoolExecutor(2) as pool:
         v2 = pool.submit(members.put, number, "/probe/v2", "p", seconds)
@@ -391,8 +391,10 @@ def _write_of_each_door(members: Members, number: int, seconds: float = 12.0) ->
 @pytest.mark.thorough
 @pytest.mark.parametrize("who", ["a follower", "the leader"])
 def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
-    """The others go on; writes through the full one are done or name the disk, and reads are answered;
-    with room again it catches up, and was never restarted."""
+    """The others keep working. The full member answers reads, and its writes succeed or name the disk.
+
+    Once it has space again, it catches up without a restart.
+    """
     members = cramped
     leader = members.leader()
     full = leader if who == "the leader" else (leader + 1) % 3
@@ -404,7 +406,7 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
     with Load(members, doors=others, seconds=8.0, clients=4) as load:
         load.await_more(20)
         filler.until(lambda: _is_full(members, full))
-        load.await_more(50)  # the others go on
+        load.await_more(50)  # the others keep working
         assert "NOSPACE" in _alarms(members, full)
         assert members.leader(others) != full
         asked = _reads(members, full, "/read/me", 4, 8.0)
@@ -429,8 +431,10 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
 
 @pytest.mark.thorough
 def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
-    """A member with a full disk falls so far behind that it is sent a snapshot: it goes on answering,
-    the others go on, and with room it is whole again without a restart."""
+    """A member with a full disk falls so far behind that it is sent a snapshot.
+
+    It keeps answering, the others keep working, and once it has space it recovers without a restart.
+    """
     full = 2
     with members_up(folder, flags=["--snapshot-count", "200"], homes={full: disks.homes()[full]}) as members:
         if members.leader() == full:
@@ -464,7 +468,7 @@ def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
 
 
 def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> None:
-    """A start that finds no room at all ends with a message that names the file."""
+    """A start without any free space fails with a message that names the file."""
     with members_up(folder, founders=1, homes={0: disks.homes()[0]}) as members:
         assert members.put(0, "/read/me", "1").status == 201
         members.kill(0)
@@ -487,7 +491,7 @@ def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> N
 
 @pytest.mark.thorough
 def test_all_disks_are_full(cramped: Members, disks: _Disks) -> None:
-    """Reads go on, writes fail in words that name the disk; with room again everything goes on."""
+    """Reads succeed, and writes fail with a message that names the disk; with space, everything works again."""
     members = cramped
     leader = members.leader()
     assert members.put(leader, "/read/me", "1").status == 201
@@ -563,7 +567,7 @@ def _records(data: bytes) -> list[tuple[int, int]]:
 
 
 def _refusal(members: Members, number: int) -> str:
-    """What a member says that does not start."""
+    """The error message of a member that refuses to start."""
     before = len(members.log(number))
     members.start(number)
     status = members.processes.pop(number).wait(SOON_S)
@@ -575,8 +579,10 @@ def _refusal(members: Members, number: int) -> str:
 
 @pytest.mark.thorough
 def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
-    """In a segment of the log or in a snapshot: status and message name file and offset; the others
-    go on, and with the bit as it was the member is one of them again."""
+    """For a segment of the log or a snapshot, the exit status and the message name the file and the offset.
+
+    The others keep working, and the member rejoins once the bit is restored.
+    """
     with members_up(folder, flags=["--snapshot-count", "200"]) as members:
         with Load(members) as load:
             load.await_more(500)
@@ -615,7 +621,7 @@ def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
 
 @pytest.mark.thorough
 def test_a_follower_that_was_away_gets_a_snapshot(folder: Path) -> None:
-    """The others have cut off what it lacks; afterwards its store is theirs, at every revision asked."""
+    """The others have compacted the entries that it lacks; afterwards its store equals theirs at each revision."""
     with members_up(folder, flags=["--snapshot-count", "200"]) as members:
         with Load(members) as load:
             load.await_more(50)
@@ -669,7 +675,7 @@ def _grant(members: Members, door: int, first: int, count: int, ttl_s: int) -> N
 
 @pytest.mark.thorough
 def test_ten_thousand_leases_end_together(members: Members) -> None:
-    """They end in one moment: the leader stays leader, others are served, and all keys are gone."""
+    """They expire at once: the leader stays, other clients are served, and all keys are deleted."""
     count = {**prefix("/leased/"), "count_only": True}
     part = LEASES // 10
     ttl_s = 10
@@ -678,13 +684,13 @@ def test_ten_thousand_leases_end_together(members: Members) -> None:
             list(pool.map(lambda n: _grant(members, n % 3, 1 + n * part, part, ttl_s), range(10)))
         old = members.leader()
         target = (old + 1) % 3
-        # a new leader gives every lease its whole time again, so now all end in one tick
+        # a new leader resets every lease to its full TTL, so now all expire in one tick
         members.did(old, "maintenance/transfer-leadership", {"targetID": members.id_of(target)})
         wait_until("the new leader", lambda: members.leader() == target)
         armed = time.monotonic()
         if int(members.did(target, "kv/range", count).get("count", 0)) == LEASES:
             break
-        ttl_s *= 2  # this machine grants them more slowly than the first of them end
+        ttl_s *= 2  # this machine grants them more slowly than the first ones expire
         wait_until("all leases to end", lambda: members.metric(target, "argosy_store_leases") == 0)
     term = members.status(target)["raftTerm"]
     changes = [members.metric(n, "argosy_raft_leader_changes") for n in range(3)]

@@ -22,7 +22,7 @@ from ..cluster import Cluster, alive, port_offset
 #: A link that is reset in the middle of its TLS handshake is left unclosed by the standard library.
 pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")]
 KILLS, CLUSTERS = 200, 3
-#: Of the moments, seconds after a host process was there again.
+#: The delay of a kill, in seconds after a host process has come back.
 LATEST_S = 1.2
 #: Seconds that a machine may go without a renewal of its lease before its units must end.
 FENCE_S = LEASE_S * STOP_SHARE
@@ -30,7 +30,7 @@ UNIT = f"{sys.executable} -S -E {Path(__file__).parents[1] / 'data' / 'unit.py'}
 
 
 class Victim:
-    """One machine whose host process is killed again and again, and an operator who does not know it."""
+    """A machine whose host process is killed repeatedly, and an operator who is unaware of it."""
 
     def __init__(self, folder: Path, offset: int, seed: int) -> None:
         folder.mkdir()
@@ -69,7 +69,7 @@ class Victim:
         self.cluster.submit(name, f"[Service]\n{start}\n{service}\n[X-Argosy]\n{own}\n")
 
     def operate(self) -> None:
-        """Starts, stops and restarts of two units, whether or not a host is there to hear it."""
+        """Start, stop and restart two units, whether or not the host is up."""
         while not self.over:
             verb = self.random.choice(["start", "stop", "restart"])
             unit = self.random.choice(["slow", "busy"])
@@ -81,17 +81,17 @@ class Victim:
             time.sleep(self.random.uniform(0.05, 0.6))
 
     def suffer(self, kills: int) -> None:
-        """Kill it at any moment that its lease can bear: its units must end without one.
+        """Kill the host at random moments, but let it renew its lease in time: without one its units must stop.
 
-        What a return takes is measured, so that a machine that is slow today has time enough.
+        The time of a restart is measured, so that a slow machine has enough of it.
         """
         lease = self.cluster.dir / "m1" / "lease"
-        killed, return_s = 0.0, 0.0  # when it was killed first since the last renewal; the slowest return to a renewal
+        killed, return_s = 0.0, 0.0  # the first kill since the last renewal; the slowest restart up to a renewal
         for _ in range(kills):
             pid = self.cluster.host_pid("m1") or wait_until("a host process", lambda: self.cluster.host_pid("m1"))
             age = time.time() - lease.stat().st_mtime
             early = bool(killed) and age + 0.3 + 2 * return_s < FENCE_S and self.random.random() < 0.5
-            if early:  # again, before it is itself again
+            if early:  # again, before it has recovered
                 time.sleep(self.random.uniform(0, 0.3))
             else:
                 old, begun = lease.stat().st_mtime, time.time()
@@ -124,7 +124,7 @@ class Victim:
 
 @pytest.fixture(scope="module")
 def victims(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Victim]]:
-    """Three machines that know nothing of each other, after all kills."""
+    """Three independent machines, after all kills."""
     folder = tmp_path_factory.mktemp("kills")
     with port_offset(CLUSTERS) as offset:
         made = [Victim(folder / str(n), offset + n, seed=n) for n in range(CLUSTERS)]
@@ -151,16 +151,16 @@ def victim(request: pytest.FixtureRequest, victims: list[Victim]) -> Victim:
 
 
 def test_no_unit_runs_twice(victim: Victim) -> None:
-    """Each unit holds a lock while it runs; nobody ever found it held."""
+    """Each unit holds a lock while it runs; no copy ever found it held."""
     assert [path.name for path in victim.folder.glob("*.double")] == []
     assert victim.asked, "no command of the operator reached a host"
 
 
 @pytest.mark.parametrize("unit", ["steady", "kept"])
 def test_untouched_units_keep_their_process(victim: Victim, unit: str) -> None:
-    """One process from the beginning to the end, and no gap in what it printed.
+    """Each has one process from start to end, and no gap in its output.
 
-    Where the machine could not renew its lease in time, what must end then did end, and no more than that.
+    If the machine could not renew its lease in time, exactly the fenced units were stopped.
     """
     victim.cluster.await_ready("m1")
     wait_until(f"{unit} is known again", lambda: victim.cluster.row(unit)["active"] == "active")
@@ -188,7 +188,7 @@ def test_crashing_units_keep_being_restarted(victim: Victim) -> None:
 
 
 def test_no_unit_is_lost(victim: Victim) -> None:
-    """What an operator wants at the end is what is, with one process of each."""
+    """In the end the units are in their desired states, with one process each."""
     victim.cluster.ask("unit.stop", 30.0, units=["slow", "busy"], within=25.0)
     for unit in ("slow", "busy"):
         for pid in victim.runs(unit)[-1:]:  # on a slow machine it may never have come so far

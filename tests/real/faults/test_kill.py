@@ -23,7 +23,7 @@ def _printed(cluster: Cluster, unit: str, number: int) -> bool:
 
 
 def test_leader_is_killed_while_a_client_writes(cluster: Cluster) -> None:
-    """The others elect a leader and go on within seconds; every acknowledged write is there."""
+    """The others elect a leader and resume within seconds; no acknowledged write is lost."""
     cluster.await_whole()
     victim = cluster.leader()
     with cluster.writer("/leader-killed") as writer:
@@ -43,7 +43,7 @@ def test_leader_is_killed_while_a_client_writes(cluster: Cluster) -> None:
 
 
 def test_follower_is_killed_while_a_client_writes(cluster: Cluster) -> None:
-    """The other doors do not refuse one write meanwhile, and the leader stays."""
+    """The other hosts refuse no write meanwhile, and the leader stays."""
     cluster.await_whole()
     leader = cluster.leader()
     term = cluster.ask("cluster.status")["term"]
@@ -63,7 +63,7 @@ def test_follower_is_killed_while_a_client_writes(cluster: Cluster) -> None:
 
 
 def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
-    """All come back by themselves with every acknowledged write, in a later term, and take more."""
+    """All restart by themselves with every acknowledged write, in a later term, and accept new writes."""
     cluster.await_whole()
     term = cluster.ask("cluster.status")["term"]
     with cluster.writer("/all-killed") as writer:
@@ -78,8 +78,10 @@ def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
 
 
 def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
-    """The first answer of a door that opens again knows every acknowledged write, also without
-    ``quorum``: its log is read, but how much of it is decided it must have heard from the leader."""
+    """The first answer of a restarted host includes every acknowledged write, even without ``quorum``.
+
+    The host reads its log, but must learn from the leader how much of it is committed.
+    """
     cluster.await_whole()
     written = {}
     for number in range(10):
@@ -123,7 +125,7 @@ def test_units_outlive_their_host_process(cluster: Cluster) -> None:
 
 
 def test_a_unit_that_ends_while_its_host_is_away_is_restarted_once(fresh_cluster: Cluster, tmp_path: Path) -> None:
-    """What happened to a unit while nobody watched is learned from its shim, and acted on."""
+    """The restarted host learns from the shim what happened to the unit, and acts on it."""
     cluster = fresh_cluster
     mark = tmp_path / "go"
     cluster.submit(
@@ -143,7 +145,7 @@ RestartSec=100ms
     cluster.local("pause", machine)
     mark.touch()
     wait_until("the unit to end", lambda: not mark.exists() and not alive(first))
-    cluster.kill_host(machine)  # what its shim had told it is lost with it
+    cluster.kill_host(machine)  # what its shim had reported is lost with it
     wait_until(
         "the restart",
         lambda: (

@@ -1,7 +1,7 @@
 """Never two copies: real machines that are cut off by firewalls, in one direction or both, or stopped.
 
-Each unit holds a lock of the file system while it runs, which all the machines share here; who finds
-it held says so.  Three voters and an agent, each in a network namespace of its own.
+Each unit holds a file lock that all machines share, and reports it if the lock is already held. There are three
+voters and an agent, each in its own network namespace.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ..namespaces import Apart, Network, missing
 _MISSING = missing()
 pytestmark = pytest.mark.skipif(bool(_MISSING), reason=_MISSING)
 UNIT = f"{sys.executable} -S -E {Path(__file__).parents[1] / 'data' / 'unit.py'}"
-#: Units, and what their files say beside the command.
+#: Units, and the lines of their files other than the command.
 UNITS = {"one": "", "two": "", "apart@1": "", "apart@2": "", "slow": "TimeoutStopSec=1s", "kept": ""}
 FLEET = {"apart@": "Conflicts=apart@*.service"}
 OWN = {"kept": "OnPartition=keep"}
@@ -36,7 +36,7 @@ class Fleet:
         self.hosts = hosts
 
     def submit(self) -> None:
-        """All units run."""
+        """Submit all units, and wait until they run."""
         files = []
         for name in ("one", "two", "apart@", "slow", "kept"):
             unit = name.replace("@", "@%i") if name.endswith("@") else name
@@ -117,7 +117,7 @@ def _leader(fleet: Fleet) -> str:
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["the leader, cut off", "stopped", "the agent, cut off", "cut off", "deaf", "mute"])
 def test_units_move_and_none_runs_twice(fleet: Fleet, fault: str) -> None:
-    """The copy on the machine that is not heard has ended before another begins; then the machine is used again."""
+    """The copy on the unreachable machine stops before another starts; afterwards the machine is used again."""
     fleet.await_whole()
     homes = fleet.homes()
     if fault.startswith("the leader"):

@@ -1,4 +1,4 @@
-"""Machines that lose their power, and host processes that stand still: units move, never two copies."""
+"""Machines that lose power, and host processes that freeze: units move, and never run twice."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from ...waiting import wait_until
 from ..cluster import Cluster, alive, processes_of
 
 FENCED = Path(__file__).parents[1] / "data" / "fenced.py"
-#: Seconds that a machine is silent at least in the test of a pause: more than its lease lasts.
+#: The minimum pause in seconds, which is longer than a machine's lease.
 PAUSE_S = 8.0
 
 
 @dataclass
 class Book:
-    """What the units wrote of themselves into one file."""
+    """The shared file in which the units record that they run."""
 
     path: Path
 
     def lives(self, unit: str) -> list[tuple[int, str, int, int]]:
-        """(fence, machine, first, last sign of life in ns) of each placement of a unit."""
+        """The fence, machine, and first and last heartbeat in ns of each placement of a unit."""
         seen: dict[tuple[int, str], list[int]] = {}
         for line in self.path.read_text().splitlines():
             name, fence, machine, at = line.split()
@@ -48,7 +48,7 @@ class Book:
 
 @pytest.fixture
 def book(cluster: Cluster, tmp_path: Path) -> Iterator[Book]:
-    """Six fenced units, two on each machine; one of the two does not listen to SIGTERM."""
+    """Six fenced units, two on each machine; one of each pair ignores SIGTERM."""
     cluster.await_whole()
     book = Book(tmp_path / "book")
     for name, more in (("polite@.service", ""), ("stubborn@.service", " stubborn")):
@@ -86,7 +86,7 @@ def _on(cluster: Cluster, machine: str) -> list[str]:
 
 
 def _await_moved(cluster: Cluster, book: Book, units: list[str], machine: str) -> None:
-    """All of them run, and write, on machines other than this one."""
+    """Wait until all of them run and write on other machines."""
     wait_until(
         f"{', '.join(units)} to run elsewhere than on {machine}",
         lambda: (
@@ -98,8 +98,7 @@ def _await_moved(cluster: Cluster, book: Book, units: list[str], machine: str) -
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_power_cut(cluster: Cluster, book: Book, who: str) -> None:
-    """A machine's units run on the others, each once; the others' units are left alone; the
-    machine comes back and is used again."""
+    """The machine's units move and run once each, other units are untouched, and the machine is used again."""
     leader = cluster.leader()
     victim = leader if who == "leader" else next(m for m in cluster.names() if m != leader)
     moved = _on(cluster, victim)
@@ -121,8 +120,10 @@ def test_power_cut(cluster: Cluster, book: Book, who: str) -> None:
 
 
 def test_host_process_is_frozen(cluster: Cluster, book: Book) -> None:
-    """SIGSTOP to a host process: its shims end its units before they start elsewhere, even those
-    that ignore SIGTERM; after SIGCONT the machine takes units again and runs no old ones."""
+    """After SIGSTOP to a host, its shims stop its units before they start elsewhere, even if they ignore SIGTERM.
+
+    After SIGCONT the machine accepts units again, and runs none of the old ones.
+    """
     victim = next(m for m in cluster.names() if m != cluster.leader())
     moved = _on(cluster, victim)
     old = [cluster.row(u)["pid_or_container"] for u in moved]
@@ -146,7 +147,7 @@ def test_host_process_is_frozen(cluster: Cluster, book: Book) -> None:
 
 @pytest.mark.thorough
 def test_all_machines_lose_power(cluster: Cluster, book: Book) -> None:
-    """All at once, and back: every unit runs again exactly once, and never ran twice."""
+    """After all machines are back, every unit runs exactly once, and none ever ran twice."""
     for machine in cluster.names():
         cluster.local("kill", machine)
     assert processes_of(cluster.dir) == [] or all("watch" in p.command for p in processes_of(cluster.dir))

@@ -1,4 +1,4 @@
-"""Hosts on small file systems: a full disk shows everywhere, and clears when there is room again."""
+"""Hosts on small file systems: a full disk is reported everywhere, until space is freed."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
 
 
 def _problems(hosts: Hosts, through: int = 1) -> dict[str, list[str]]:
-    """As the page has them."""
+    """The problems as the web page lists them."""
     machines = request(hosts.port(through), "GET", "/ui/v1/overview").json()["machines"]
     assert machines
     return {row["name"]: row["problems"] for row in machines if row["problems"]}

@@ -1,4 +1,4 @@
-"""Two of three hosts are off: nothing hangs, nothing lies, and units do as they are told to."""
+"""Two of three hosts are off: nothing hangs, no answer is wrong, and units follow their partition policy."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Alone:
 
 @pytest.fixture(scope="module")
 def alone(cluster: Cluster) -> Iterator[Alone]:
-    """The leader, with a unit that shall stop without quorum and one that shall go on."""
+    """The leader, with one unit that must stop without a quorum and one that must keep running."""
     name = cluster.leader()
     number = int(name[1:])
     cluster.submit("obedient", EXCLUSIVE.format(machine=name))
@@ -81,7 +81,7 @@ def answers(cluster: Cluster, alone: Alone) -> dict[str, Any]:
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_commands_that_need_a_quorum_end_with_3(answers: dict[str, Any], command: str) -> None:
-    """With one sentence and status 3."""
+    """Each prints one error message and exits with status 3."""
     done = answers[command]
     assert done.returncode == 3, (done.returncode, done.stderr)
     assert done.stderr.startswith("argosy: ")
@@ -91,13 +91,13 @@ def test_commands_that_need_a_quorum_end_with_3(answers: dict[str, Any], command
 
 @pytest.mark.parametrize("name", REQUESTS)
 def test_http_that_needs_a_quorum_is_503(answers: dict[str, Any], name: str) -> None:
-    """etcd's error 300, within the door's own limit."""
+    """The answer is etcd's error 300, within the gateway's own timeout."""
     reply = answers[name]
     assert (reply.status, reply.json()["errorCode"]) == (503, 300)
 
 
 def test_local_state_is_still_served(cluster: Cluster, alone: Alone) -> None:
-    """A local read, the listings, the metrics and the status answer, and say how it is."""
+    """Local reads, listings, metrics and the status still answer, and report the lost quorum."""
     reply = cluster.http(alone.number, "GET", "/v2/keys/before")
     assert (reply.status, reply.json()["node"]["value"]) == (200, "kept")
     assert cluster.ok("kv", "get", "/before", "--local").strip() == "kept"
@@ -112,7 +112,7 @@ def test_local_state_is_still_served(cluster: Cluster, alone: Alone) -> None:
 
 
 def test_units_follow_their_partition_policy(cluster: Cluster, alone: Alone) -> None:
-    """The default is to go on; an exclusive one stops, so that another machine may start it."""
+    """By default a unit keeps running; an exclusive one stops, so that another machine may start it."""
     obedient, keeper = alone.pids["obedient.service"], alone.pids["keeper.service"]
     wait_until("the obedient unit to end", lambda: not alive(obedient))
     assert alive(keeper)
@@ -122,7 +122,7 @@ def test_units_follow_their_partition_policy(cluster: Cluster, alone: Alone) -> 
 
 
 def test_the_cluster_resumes_when_the_quorum_returns(cluster: Cluster, alone: Alone) -> None:
-    """Writes are taken, the stopped unit runs again, and the one that was kept was never touched."""
+    """Writes succeed, the stopped unit runs again, and the other one was never touched."""
     wait_until("the obedient unit to end", lambda: not alive(alone.pids["obedient.service"]))
     for name in cluster.names():
         if name != alone.name:

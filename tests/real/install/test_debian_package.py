@@ -78,7 +78,7 @@ def found_cluster(machine: DebianMachine) -> None:
 
 
 def labels(founder: DebianMachine, name: str) -> dict[str, str]:
-    """Of a machine, when it is ready."""
+    """The labels of a machine, once it is ready."""
     rows = json.loads(founder.ok("argosy", "machine", "list", "--json"))
     return next((row["metadata"] for row in rows if row["name"] == name and row["state"] == "ready"), {})
 
@@ -222,7 +222,7 @@ def test_a_user_who_is_not_root_runs_the_demo_and_gets_the_examples(machine: Deb
 
 
 def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMachine, shared: Path) -> None:
-    """What it lacks is said; the command can be repeated."""
+    """Missing prerequisites are reported, and the command can be repeated."""
     machine.ok("hostname", "third")
     allow_ssh(founder, machine, shared)
     add = ("argosy", "machine", "add", f"root@{machine.address}")

@@ -1,4 +1,4 @@
-"""The demos hold when Argosy is installed outside the checkout, and print plain lines into a pipe."""
+"""The demos work when Argosy is installed outside the checkout, and print plain lines into a pipe."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def play(program: Path, folder: Path, *words: str, **variables: str) -> subproce
 
 
 def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
-    """Two load balancers, six servers, a machine lost, the quorum lost: every step held, nothing is left."""
+    """Two load balancers and six servers survive a lost machine and a lost quorum; nothing is left behind."""
     done = play(installed, tmp_path, "demo")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "every step held" in done.stdout
@@ -68,7 +68,7 @@ def test_the_demo_runs_in_containers(installed: Path, tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Path, tmp_path: Path) -> None:
-    """Signed, chunk by chunk, one at a time under the lock, while a client asks: not one request fails."""
+    """A signed release is installed on one machine at a time, under the lock, and no client request fails."""
     (tmp_path / CLUSTER).mkdir()
     (tmp_path / CLUSTER / "notes").write_text("a file of the user's")
     done = play(installed, tmp_path, "demo-update")

@@ -46,7 +46,7 @@ ELSEWHERE = {
     "etcdctl user add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
 }
-#: Pages that take a local cluster for granted.
+#: Pages that assume a local cluster.
 WITH_CLUSTER = {"compatibility.md", "locks.md", "scheduling.md"}
 #: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "tour.md"
@@ -80,7 +80,7 @@ class Command:
 
     @property
     def stays_open(self) -> bool:
-        """Whether it ends only when somebody ends it."""
+        """Whether the command runs until it is interrupted."""
         return "until Ctrl-C" in self.text or "in another terminal" in self.text or self.text.startswith("argosy start")
 
 
@@ -119,7 +119,7 @@ class Machines:
     token: str = ""
 
     def boot(self, name: str, with_cgroups: bool = False) -> None:
-        """Switch a machine on; ``ip netns exec`` gives it a ``/sys`` of its own, which has no control groups."""
+        """Power a machine on; ``ip netns exec`` gives it its own ``/sys``, which has no control groups."""
         disk = self.folder / "disks" / name
         disk.mkdir(parents=True, exist_ok=True)
         setup = (
@@ -154,7 +154,7 @@ class Machines:
             path.write_text(text)
 
     def power_off(self, name: str) -> None:
-        """Everything on a machine ends at once; its disk stays."""
+        """Kill all processes of a machine at once; its disk remains."""
         machine = self.running.pop(name)
         machine.kill()
         machine.wait()
@@ -217,7 +217,7 @@ class Machines:
         return bool(re.search(rf"^{name} .* ready ", self._said(name, "argosy --timeout 5 machine list"), re.M))
 
     def _is_missed(self, name: str) -> bool:
-        """Whether a host that runs lists a machine as lost, or cannot, as there is no quorum; or no host is left."""
+        """Whether a running host lists the machine as lost or has no quorum, or no host is left."""
         others = [other for other in self.hosts if other in self.running]
         said = self._said(others[0], "argosy --timeout 5 machine list; argosy cluster status") if others else ""
         return not others or bool(re.search(rf"^{name} .* lost |NO QUORUM", said, re.M))
@@ -228,7 +228,7 @@ class Machines:
         return log.read_text(errors="replace")
 
     def close(self) -> None:
-        """End everything."""
+        """Stop all machines."""
         for name in list(self.running):
             self.power_off(name)
         for process in self.open:
@@ -255,7 +255,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
     ids=lambda page: page.name,
 )
 def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
-    """One after the other, as a reader types them."""
+    """They run in order, as a reader types them."""
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
     elif page.name == "upgrading.md":
@@ -273,7 +273,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
 
 
 def test_no_exception_outlives_its_command() -> None:
-    """Each is for a command that stands in a page."""
+    """Each entry must match a command on some page."""
     reasons = {elsewhere(command) for page in PAGES for command in commands(page)}
     assert reasons - {""} == set(ELSEWHERE.values())
 

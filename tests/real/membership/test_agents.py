@@ -1,4 +1,4 @@
-"""Machines without a vote, as real hosts: three voters, two agents that hang on them."""
+"""Machines without a vote, as real hosts: three voters, and two agents that connect to them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class AgentHosts(Hosts):
         assert self.argosy("unit", "start", str(path), "--no-block").returncode in (0,), name
 
     def asked_by(self, number: int) -> float:
-        """How often an agent went to another voter."""
+        """How often an agent switched to another voter."""
         page = request(self.port(number), "GET", "/metrics").text
         return next(float(line.split()[-1]) for line in page.splitlines() if line.startswith("argosy_agent_failovers"))
 
@@ -139,7 +139,7 @@ def test_the_socket_of_an_agent_administers_that_machine_only(hosts: AgentHosts)
 
 
 def test_an_agent_relays_requests_to_the_gateway_of_a_voter(hosts: AgentHosts) -> None:
-    """Calls, refusals and a watch, which a voter answers."""
+    """A voter answers its calls, refusals and a watch."""
     with (
         client(f"127.0.0.1:{2378 + hosts.offset + 4}") as agent,
         client(f"127.0.0.1:{2378 + hosts.offset + 2}") as voter,
@@ -175,7 +175,7 @@ def test_a_watch_of_v3_through_an_agent_is_one_stream(hosts: AgentHosts) -> None
 
 
 def test_an_operator_who_asks_an_agent_is_answered_by_a_voter(hosts: AgentHosts) -> None:
-    """The command line goes on to those whom the agent names."""
+    """The command line continues with the voters that the agent names."""
     context = str(hosts.folder / "h1" / "context.toml")
     done = run_argosy(hosts.folder, "--context", context, "--endpoint", hosts.address(4), "machine", "list", "--json")
     assert done.returncode == 0 and len(json.loads(done.stdout)) == 5, done.stderr
@@ -183,7 +183,10 @@ def test_an_operator_who_asks_an_agent_is_answered_by_a_voter(hosts: AgentHosts)
 
 @pytest.mark.thorough
 def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentHosts) -> None:
-    """The desks and relays of all voters, and the agent's own: its unit runs on, its door answers, it takes other units."""
+    """The agent servers and relays of all voters are killed, and the agent's own actors.
+
+    Its unit keeps running, its API answers, and it accepts other units.
+    """
     _run_pinned(hosts)
     before = hosts.unit("pinned")["pid_or_container"]
     paths = [f"h{n}/{name}" for n in (1, 2, 3) for name in ("desk", "relay", "electorate")]
@@ -201,7 +204,7 @@ def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentH
 
 @pytest.mark.thorough
 def test_agents_are_unaffected_by_the_death_of_a_voter(hosts: AgentHosts) -> None:
-    """SIGKILL of each voter in turn, the leader among them: units stay, the door goes on."""
+    """Each voter is killed in turn, including the leader: units stay, and the agent's API keeps working."""
     hosts.submit("steady", "MachineID=h5")
     wait_until("the unit", lambda: hosts.runs_on("steady") == "h5")
     before = hosts.unit("steady")["pid_or_container"]
@@ -216,7 +219,7 @@ def test_agents_are_unaffected_by_the_death_of_a_voter(hosts: AgentHosts) -> Non
             )
         assert alive(int(str(before)))
         hosts.start(number)
-        # a machine is ready, and a voter, until its lease ends: only its door says that it is back
+        # a machine counts as a ready voter until its lease expires: only its API shows that it is back
         wait_until(f"h{number} to be back", lambda: request(hosts.port(number), "GET", "/health").status == 200)
         wait_until("all to be ready", lambda: len(hosts.ready()) == 5 and hosts.voters() == 3)
     row = hosts.unit("steady")
@@ -241,7 +244,7 @@ def test_a_lost_agents_units_move_and_it_comes_back(hosts: AgentHosts) -> None:
 
 @pytest.mark.thorough
 def test_a_removed_agent_is_notified_and_refused(hosts: AgentHosts) -> None:
-    """Its certificate is still good; the desk knows that it is none of ours."""
+    """Its certificate is still valid, but the agent server knows that it was removed."""
     hosts.argosy("unit", "destroy", "steady")
     hosts.kill(5)
     wait_until("the loss to be seen", lambda: "h5" not in hosts.ready())

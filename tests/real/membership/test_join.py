@@ -20,7 +20,7 @@ def hosts(tmp_path: Path) -> Iterator[Hosts]:
 
 @pytest.mark.thorough
 def test_a_cluster_grows_by_tokens_and_loses_its_founder(hosts: Hosts) -> None:
-    """One voter becomes three; without the founder writes go on; a used token is refused."""
+    """One voter becomes three; writes continue without the founder; a used token is refused."""
     hosts.found()
     token = hosts.token()
     hosts.start(2, "--join", hosts.address(1), "--token", token)
@@ -43,7 +43,7 @@ def test_a_cluster_grows_by_tokens_and_loses_its_founder(hosts: Hosts) -> None:
 
 
 def _refusal(hosts: Hosts, token: str) -> str:
-    """What a host says that cannot join."""
+    """The error message of a host that cannot join."""
     joining = f"start --name h4 --data-dir {hosts.folder}/h4 --transport 127.0.0.1:7999 --join {hosts.address(1)}"
     late = run_argosy(hosts.folder, *joining.split(), "--token", token)
     assert late.returncode == 1
@@ -65,7 +65,7 @@ def test_an_agent_joins_without_a_vote(hosts: Hosts) -> None:
 
 @pytest.mark.thorough
 def test_an_agent_keeps_the_name_and_metadata_it_joined_with(hosts: Hosts) -> None:
-    """Started with others, it says what to do; before, one with another name never became ready."""
+    """Started with another name or metadata, it says what to do instead of never becoming ready."""
     hosts.found()
     hosts.join(2, "agent", "--metadata", "zone=web")
 

@@ -1,4 +1,4 @@
-"""Backups, a host that is rebuilt, and a cluster that begins anew from its last survivor."""
+"""Backups, rebuilding a host, and recovering a cluster from its last host."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def host(folder: Path, *words: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def fill(cluster: Cluster, prefix: str, count: int = 20) -> dict[str, str]:
-    """Keys below a prefix, acknowledged."""
+    """Write keys below a prefix."""
     written = {f"/{prefix}/{number}": str(number) for number in range(count)}
     for key, value in written.items():
         assert cluster.http(1, "PUT", f"/v2/keys{key}", {"value": value}).status == 201
@@ -39,14 +39,14 @@ def fill(cluster: Cluster, prefix: str, count: int = 20) -> dict[str, str]:
 
 
 def read_all(port: int, prefix: str) -> dict[str, str]:
-    """What a door shows below a prefix, by quorum."""
+    """The keys below a prefix, by a quorum read."""
     reply = request(port, "GET", f"/v2/keys/{prefix}?quorum=true")
     assert reply.status == 200, reply.text
     return {node["key"]: node["value"] for node in reply.json()["node"]["nodes"]}
 
 
 def test_a_snapshot_is_saved_and_restored_elsewhere(cluster: Cluster, tmp_path: Path) -> None:
-    """The new cluster has every key, at revisions far beyond, and its watches know that."""
+    """The new cluster has every key, at much higher revisions, and its watches reflect that."""
     cluster.await_whole()
     written = fill(cluster, "saved")
     index = cluster.http(1, "GET", "/v2/keys/saved?quorum=true").index
@@ -80,7 +80,7 @@ def test_a_snapshot_is_saved_and_restored_elsewhere(cluster: Cluster, tmp_path: 
 
 
 def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: Path) -> None:
-    """Without further commands, though every machine of the backup is lost; what finds no machine is said."""
+    """No further command is needed although every machine of the backup is lost; unplaced units are reported."""
     cluster.await_whole()
     cluster.submit("web@", "[Service]\nExecStart=/bin/sleep 100000\n")
     cluster.submit("pinned", "[Service]\nExecStart=/bin/sleep 100000\n[X-Fleet]\nMachineID=m2\n")
@@ -109,7 +109,7 @@ def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: 
 
 
 def test_a_damaged_backup_is_refused(cluster: Cluster, tmp_path: Path) -> None:
-    """It names the file and the place, and makes nothing."""
+    """The error names the file and the offset, and nothing is created."""
     cluster.await_whole()
     file = tmp_path / "backup.snap"
     cluster.ok("cluster", "snapshot", "save", str(file))
@@ -125,7 +125,7 @@ def test_a_damaged_backup_is_refused(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_a_host_with_a_damaged_log_is_rebuilt_from_the_others(cluster: Cluster) -> None:
-    """It says what is damaged; with ``--resync`` it gives its vote back, and gets it and all keys anew."""
+    """It reports the damage; with ``--resync`` it gives up its vote, and gets the vote and all keys again."""
     cluster.await_whole()
     written = fill(cluster, "resync")
     cluster.local("kill", "m2")
@@ -159,7 +159,7 @@ def test_a_host_with_a_damaged_log_is_rebuilt_from_the_others(cluster: Cluster) 
 
 @pytest.mark.thorough
 def test_a_cluster_is_recovered_from_its_last_host(fresh_cluster: Cluster) -> None:
-    """Refused while a majority can be reached, and without the host's name; then nothing known is lost."""
+    """Recovery is refused while a majority is reachable, or without the host's name; it loses no known write."""
     cluster = fresh_cluster
     cluster.await_whole()
     written = fill(cluster, "kept")
@@ -181,7 +181,7 @@ def test_a_cluster_is_recovered_from_its_last_host(fresh_cluster: Cluster) -> No
     assert wait_until("the keys", lambda: read_all(port, "kept")) == written
     assert request(port, "GET", "/v2/keys/kept").index > index + 900_000
     wait_until("one voter", lambda: len(cluster.ask("cluster.status")["members"]) == 1)
-    cluster.local("boot", "m2")  # it comes back from the lost part: a stranger now
+    cluster.local("boot", "m2")  # a host of the lost majority is no member now
     cluster.local("boot", "m3")
     assert wait_until("a write", lambda: request(port, "PUT", "/v2/keys/kept/new", {"value": "1"})).status == 201
     assert len(cluster.ask("cluster.status")["members"]) == 1

@@ -1,4 +1,4 @@
-"""Access for people and programs: one command grants it, and it ends at once on every host."""
+"""Access for people and programs: one command grants it, and revoking it takes effect on every host at once."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def _as(cluster: Cluster, context: Path, *words: str) -> subprocess.CompletedPro
 
 
 def test_a_reader_can_read_but_not_write(cluster: Cluster, tmp_path: Path) -> None:
-    """With one file, which works wherever it is put; and no longer than wanted."""
+    """One context file grants the access, works from any location, and ends when it is revoked."""
     cluster.submit("web", "[Service]\nExecStart=/bin/true\nEnvironment=A=1\n")
     context = tmp_path / "bob.toml"
     _grant(cluster, "bob", "--out", str(context))
@@ -77,7 +77,7 @@ def _ask(cluster: Cluster, token: str, method: str, path: str, body: object = No
 
 
 def test_a_token_opens_fleets_api_as_its_role_allows(cluster: Cluster) -> None:
-    """At the open doors; what its holder changes is in the audit log with its name."""
+    """It works on the TCP listeners, and its holder's changes are in the audit log under its name."""
     reader = _grant(cluster, "board", "--token")
     writer = _grant(cluster, "ci", "--token", "--role", "administrator")
     path = "/fleet/v1/units/web.service"
@@ -95,7 +95,7 @@ def test_a_token_opens_fleets_api_as_its_role_allows(cluster: Cluster) -> None:
 
 
 def test_changes_through_etcds_api_are_in_the_audit_log(cluster: Cluster) -> None:
-    """Of either version; what is only read is not."""
+    """Writes by v2 and v3 are logged; reads are not."""
     user = json.dumps({"user": "al", "password": "hunter2"}).encode()
     headers = {"Content-Type": "application/json"}
     assert cluster.administer(1, "PUT", "/v2/auth/users/al", user, headers).status == 201

@@ -1,4 +1,4 @@
-"""Two planes: applications use the open doors, and only administrators operate the fleet, its members and its users."""
+"""Applications use the unauthenticated listeners; only administrators operate the fleet, its members and users."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ as_root = pytest.mark.skipif(os.getuid() != 0, reason="only root can be somebody
 
 
 def _put_requests(cluster: Cluster) -> int:
-    """How many ``PUT`` the first host's doors have taken."""
+    """The number of ``PUT`` requests that the first host has served."""
     metrics = request(cluster.client_port(1), "GET", "/metrics").text
     found = [line for line in metrics.splitlines() if line.startswith('argosy_http_requests_total{method="PUT"}')]
     return int(float(found[0].split()[-1])) if found else 0
@@ -83,7 +83,7 @@ def test_a_caller_that_hangs_up_is_not_root(cluster: Cluster) -> None:
 def test_unauthenticated_listeners_refuse_administration(
     cluster: Cluster, method: str, path: str, body: object
 ) -> None:
-    """Refused with the way in, also for root: a TCP connection names nobody."""
+    """The error says how to get access. Root is refused too, because a TCP connection identifies no user."""
     refused = _ask(cluster, method, path, body)
     assert refused.status == 403
     assert f"unix://{cluster.admin_socket(1)}" in refused.text
@@ -107,7 +107,7 @@ def test_unauthenticated_listeners_serve_what_applications_need(cluster: Cluster
 
 
 def test_the_socket_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
-    """As the doors beside it do."""
+    """The TCP listeners do the same."""
 
     def answers() -> bool:
         try:
@@ -167,7 +167,7 @@ def test_the_command_line_uses_the_socket(cluster: Cluster) -> None:
 
 @as_root
 def test_the_caller_is_identified_by_peer_credentials() -> None:
-    """Somebody else is no administrator even where the socket's mode would let him in."""
+    """Another user is no administrator, even if the socket's mode allows the connection."""
 
     async def ask(*prefix: str) -> bytes:
         server = HttpServer(lambda request: request.answer(200, str(request.caller.administrator).encode()))
@@ -210,7 +210,7 @@ def _lock(cluster: Cluster, verb: str, machine: str, group: str) -> tuple[int, s
 
 
 def test_locks_of_self_updating_machines_are_protected(tmp_path: Path) -> None:
-    """FleetLock's clients prove nothing: they could hold up every update."""
+    """FleetLock's clients are unauthenticated, and could otherwise block every update."""
     with running(tmp_path, 1, slots=True, locksmith_clients=True) as cluster:
         wait_until("the machine's updater to report", lambda: cluster.ask("release.status")["machines"])
         for verb in ("pre-reboot", "steady-state"):

@@ -1,7 +1,7 @@
-"""Users, roles and tokens at both doors of three real peers: whoever may not, cannot.
+"""Users, roles and tokens in the v2 and v3 APIs of three real peers.
 
-The v2 part replays the facts of a transcript of etcd 3.4; the v3 part asks for everything
-that somebody else's rules forbid.  What one door was told holds at the other.
+The v2 tests replay a transcript of etcd 3.4; the v3 tests try everything that a user's roles forbid. A change
+through one API applies to the other.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from ..peers import OpenRequest, Peers, b64, create, prefix, running, text, undi
 
 ROOT = ("root", "secret-of-root")
 AL = ("al", "secret-of-al")
-#: Every password that any example uses; none may be found in a log or a file.
+#: Every password that any test uses; none may be found in a log or a file.
 SECRETS = ("secret-of-root", "secret-of-al", "secret-of-bo", "secret-changed", "secret-wrong")
 REFUSED = {"message": "Insufficient credentials"}
 
 
 class Guarded:
-    """Peers with a book of users."""
+    """Peers with users and roles."""
 
     def __init__(self, peers: Peers) -> None:
         self.peers = peers
@@ -48,7 +48,7 @@ class Guarded:
         return self.peers.ask(number, method, f"/v2/{path}", body, headers)
 
     def token(self, user: str, password: str, number: int = 0) -> str:
-        """A token of somebody."""
+        """Authenticate a user; returns the token."""
         return str(self.peers.did(number, "auth/authenticate", {"name": user, "password": password})["token"])
 
     def refused(self, path: str, message: Any, token: str, number: int = 0, code: int = 7) -> None:
@@ -58,7 +58,7 @@ class Guarded:
         assert (answer.status, answer.json()["code"]) == (status, code), f"{path} {message}: {answer.text}"
 
     def secret(self) -> str:
-        """What tokens are signed with, as the data directory has it."""
+        """The signing key of tokens, read from the data directory."""
         for file in sorted(self.peers.data(0).rglob("*")):
             found = re.search(rb"secretx@([0-9a-f]{64})", file.read_bytes()) if file.is_file() else None
             if found is not None:
@@ -68,7 +68,7 @@ class Guarded:
 
 @pytest.fixture
 def two(tmp_path: Path) -> Iterator[Guarded]:
-    """Fresh peers for v2's transcript, nobody known yet."""
+    """Fresh peers without users, for the v2 transcript."""
     with running(tmp_path, 3) as made, undisturbed(made):
         yield Guarded(made)
 
@@ -191,7 +191,7 @@ def _is_guarded(peers: Peers, number: int) -> bool:
 
 
 def _v3_holds_to_it(two: Guarded) -> None:
-    """v2's guest may read below /, at the v3 door too, and nothing else."""
+    """v2's guest may read below / through v3 too, and nothing else."""
     peers = two.peers
     for number in range(3):
         wait_until("the book", partial(_is_guarded, peers, number))
@@ -301,7 +301,7 @@ FORBIDDEN: tuple[tuple[str, dict[str, Any]], ...] = (
 
 @pytest.mark.parametrize("number", range(3))
 def test_a_token_is_valid_on_every_peer(three: Guarded, number: int) -> None:
-    """To what its user may do, and to nothing else."""
+    """It grants its user's permissions, and no others."""
     for path, message in ALLOWED:
         answer = three.peers.v3(number, path, message, three.tokens["al"])
         assert answer.status == 200, f"{path} {message}: {answer.text}"
@@ -315,7 +315,7 @@ def test_a_token_is_valid_on_every_peer(three: Guarded, number: int) -> None:
 
 
 def test_without_a_token_or_with_a_wrong_one(three: Guarded) -> None:
-    """Nobody in particular has no rights here; what is not a token is said to be none."""
+    """An anonymous caller has no rights here, and an invalid token is reported as such."""
     good = three.tokens["al"]
     body, _, signature = good.partition(".")
     root = base64.urlsafe_b64encode(f"{int(time.time()) + 300}.root".encode()).decode().rstrip("=")
@@ -347,7 +347,7 @@ def test_without_a_token_or_with_a_wrong_one(three: Guarded) -> None:
 
 
 def test_a_token_expires(three: Guarded) -> None:
-    """Signed with the right secret: one that is still good opens, one that is not any more does not."""
+    """Of two correctly signed tokens, the current one is accepted and the expired one is not."""
     secret = three.secret()
 
     issued = three.tokens["al"].partition(".")[0]
@@ -363,13 +363,13 @@ def test_a_token_expires(three: Guarded) -> None:
 
 
 def test_a_signature_that_is_not_ascii_is_wrong(three: Guarded) -> None:
-    """And nothing more."""
+    """It is refused like any other wrong signature."""
     body = three.tokens["al"].partition(".")[0]
     three.refused("kv/range", {"key": b64("/app/x")}, f"{body}.\xe9\xe9", code=16)
 
 
 def test_watches_and_leases_enforce_permissions(three: Guarded) -> None:
-    """A watch shows what its user may read; a lease with others' keys cannot be ended or looked into."""
+    """A watch shows only readable keys; a lease with other users' keys cannot be revoked or inspected."""
     peers, al, root = three.peers, three.tokens["al"], three.tokens["root"]
     with peers.watch(1, create("/app/"), token=al) as watch:
         watch.created()
@@ -390,7 +390,7 @@ def test_watches_and_leases_enforce_permissions(three: Guarded) -> None:
 
 
 def test_an_open_stream_enforces_permissions(three: Guarded) -> None:
-    """Each creation on it is looked at by itself, with the rights and the token of that moment."""
+    """Each watch creation is authorized separately, with the permissions and the token of that moment."""
     peers, root = three.peers, three.tokens["root"]
     refused = {"created": True, "canceled": True, "watch_id": "-1"}
     peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
@@ -495,7 +495,7 @@ def test_v3_permissions_apply_to_the_v2_api(three: Guarded) -> None:
 
 
 def test_permission_changes_apply_at_once_on_every_peer(three: Guarded) -> None:
-    """A role that is taken away, a password that is changed, a user that is removed."""
+    """This covers a revoked role, a changed password and a removed user."""
     peers, root = three.peers, three.tokens["root"]
     peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
     peers.did(0, "auth/user/grant", {"user": "bo", "role": "app"}, root)
@@ -515,7 +515,7 @@ def test_permission_changes_apply_at_once_on_every_peer(three: Guarded) -> None:
 
 @pytest.mark.parametrize("change", ["password", "another user"])
 def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> None:
-    """Whoever stole one is out when the password is changed."""
+    """A stolen token stops working when the password is changed."""
     peers, root = three.peers, three.tokens["root"]
     peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
     try:
@@ -533,7 +533,7 @@ def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> 
 
 @pytest.mark.parametrize("password", [7, ["x"], "\ud800"])
 def test_a_password_that_is_not_a_string_is_refused(two: Guarded, password: Any) -> None:
-    """By both doors; nobody is made."""
+    """Both APIs refuse it, and no user is created."""
     assert two.admin("PUT", "auth/users/root", {"user": "root", "password": password}).status == 400
     if isinstance(password, str):
         assert two.peers.v3(0, "auth/user/add", {"name": "root", "password": password}).status == 400
@@ -541,7 +541,7 @@ def test_a_password_that_is_not_a_string_is_refused(two: Guarded, password: Any)
 
 
 def test_a_lone_surrogate_is_refused(three: Guarded) -> None:
-    """As a message that cannot be read."""
+    """It is refused as an undecodable message."""
     root = three.tokens["root"]
     for path, message in (
         ("auth/authenticate", {"name": "al", "password": "\ud800"}),

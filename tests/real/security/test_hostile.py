@@ -1,4 +1,4 @@
-"""Hostile clients at every door of a cluster, beside a normal one that does not notice them."""
+"""Hostile clients on every listener of a cluster must not affect a normal client."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def leases_of(cluster: Cluster) -> list[str]:
 
 
 def test_the_watches_of_a_connection_are_bounded(cluster: Cluster) -> None:
-    """Finding 9: the one too many is refused by name, and the others stay."""
+    """The watch beyond the limit is refused with the limit's name, and the others stay."""
     with socket.create_connection(("127.0.0.1", cluster.client_port(1)), timeout=120) as connection:
         connection.sendall(watch_request(CONNECTION_WATCHES_MAX + 1))
         told = b""
@@ -92,7 +92,7 @@ def test_the_watches_of_a_connection_are_bounded(cluster: Cluster) -> None:
 
 @pytest.mark.thorough
 def test_idle_connections_do_not_exhaust_file_descriptors(tmp_path: Path) -> None:
-    """Finding 6: 1,100 of them ended a host that may have 1,024; units get the limit that the host was given."""
+    """A host with a limit of 1,024 descriptors survives 1,100 connections; units get the host's original limit."""
     unit = tmp_path / "limit.service"
     unit.write_text("[Service]\nExecStart=/bin/sh -c 'ulimit -n; exec sleep 999'\n")
     with Hosts.at_free_ports(tmp_path, 1, "prlimit", "--nofile=300:1024", "--") as hosts:

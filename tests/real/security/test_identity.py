@@ -1,4 +1,4 @@
-"""Who is let into a cluster, and as whom: tokens, certificates, and voters that replace each other."""
+"""Who may join a cluster, and with which identity: tokens, certificates, and the replacement of voters."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _join(hosts: Trio, voter: int, token: str, request: bytes, name: str, **more
 
 
 def test_a_token_that_is_used_in_parallel_admits_one_machine(hosts: Trio) -> None:
-    """Eight at once, at all voters; whoever was admitted may ask again, and is the same machine."""
+    """Eight machines try at once, at all voters; the admitted one may retry, and keeps its identity."""
     token = hosts.token("--role", "agent").rpartition(".")[0]
     requests = [ca.make_request()[0] for _ in range(8)]
     with ThreadPoolExecutor(8) as pool:
@@ -94,7 +94,7 @@ def test_a_machine_cannot_choose_its_identity(hosts: Trio) -> None:
 
 @pytest.mark.thorough
 def test_a_voter_without_the_authoritys_key_fetches_it(hosts: Trio) -> None:
-    """As one does that joined with an older version; only the host's own user may read it."""
+    """A voter that joined with an older version lacks it; only the host's own user may read it."""
     hosts.kill(2)
     hosts.key(2).unlink()
     hosts.start(2)

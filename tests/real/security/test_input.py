@@ -1,4 +1,4 @@
-"""Bad input: one sentence, the right exit status, and nothing is changed."""
+"""Bad input gives one error message and the right exit status, and changes nothing."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_bad_unit_file_changes_nothing(cluster: Cluster, tmp_path: Path) -> No
     ],
 )
 def test_refusals(cluster: Cluster, arguments: list[str], status: int, part: str) -> None:
-    """Usage and input: 2; not true: 1; unreachable: 3."""
+    """The exit status is 2 for usage and input errors, 1 for a false condition, and 3 if unreachable."""
     before = revision(cluster)
     done = cluster.argosy(*arguments)
     assert (done.returncode, part in done.stderr) == (status, True), done.stderr
@@ -103,7 +103,7 @@ def start(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> None:
-    """Every problem of a configuration at once; taken ports and directories; open doors."""
+    """All configuration errors are listed at once; so are taken ports and directories, and exposed listeners."""
     done = start(tmp_path, "--transport", "nonsense", "--role", "votter", "--token", "x")
     assert done.returncode == 2
     for part in ("--data-dir: a host needs a directory", "HOST:PORT", "did you mean voter?", "only with --join"):
@@ -129,7 +129,7 @@ def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> Non
 
 
 def test_check_config_names_line_and_key(tmp_path: Path) -> None:
-    """The file's own words, with the nearest known key."""
+    """The error quotes the file, and suggests the nearest known key."""
     path = tmp_path / "host.toml"
     path.write_text('name = "a"\ndata-dir = "/x"\ntransprt = "127.0.0.1:1"\nclient = 5\n')
     done = run_argosy(tmp_path, *["check-config", str(path)])
@@ -154,7 +154,7 @@ def talk(cluster: Cluster, data: bytes) -> bytes:
 
 
 def test_malformed_http_is_refused_without_harm(cluster: Cluster) -> None:
-    """Not HTTP, endless headers, a body beyond the limit: told, disconnected."""
+    """Bytes that are not HTTP, endless headers and an oversized body get an error and a disconnect."""
     assert talk(cluster, b"\x00\x01garbage\r\n\r\n").startswith(b"HTTP/1.1 400")
     assert talk(cluster, b"GET / HTTP/1.1\r\nX: " + b"a" * 70_000 + b"\r\n\r\n").startswith(b"HTTP/1.1 431")
     head = b"PUT /v2/keys/big HTTP/1.1\r\nHost: x\r\nContent-Length: 11000000\r\n\r\n"
@@ -163,7 +163,7 @@ def test_malformed_http_is_refused_without_harm(cluster: Cluster) -> None:
 
 
 def test_garbage_at_the_transport_port(cluster: Cluster) -> None:
-    """Neither TLS nor frames: the link ends, the host goes on."""
+    """Bytes that are neither TLS nor frames end the link, and the host keeps running."""
     host, _, port = cluster.transport(1).rpartition(":")
     with socket.create_connection((host, int(port)), 10) as raw:
         raw.sendall(os.urandom(4096))

@@ -58,7 +58,7 @@ PAGES = (
 
 
 def ask(cluster: Cluster, method: str, path: str, message: object = None, **headers: str) -> Answer:
-    """One request to the machine's door."""
+    """Send an HTTP request to the machine."""
     connection = HTTPConnection("127.0.0.1", cluster.client_port(1), timeout=30)
     try:
         body = None if message is None else json.dumps(message).encode()
@@ -75,7 +75,7 @@ def basic(password: str) -> str:
 
 @dataclass(frozen=True)
 class Keeper:
-    """A machine that was told every kind of secret, and them."""
+    """A machine that holds every kind of secret, and the secrets themselves."""
 
     cluster: Cluster
     secrets: dict[str, str]
@@ -83,7 +83,7 @@ class Keeper:
     wrong_token: str
 
     def assert_kept(self, where: str, text: str) -> None:
-        """No secret is in a text, in none of its usual forms."""
+        """Assert that a string contains no secret in any of its usual encodings."""
         for kind, secret in self.secrets.items():
             data = secret.encode()
             for form in (
@@ -125,7 +125,7 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
 
 @pytest.mark.thorough
 def test_no_listing_shows_a_secret(keeper: Keeper) -> None:
-    """Neither for people nor for programs."""
+    """This holds for tables and for JSON."""
     for listing in LISTINGS:
         for options in ([], ["--json"]):
             done = keeper.cluster.argosy(*listing.split(), *options)

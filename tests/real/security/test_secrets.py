@@ -19,7 +19,7 @@ from ..conftest import Made
 from ..membership.test_repair import host
 
 VALUE = "s3cret-of-the-database"
-#: Prints its secrets' place, never their values; as a user of its own where the tests may start one.
+#: Prints the path of its secrets, never their values; runs as a separate user where the tests may use one.
 UNIT = f"""[Service]
 {"User=nobody" if os.geteuid() == 0 else ""}
 ExecStartPre=/bin/test -s ${{CREDENTIALS_DIRECTORY}}/db
@@ -35,7 +35,7 @@ Secret=db,type=env,target=PW
 
 @pytest.fixture(scope="module")
 def one(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A machine by itself."""
+    """A single machine."""
     with running(tmp_path_factory.mktemp("one"), 1) as made:
         yield made
 
@@ -54,7 +54,7 @@ def files_with(folder: Path, text: str) -> list[str]:
 
 
 def started(cluster: Cluster, name: str) -> Path:
-    """A unit with secrets runs; where its files are."""
+    """Start a unit with secrets; returns the directory of their files."""
     cluster.submit(name, UNIT)
     cluster.start(name)
     wait_until("its output", lambda: f"files db, variable of {len(VALUE)}" in cluster.log(name))
@@ -167,7 +167,7 @@ def move_to_another_machine(folder: Path) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("has_key", [True, False])
 def test_secrets_after_the_loss_of_all_machines(has_key: bool, make_cluster: Made, tmp_path: Path) -> None:
-    """With the recovery key all units start; without it all others do, and it is said what is missing."""
+    """With the recovery key all units start; without it those without secrets do, and the rest report why not."""
     lost = make_cluster(1)
     set_secret(lost, "db", VALUE)
     lost.submit("needs", UNIT)

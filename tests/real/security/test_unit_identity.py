@@ -1,4 +1,4 @@
-"""Units at doors whose keys are closed (``open-keys = false``): each touches what its file names, and no more."""
+"""Units on hosts with ``open-keys = false``: each accesses only the keys that its file names."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ClosedHosts(Hosts):
         return self.ok("unit", "logs", unit)
 
     def pid(self, unit: str) -> int:
-        """Of a unit's main process; 0 while it has none, or its machine is not heard of."""
+        """The main process of a unit; 0 while it has none, or its machine is unreachable."""
         return sum(int(row["pid_or_container"] or 0) for row in self.json("unit", "list") if row["unit"] == unit)
 
     def launch(self, name: str, machine: str) -> dict[str, str]:
@@ -62,7 +62,7 @@ class ClosedHosts(Hosts):
         return dict(word.split("=", 1) for word in words if word)
 
     def ask(self, number: int, token: str, method: str, path: str, message: object = None) -> Answer:
-        """A request to the door of a host, with a token if there is one."""
+        """Send an HTTP request to a host, with a token if there is one."""
         connection = HTTPConnection("127.0.0.1", self.port(number), timeout=10)
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         try:
@@ -133,7 +133,7 @@ def test_grpc_asks_for_the_token_as_well(hosts: ClosedHosts) -> None:
 
 
 def test_without_a_token_no_key_is_accessible(hosts: ClosedHosts) -> None:
-    """Nor a lease, a lock, or a watch; health, members and the fleet's states stay open."""
+    """Neither are leases, locks or watches; health, members and the fleet's states stay readable."""
     for door in (1, 2):
         for method in ("GET", "PUT", "DELETE"):
             refused = hosts.ask(door, "", method, "/v2/keys/config/a")
@@ -185,7 +185,7 @@ def test_a_token_ends_with_its_unit(hosts: ClosedHosts) -> None:
 
 
 def reads(hosts: ClosedHosts, token: str) -> bool:
-    """Whether a token opens a key that the unit may read."""
+    """Whether a token grants access to a key that the unit may read."""
     try:
         return hosts.ask(1, token, "GET", "/v2/keys/config/a").status == 200
     except OSError:

@@ -129,7 +129,7 @@ def test_a_unit_that_remains_after_its_exit_is_restarted_and_stopped(machine: Cl
 
 
 def test_a_unit_is_stopped_and_started(machine: Cluster) -> None:
-    """Starting what runs, and trying to restart what does not, change nothing."""
+    """Starting a running unit, and try-restart of a stopped one, change nothing."""
     old = start(machine, "pauses", SLEEPS)
     succeeds("start", "pauses")
     assert main_pid("pauses") == old

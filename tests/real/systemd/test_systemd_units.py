@@ -88,7 +88,7 @@ def test_supported_keys_cause_no_warning(machine: Cluster) -> None:
 
 @there
 def test_the_host_reconnects_to_a_restarted_system_bus(machine: Cluster) -> None:
-    """What ended meanwhile is noticed, and what runs goes on."""
+    """Units that exited meanwhile are noticed, and the others keep running."""
     machine.submit("steady.service", SLEEPS)
     machine.submit("short.service", SLEEPS)
     machine.start("steady", "short")
@@ -135,7 +135,7 @@ def test_units_outlive_the_host_process_and_are_adopted(machine: Cluster) -> Non
     machine.start("stays", "ends")
     before, ending = machine.row("stays.service"), machine.row("ends.service")
     old = machine.kill_host("m1")
-    os.kill(ending["pid_or_container"], signal.SIGKILL)  # nobody of Argosy sees it
+    os.kill(ending["pid_or_container"], signal.SIGKILL)  # Argosy does not see it
     machine.await_new_host("m1", old)
     machine.await_ready()
     wait_until("its end is known", lambda: machine.row("ends.service")["result"] == "signal")
@@ -145,7 +145,7 @@ def test_units_outlive_the_host_process_and_are_adopted(machine: Cluster) -> Non
 
 @there
 def test_the_fence_ends_exclusive_units_of_a_frozen_host(machine: Cluster) -> None:
-    """And leaves the others."""
+    """Other units keep running."""
     machine.submit("exclusive.service", f"{SLEEPS}[X-Argosy]\nOnPartition=stop\n")
     machine.submit("free.service", f"{SLEEPS}[X-Argosy]\nOnPartition=keep\n")
     machine.start("exclusive", "free")

@@ -114,7 +114,7 @@ def test_a_directory_is_planned_applied_changed_and_pruned(cluster: Cluster, fol
 
 @pytest.mark.thorough
 def test_a_version_that_answers_500_is_rolled_back_while_other_instances_run(cluster: Cluster, folder: Path) -> None:
-    """By its health check; then by hand from a good one; events tell it all."""
+    """The health check triggers one rollback, and an operator another; the events record both."""
     file = folder / "api@.service"
     cluster.ok("unit", "submit", str(file))
     cluster.ok("unit", "start", "api@")
@@ -137,7 +137,7 @@ def test_a_version_that_answers_500_is_rolled_back_while_other_instances_run(clu
 
 @pytest.mark.thorough
 def test_a_drain_empties_a_machine_and_names_units_that_cannot_move(cluster: Cluster, folder: Path) -> None:
-    """While another always answers; metadata and big units are told of in why."""
+    """Another instance always answers meanwhile; ``why`` explains metadata and resource constraints."""
     cluster.argosy("--timeout", "3", "unit", "apply", str(folder))
     wait_until("three run", lambda: sum(unit.startswith("api@") for unit in running(cluster)) == 3)
     reasons = cluster.json("unit", "why", "big")["machines"]
@@ -163,7 +163,7 @@ def test_a_drain_empties_a_machine_and_names_units_that_cannot_move(cluster: Clu
 
 @pytest.mark.thorough
 def test_events_are_followed_from_a_revision(cluster: Cluster, folder: Path) -> None:
-    """Each once, in order, also by one who was away."""
+    """Each event is delivered once and in order, also to a client that resumes."""
     (folder / "one.service").write_text("[Service]\nExecStart=/bin/sleep infinity\n")
     cluster.ok("unit", "submit", str(folder / "one.service"))
     first = cluster.json("events", "--lines", "1")[0]["revision"]

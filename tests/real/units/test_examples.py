@@ -17,7 +17,7 @@ DISKS = {"m1": {"disk": "ssd"}, "m2": {"disk": "tape"}, "m3": {"disk": "hdd"}}
 
 @pytest.fixture(scope="module")
 def engine() -> Iterator[EngineHere | None]:
-    """An engine with the image that the examples name, where there can be one."""
+    """An engine with the image that the examples name; None if no engine can run here."""
     if missing():
         yield None
         return
@@ -42,7 +42,7 @@ def _files(folder: str) -> list[str]:
 
 
 def test_the_examples_are_accepted(cluster: Cluster) -> None:
-    """With nothing wrong in any of them."""
+    """None of them has an error."""
     files = _files("fleet") + _files("quadlet")
     assert len(files) >= 9
     found = cluster.json("unit", "verify", *files)
@@ -50,7 +50,7 @@ def test_the_examples_are_accepted(cluster: Cluster) -> None:
 
 
 def test_the_fleet_examples_run(cluster: Cluster) -> None:
-    """One of a kind on each machine, sidekicks beside their partners, everywhere where it may be, and time."""
+    """They cover one instance per machine, sidekicks, global units and timers."""
     cluster.ok("unit", "submit", *_files("fleet"))
     cluster.ok("unit", "start", "hello", "web@{1..3}", "web-sidekick@{1..3}", "monitor", "tick.timer")
     assert sorted(cluster.row(f"web@{n}")["machine"] for n in (1, 2, 3)) == ["m1", "m2", "m3"]
@@ -73,7 +73,7 @@ def test_the_fleet_examples_run(cluster: Cluster) -> None:
 @pytest.mark.thorough
 @pytest.mark.skipif(bool(missing()), reason=missing())
 def test_the_quadlet_examples_run(cluster: Cluster) -> None:
-    """A sleeper, a web server with few rights and a health of its own, and a job."""
+    """They are a sleeper, an unprivileged web server with its own health check, and a job."""
     for path in _files("quadlet"):
         text = Path(path).read_text()
         # the engine of the tests has no firewall rules for its bridge

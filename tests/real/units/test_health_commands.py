@@ -14,7 +14,7 @@ from runners.units.probes import Prober
 
 
 def verdict(command: str, user: str, patience: float = 60.0) -> tuple[bool, str]:
-    """What a check with this command says."""
+    """The result of a check with this command."""
 
     async def ask() -> tuple[bool, str]:
         prober = Prober(lambda _: None)
@@ -28,7 +28,7 @@ def verdict(command: str, user: str, patience: float = 60.0) -> tuple[bool, str]
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root starts processes of others; run it as root")
 def test_a_check_runs_as_the_user_of_its_unit() -> None:
-    """Its environment is the unit's: with LD_PRELOAD, an operator became root through a check of an administrator."""
+    """It has the unit's environment, so LD_PRELOAD would otherwise let an operator run code as root."""
     seen = 'sh -c \'test "$(id -un) $(id -gn) $(id -Gn) $USER" = "nobody nogroup nogroup nobody"\''
     assert verdict(seen, "nobody") == (True, "exit status 0")
     assert verdict("sh -c 'test $(id -u) = 0'", "") == (True, "exit status 0")

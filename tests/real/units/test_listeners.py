@@ -1,4 +1,4 @@
-"""Whose process answers on a port: what the kernel shows of real sockets."""
+"""Finding the process that listens on a port, from the kernel's tables of real sockets."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def inode(door: socket.socket) -> str:
     [("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1"), ("::", "::1"), ("::1", "::1")],
 )
 def test_the_socket_that_answers_is_found(at: str, asked: str) -> None:
-    """At an address of its own, at all of them, and of both families."""
+    """It may listen on one address or on all, in either family."""
     if ":" in at and not socket.has_dualstack_ipv6():
         pytest.skip("this machine has no IPv6")
     family = socket.AF_INET6 if ":" in at else socket.AF_INET
@@ -45,7 +45,7 @@ def test_the_socket_that_answers_is_found(at: str, asked: str) -> None:
 
 
 def test_the_owner_of_a_socket_is_found() -> None:
-    """One of the unit's own processes, somebody else, or an engine, which listens for containers."""
+    """The owner is a process of the unit, a foreign process, or an engine that listens for containers."""
     with socket.create_server(("127.0.0.1", 0)) as door:
         sockets = frozenset({inode(door)})
         assert listeners.stranger(sockets, [os.getpid()]) == ""

@@ -1,4 +1,4 @@
-"""What systemd promises a service, kept for real processes: readiness, limits, directories, streams."""
+"""The settings of systemd services, with real processes: readiness, limits, directories and streams."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ needs_groups = pytest.mark.skipif(not HAS_GROUPS, reason="needs root and writabl
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """One machine is enough: a service's life is the same on each."""
+    """One machine is enough: a service behaves the same on each."""
     with running(tmp_path_factory.mktemp("cluster"), machines=1) as made:
         yield made
 
@@ -40,7 +40,7 @@ def submit(cluster: Cluster, unit: str, *lines: str, about: str = "") -> None:
 
 
 def begin(cluster: Cluster, unit: str) -> None:
-    """Ask for it to run, and do not wait."""
+    """Start a unit without waiting."""
     cluster.ask("unit.start", units=[unit], no_block=True)
 
 
@@ -51,18 +51,18 @@ def sub(cluster: Cluster, unit: str) -> str:
 
 
 def reaches(cluster: Cluster, unit: str, wanted: str) -> dict[str, Any]:
-    """Wait until a unit is so."""
+    """Wait until a unit has the given state."""
     wait_until(f"{unit} to be {wanted}", lambda: sub(cluster, unit) == wanted)
     return cluster.row(unit)
 
 
 def shown(cluster: Cluster, unit: str) -> str:
-    """What its status says, whatever the exit status."""
+    """The output of ``unit status``, whatever its exit status."""
     return cluster.argosy("unit", "status", unit).stdout
 
 
 def found(path: Path) -> dict[str, Any]:
-    """What a unit wrote down of itself."""
+    """What a unit recorded about itself."""
     wait_until(f"{path.name}", path.exists)
     return json.loads(path.read_text())  # type: ignore[no-any-return]
 
@@ -71,7 +71,7 @@ def found(path: Path) -> dict[str, Any]:
 
 
 def test_a_service_is_active_when_it_says_that_it_is_ready(cluster: Cluster, tmp_path: Path) -> None:
-    """And its own words are in its status."""
+    """Its STATUS= text is shown in its status."""
     go = tmp_path / "go"
     submit(
         cluster,
@@ -112,7 +112,7 @@ def test_a_service_that_never_gets_ready_is_ended(cluster: Cluster) -> None:
 
 
 def test_readiness_outlives_the_host_process(cluster: Cluster, tmp_path: Path) -> None:
-    """Said while the host process was away, it is known when that is back; the process is the same."""
+    """Readiness that is signalled while the host is down is known after its restart; the process is the same."""
     go = tmp_path / "go"
     submit(cluster, "patient", "Type=notify", f"ExecStart={UNIT} await {go} notify READY=1,STATUS=here sleep")
     begin(cluster, "patient")
@@ -159,7 +159,7 @@ def test_daemons(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_conditions_skip_a_unit_and_asserts_fail_it(cluster: Cluster, tmp_path: Path) -> None:
-    """Before anything is run; what does not hold is said."""
+    """They are checked before anything runs, and the one that fails is reported."""
     there, missing = tmp_path, tmp_path / "missing"
     submit(
         cluster,
@@ -185,11 +185,11 @@ def test_conditions_skip_a_unit_and_asserts_fail_it(cluster: Cluster, tmp_path: 
     assert not (tmp_path / "ran").exists()
 
 
-# -- what a process finds ----------------------------------------------------------------------------
+# -- the execution environment -----------------------------------------------------------------------
 
 
 def test_limits_groups_and_privileges(cluster: Cluster, tmp_path: Path) -> None:
-    """As systemd.exec(5) has them."""
+    """They behave as systemd.exec(5) describes."""
     submit(
         cluster,
         "limited",
@@ -264,7 +264,7 @@ def test_a_directory_that_is_a_symlink_keeps_its_owner(cluster: Cluster, tmp_pat
 
 
 def test_streams(cluster: Cluster, tmp_path: Path) -> None:
-    """To files, to nowhere, to the unit's log; an unended last line is kept."""
+    """Output goes to files, to /dev/null or to the unit's log; an unterminated last line is kept."""
     out = tmp_path / "out"
     submit(
         cluster,
@@ -321,7 +321,7 @@ def test_control_groups(cluster: Cluster, tmp_path: Path) -> None:
 
 @needs_groups
 def test_a_service_exceeds_its_memory_limit(cluster: Cluster) -> None:
-    """The kernel ends it, the result says why, and nothing else suffers."""
+    """The kernel kills it, the result gives the reason, and nothing else is affected."""
     submit(cluster, "greedy", "MemoryMax=50M", f"ExecStart={UNIT} eat 200 sleep")
     begin(cluster, "greedy")
     row = reaches(cluster, "greedy", "failed/failed")
@@ -363,7 +363,7 @@ def test_logs_of_instances_are_merged_and_outlive_their_unit(cluster: Cluster) -
 
 
 def test_reload(cluster: Cluster, tmp_path: Path) -> None:
-    """ExecReload= runs with MAINPID beside the service, which goes on; what does not run is refused."""
+    """ExecReload= runs with MAINPID while the service keeps running; reloading a stopped unit is refused."""
     submit(cluster, "supple", f"ExecStart={UNIT} sleep", f"ExecReload={UNIT} env {tmp_path}/seen")
     assert cluster.argosy("unit", "reload", "supple").returncode == 1
     cluster.start("supple")

@@ -81,7 +81,7 @@ def _left(cluster: Cluster) -> list[Path]:
 
 
 def test_a_command_runs_in_the_context_of_its_unit(cluster: Cluster) -> None:
-    """Its user, directory and environment; its output apart, its exit status."""
+    """It has the unit's user, directory and environment, separate outputs, and its own exit status."""
     script = 'echo "$COLOUR $ARGOSY_MACHINE $(pwd) $(id -un)"; echo wrong >&2; exit 7'
     done = cluster.argosy("unit", "exec", "u", "--", "/bin/sh", "-c", script)
     assert done.returncode == 7, done.stderr
@@ -92,7 +92,7 @@ def test_a_command_runs_in_the_context_of_its_unit(cluster: Cluster) -> None:
 
 
 def test_input_goes_in_and_all_of_the_output_comes_out(cluster: Cluster) -> None:
-    """Ten megabytes there and back: nothing is lost, and the end of the input is one."""
+    """Ten megabytes pass in each direction without loss, and the end of the input is delivered."""
     data = os.urandom(10_000_000)
     words = [argosy_command(), "--context", str(cluster.context), "unit", "exec", "u", "--", "cat"]
     done = subprocess.run(
@@ -145,7 +145,7 @@ def test_a_session_does_not_hold_up_its_unit(cluster: Cluster) -> None:
 
 @pytest.mark.thorough
 def test_a_session_is_removed_when_its_client_is_gone(cluster: Cluster) -> None:
-    """It is ended when nobody has fetched from it for a while."""
+    """It is ended when its client has not polled for a while."""
     words = [
         argosy_command(),
         "--context",
@@ -170,7 +170,7 @@ def test_a_session_is_removed_when_its_client_is_gone(cluster: Cluster) -> None:
 
 
 def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -> None:
-    """It goes on where another process took over; and nobody is left waiting for a command that is gone."""
+    """It continues when the guard takes over, and no client is left waiting for a command that is gone."""
     words = [
         argosy_command(),
         "--context",
@@ -214,7 +214,7 @@ def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -
 
 
 def test_a_session_of_a_host_that_was_killed_is_ended_by_the_next(cluster: Cluster) -> None:
-    """Nobody could fetch from it any more: it would run as long as the unit does."""
+    """No client could reach it any more, and it would run as long as the unit does."""
     words = [
         argosy_command(),
         "--context",
@@ -244,7 +244,7 @@ def test_a_session_of_a_host_that_was_killed_is_ended_by_the_next(cluster: Clust
 
 
 def test_invalid_session_requests_are_refused_with_a_message(cluster: Cluster) -> None:
-    """A size, words and input of a wrong kind; a command that a shim would not read; an integer for a secret."""
+    """Wrong types for the size, arguments and input, a command that no shim reads, and an integer as a secret."""
     asked = {"unit": "u.service", "argv": ["/bin/true"], "size": None}
     wrong = [
         ("unit.enter", {**asked, "size": [1]}, "length 2"),
@@ -265,7 +265,7 @@ def test_invalid_session_requests_are_refused_with_a_message(cluster: Cluster) -
 
 
 def test_snapshots_with_secrets_are_for_administrators(cluster: Cluster) -> None:
-    """Any process of the host could read them at an open door."""
+    """Any process of the host could read them from an unauthenticated listener."""
     cluster.ask("secret.set", name="word", value=b"not-for-everybody")
     assert request(cluster.client_port(1), "POST", "/v3/maintenance/snapshot", b"{}").status == 403
     assert cluster.administer(1, "POST", "/v3/maintenance/snapshot", b"{}").status == 200

@@ -14,7 +14,7 @@ from ..cluster import STAYS, Cluster, argosy_command, environment
 
 
 def counting(count: int, width: int = 60) -> str:
-    """A unit that prints so many numbered lines."""
+    """A unit that prints the given number of numbered lines."""
     command = f"/usr/bin/seq -f %%0{width}.0f {count}"
     return f"[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={command}\n[X-Argosy]\n{STAYS}\n"
 
@@ -29,7 +29,7 @@ def numbers_in(output: str) -> list[int]:
 
 @contextmanager
 def following(cluster: Cluster, *words: str) -> Iterator[Callable[[], list[str]]]:
-    """``unit logs -f``; gives the texts that it has printed."""
+    """Run ``unit logs -f``; yields a view of the lines that it has printed."""
     path = cluster.home / "followed"
     command = [argosy_command(), "--context", str(cluster.context), "unit", "logs", "-f", "--json", *words]
     with path.open("w") as out, subprocess.Popen(command, env=environment(cluster.home), stdout=out) as process:

@@ -1,4 +1,4 @@
-"""The supervisor of one unit over its own shim, with a machine that says what a test wants."""
+"""The supervisor of one unit with a real shim, and a fake machine that the test controls."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class Owner(Actor):
 
 
 class Host:
-    """One life of a host process with one unit; ``allowed``: what MayStart is answered, None for not yet."""
+    """One incarnation of a host process with one unit; ``allowed`` answers MayStart, and None defers it."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class Host:
         )
 
     async def end(self) -> None:
-        """As when the host process dies: the shim stays."""
+        """Stop as a dying host process does: the shim keeps running."""
         self.actor.workload.close()
         self.system.stop()
         await asyncio.sleep(0.1)
@@ -169,7 +169,7 @@ def test_a_restart_while_the_store_is_asked_is_not_forgotten(base: Path) -> None
 
 
 def test_permission_lost_during_the_condition_checks_is_requested_again(base: Path) -> None:
-    """And one look is enough."""
+    """The conditions are checked only once."""
 
     async def story() -> None:
         looks: list[Callable[[Any], None]] = []
@@ -267,7 +267,7 @@ def test_changing_on_partition_replaces_the_shim(base: Path) -> None:
 
 
 def test_invalid_notifications_are_ignored(base: Path) -> None:
-    """They end neither its shim, nor its supervisor, nor the host; also not the next life of one."""
+    """They crash neither the shim, the supervisor nor the host, also not after a restart."""
 
     async def story() -> None:
         says = "import os, socket, time; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:]); "
@@ -288,7 +288,7 @@ def test_invalid_notifications_are_ignored(base: Path) -> None:
 
 
 def test_a_stop_completes_while_the_host_is_down(base: Path) -> None:
-    """What was stopped is started when that is wanted; what ended by itself is judged as it would have been."""
+    """A stopped unit starts on request; one that exited by itself gets the result that it would have had."""
 
     async def story() -> None:
         host = Host(base / "a", SLEEP)
@@ -339,7 +339,7 @@ def test_stop_commands_run_once_though_the_host_restarts(base: Path) -> None:
 
 
 def test_there_is_one_shim_though_its_supervisor_dies_while_it_starts(base: Path) -> None:
-    """The next life finds that one."""
+    """The restarted supervisor finds that shim."""
 
     async def story() -> None:
         host = Host(base, SLEEP)
@@ -366,7 +366,7 @@ def _is_shim(process: Path, folder: Path) -> bool:
 
 
 async def _setting_up(base: Path) -> tuple[Host, list[int]]:
-    """A host whose unit waits for the other end of its output: with the guard, the shim and what is set up, in this order."""
+    """A host whose unit blocks on opening its output, and the pids of its guard, shim and process."""
     os.mkfifo(base / "pipe")
     host = Host(base, f"[Service]\nRestart=no\nStandardOutput=file:{base}/pipe\nExecStart=/bin/sleep 1000\n")
     folder = host.processes.folder("u.service")
@@ -397,7 +397,7 @@ def test_a_process_in_setup_dies_with_its_shim(base: Path) -> None:
 
 
 def test_a_process_that_is_set_up_while_its_shim_dies_runs_all_the_same(base: Path) -> None:
-    """Its guard has it, and the fence."""
+    """Its guard adopts it and enforces the fence."""
 
     async def story() -> None:
         host, family = await _setting_up(base)

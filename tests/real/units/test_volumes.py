@@ -105,7 +105,7 @@ def shop(bare: Shop) -> Shop:
 
 
 def test_a_move_brings_the_data_and_the_unit_to_another_machine(shop: Shop) -> None:
-    """Both ways between a voter and an agent; the old copy is gone.  An occupied place stops nothing."""
+    """It works both ways between a voter and an agent, and deletes the old copy. An occupied path stops nothing."""
     shop.data("h1").mkdir()
     (shop.data("h1") / "theirs").touch()
     assert "on h1: there is other data in its place, /var/lib/shop" in shop.failure("volume", "move", VOLUME, "h1")
@@ -137,7 +137,7 @@ def test_a_move_outlives_its_client_and_the_leader(shop: Shop) -> None:
 
 
 def test_a_move_to_a_disk_that_fills_up_is_rolled_back(shop: Shop) -> None:
-    """The volume's place is a mount point there, with too few inodes, which no check foresees."""
+    """The volume's path is a mount point there, with too few inodes, which no check foresees."""
     shop.data("h1").mkdir()
     there = ("nsenter", "--mount", f"--target={shop.running[1].pid}")
     subprocess.run([*there, "mount", "-t", "tmpfs", "-o", "nr_inodes=20", "tmpfs", VOLUME], check=True)

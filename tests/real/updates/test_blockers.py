@@ -1,4 +1,4 @@
-"""What forbids a reboot, as a machine sees it: people who are logged in, and a real Prometheus server (L15)."""
+"""Reboot blockers on a machine: logged-in users, and queries of a real Prometheus server."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_logged_in_users_match_the_output_of_who(tmp_path: Path) -> None:
 
 
 def test_prometheus_queries_block_reboots(tmp_path: Path) -> None:
-    """A vector that is not empty forbids it, a scalar that is not zero, a query that is none, and silence."""
+    """A non-empty vector, a non-zero scalar, an invalid query and a missing answer all block a reboot."""
     if shutil.which("prometheus") is None:
         pytest.skip("prometheus missing; as root: apt-get install prometheus")
 

@@ -35,7 +35,7 @@ def test_one_holder_at_a_time_and_its_token(cluster: Cluster) -> None:
 
 
 def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
-    """It waits in the queue, and the release of the one before it is its grant."""
+    """It waits in the queue, and gets the lock when its predecessor releases it."""
     token = cluster.json("lock", "acquire", "alpha", "--group", "q")["token"]
     command = [argosy_command(), "--context", str(cluster.context), "lock", "acquire", "beta"]
     waiting = subprocess.Popen(
@@ -52,7 +52,7 @@ def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
 
 
 def test_set_max(cluster: Cluster) -> None:
-    """0 pauses, fewer than holders grants nothing, nonsense is refused."""
+    """0 pauses the lock, a value below the number of holders grants nothing, and invalid values are refused."""
     assert cluster.ok("lock", "set-max", "2", "--group", "m").split() == ["Old-Max:", "1", "Max:", "2"]
     for name in ("a", "b"):
         cluster.ok("lock", "acquire", name, "--group", "m")
@@ -67,7 +67,7 @@ def test_set_max(cluster: Cluster) -> None:
 
 
 def test_waiting_for_a_lock_to_be_free(cluster: Cluster) -> None:
-    """Or for one machine to be through."""
+    """A client can also wait until one machine has released it."""
     token = cluster.json("lock", "acquire", "a", "--group", "wait")["token"]
     assert cluster.argosy("lock", "wait", "--group", "wait", "--wait", "0.3").returncode == 4
     refused = cluster.argosy("lock", "wait", "a", "--group", "wait", "--wait", "0")
@@ -101,7 +101,7 @@ def _fleet_lock(cluster: Cluster, machine: int, path: str, host: str, group_: st
 
 
 def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
-    """Through any door; repeated and unbalanced calls are legal; the record at locksmith's key is the same truth."""
+    """Any host serves it; repeated and unbalanced calls are legal; locksmith's key shows the same holders."""
     ask = _fleet_lock
     assert ask(cluster, 1, "pre-reboot", "aa", "z") == (200, {})
     assert ask(cluster, 2, "pre-reboot", "aa", "z") == (200, {})
@@ -136,7 +136,7 @@ def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
 
 
 def test_locksmiths_clients_take_locks_of_their_own(cluster: Cluster) -> None:
-    """One after the other, at different hosts, each by reading the record and writing it if it is still the same."""
+    """They take turns at different hosts, each by a compare-and-swap of the record."""
 
     def locksmith(number: int, verb: str, machine: str) -> None:
         key = "/v2/keys/coreos.com/updateengine/rebootlock/groups/smith/semaphore"

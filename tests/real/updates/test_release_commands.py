@@ -22,7 +22,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.mark.thorough
 def test_a_release_is_signed_published_and_installed(cluster: Cluster, tmp_path: Path) -> None:
-    """Made, signed, refused while nobody is trusted or too few signed, published, listed, rolled out, held, let go."""
+    """A release is built, signed, published, listed, rolled out, paused and resumed; untrusted ones are refused."""
     tree = tmp_path / "tree"
     (tree / "bin").mkdir(parents=True)
     (tree / "bin" / "tool").write_text("#!/bin/sh\n")
@@ -83,7 +83,7 @@ def test_a_release_is_signed_published_and_installed(cluster: Cluster, tmp_path:
 
 @pytest.mark.thorough
 def test_a_machine_is_rebooted_by_its_command(cluster: Cluster, tmp_path: Path) -> None:
-    """As configured; when it is back it runs the new version, and keeps it."""
+    """It uses the configured command; afterwards it runs the new version, and keeps it."""
     marker, script = tmp_path / "marker", tmp_path / "reboot"
     home = cluster.dir / "m1"
     script.write_text(f"#!/bin/sh\necho $1 >> {marker}\nkill -KILL $PPID\n")

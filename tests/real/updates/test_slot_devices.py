@@ -1,4 +1,4 @@
-"""Slots on block devices, real ones: loop devices that the kernel makes of files, with ext4 on them (U2, U3, U4)."""
+"""Slots on real block devices: loop devices with ext4 file systems."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DEVICE_BYTES = 8 * 1024 * 1024
 
 
 def _why_not() -> str:
-    """What is missing for a loop device and a mount; they are the kernel's to give, the tools are not."""
+    """What is missing for a loop device and a mount; the kernel may refuse them, but the tools must exist."""
     if not all(map(shutil.which, ("losetup", "mke2fs", "mksquashfs", "veritysetup"))):
         return "as root: apt-get install mount e2fsprogs squashfs-tools cryptsetup-bin"
     if os.geteuid() != 0:
@@ -80,7 +80,7 @@ def restore(device: str, data: bytes) -> None:
 def test_a_crash_at_any_point_leaves_a_complete_version_on_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch, good: bool
 ) -> None:
-    """The one before or the new one, whatever write, sync or rename was the last."""
+    """It is the old or the new version, whichever write, sync or rename was the last."""
     place = Slots(tmp_path / "base", devices)
     update(place, offer(place, file_system(tmp_path, "1", {"version": "1"}, 512), "1", 1), True)
     second = offer(place, file_system(tmp_path, "2", {"version": "2"}, 768), "2", 2)
@@ -99,7 +99,7 @@ def test_a_crash_at_any_point_leaves_a_complete_version_on_a_device(
 def test_only_changed_chunks_are_fetched_and_written_to_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Pieces come from the device that runs; those that lie there already are not written again."""
+    """Chunks are copied from the running device; those that are already in place are not written again."""
     place, other = Slots(tmp_path / "home", devices), Slots(tmp_path / "publisher")
     data = bytearray(os.urandom(40 * CHUNK_BYTES + 100))
     (tmp_path / "one").write_bytes(data)
@@ -124,7 +124,7 @@ def test_only_changed_chunks_are_fetched_and_written_to_a_device(
 
 
 def test_a_device_accepts_only_suitable_releases_that_fit(tmp_path: Path, devices: dict[str, str]) -> None:
-    """Too large, a tree of files, no device at all, one that is mounted: refused, with the reason, and what runs stays."""
+    """An oversized release, a file tree, a missing device and a mounted one are refused; the running one stays."""
     place = Slots(tmp_path / "home", devices)
     first = offer(place, file_system(tmp_path, "1", {"version": "1"}), "1", 1)
     update(place, first, True)
@@ -140,7 +140,7 @@ def test_a_device_accepts_only_suitable_releases_that_fit(tmp_path: Path, device
     record = place.record()
     boot.mount(place.folder, "A", record)
     assert (boot.root_of(place.folder, "A", record) / "version").read_text() == "1"
-    boot.mount(place.folder, "A", record)  # once more is no error
+    boot.mount(place.folder, "A", record)  # repeating it is no error
     record.active = "B"
     boot.save(place.folder, record)
     with pytest.raises(OSError, match=r"[Bb]usy"):

@@ -12,8 +12,10 @@ from .services import METADATA, UNIT, main_pid, service_file
 
 
 def test_restart_and_replace(cluster: Cluster) -> None:
-    """``unit restart`` gives another process in the same place; ``submit`` changes nothing that is
-    known unless ``--replace`` says so, and then the new content runs."""
+    """``unit restart`` starts a new process on the same machine.
+
+    ``submit`` changes an existing unit only with ``--replace``, and then the new content runs.
+    """
     path = cluster.write_unit("content.service", service_file(f"ExecStart={UNIT} sleep", "Environment=A=1"))
     cluster.ok("unit", "start", str(path))
     before = cluster.row("content")
@@ -50,8 +52,10 @@ def test_restart_and_replace(cluster: Cluster) -> None:
 
 
 def test_load_stop_unload_destroy(cluster: Cluster) -> None:
-    """fleetctl's states: placed without running, running, placed again, nowhere, forgotten; a
-    destroyed unit leaves no process and no key, and its placements only grow in number."""
+    """A unit goes through fleetctl's states: loaded, launched, loaded, inactive and destroyed.
+
+    A destroyed unit leaves no process and no key, and its fence numbers only increase.
+    """
     path = cluster.write_unit("life.service", service_file(f"ExecStart={UNIT} sleep"))
     cluster.ok("unit", "submit", str(path))
     assert (cluster.row("life")["desired"], cluster.row("life")["machine"]) == ("inactive", "")
@@ -164,7 +168,7 @@ def test_status_shows_processes_and_history(cluster: Cluster) -> None:
 
 
 def test_drop_ins_and_other_names(cluster: Cluster, tmp_path: Path) -> None:
-    """A drop-in comes along at submit; a unit answers to its Alias=, also as a dependency of another."""
+    """A drop-in is submitted with its unit; a unit can be named by its Alias=, also in a dependency."""
     path = cluster.write_unit("main.service", f"[Service]\nExecStart={UNIT} hold\n[Install]\nAlias=other.service\n")
     folder = path.with_name("main.service.d")
     folder.mkdir()
@@ -190,7 +194,7 @@ def test_drop_ins_and_other_names(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_a_unit_leaves_several_machines_at_once(cluster: Cluster) -> None:
-    """A global unit that may be in one place only from now on: both moves are noted, and nothing else waits for it."""
+    """A global unit is restricted to one machine: both removals are recorded, and nothing else waits for it."""
     everywhere = service_file("ExecStart=/bin/sleep 999", fleet="Global=true")
     cluster.submit("all.service", everywhere)
     cluster.start("all")

@@ -61,7 +61,7 @@ def test_environment_and_specifiers(cluster: Cluster, tmp_path: Path) -> None:
 
 @pytest.mark.skipif(os.getuid() != 0, reason="User= needs root; run the tests as root")
 def test_user(cluster: Cluster) -> None:
-    """User= runs the unit as somebody else, with that one's groups and variables."""
+    """User= runs the unit as another user, with that user's groups and variables."""
     cluster.submit(
         "nobody", service_file("ExecStart=/bin/sh -c 'echo $$(id -u) $$(id -g) $$USER'", "User=nobody", "Type=oneshot")
     )
@@ -75,8 +75,7 @@ def test_user(cluster: Cluster) -> None:
 
 
 def test_ports(cluster: Cluster, tmp_path: Path) -> None:
-    """Each Port= is a free one of its own, given by name, listed, and kept over a restart of the
-    process; one with a number is that number."""
+    """Each Port= gets a free port, or its fixed number; it is passed by name, listed, and kept over a restart."""
     with port_offset(1) as offset:
         fixed = 4001 + offset
         cluster.submit(

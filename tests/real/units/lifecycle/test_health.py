@@ -12,8 +12,7 @@ from .services import UNIT, announced, main_pid, service_file
 
 
 def test_announced_while_healthy(cluster: Cluster, tmp_path: Path) -> None:
-    """A unit's key is there when its check passes, goes when it fails or stops, and comes back;
-    ``unit start`` waits for it."""
+    """A unit's key exists while its check passes, and is removed when it fails or stops; ``unit start`` waits."""
     flag = tmp_path / "well"
     cluster.submit(
         "web@.service",
@@ -76,7 +75,7 @@ def test_announcement_goes_with_the_process(cluster: Cluster, tmp_path: Path) ->
 
 
 def test_exec_health_check(cluster: Cluster, tmp_path: Path) -> None:
-    """A command's exit status is a verdict, too."""
+    """The exit status of a command decides the check."""
     flag = tmp_path / "well"
     flag.touch()
     cluster.submit(

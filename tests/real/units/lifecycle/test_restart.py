@@ -50,8 +50,10 @@ def test_restart_forms(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_start_limit(cluster: Cluster, tmp_path: Path) -> None:
-    """After StartLimitBurst starts within the interval the unit has failed, with the result of its runs; another
-    ``unit start`` is another try."""
+    """After StartLimitBurst starts within the interval the unit fails with its last result.
+
+    Another ``unit start`` resets the limit.
+    """
     runs = tmp_path / "runs"
     cluster.submit(
         "limited",

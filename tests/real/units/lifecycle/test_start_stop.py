@@ -15,7 +15,7 @@ from .services import UNIT, announced, main_pid, service_file, started_pids
 
 
 def test_failed_start_pre(cluster: Cluster, tmp_path: Path) -> None:
-    """The main process is not started, ExecStopPost is, and ``-`` lets a failure pass."""
+    """The main process is not started, ExecStopPost runs, and the prefix ``-`` ignores a failure."""
     cluster.submit(
         "refused",
         service_file(
@@ -55,7 +55,7 @@ def test_start_timeout(cluster: Cluster) -> None:
 
 
 def test_stop_kills_the_whole_group(cluster: Cluster, tmp_path: Path) -> None:
-    """What ignores SIGTERM is killed after TimeoutStopSec, grandchildren in other sessions too."""
+    """Processes that ignore SIGTERM are killed after TimeoutStopSec, even grandchildren in other sessions."""
     child = tmp_path / "child"
     cluster.submit(
         "tough", service_file(f"ExecStart={UNIT} ignore child {child} sleep", "TimeoutStopSec=500ms", "Restart=always")
@@ -74,7 +74,7 @@ def test_stop_kills_the_whole_group(cluster: Cluster, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("mode", ["process", "mixed"])
 def test_kill_modes(cluster: Cluster, tmp_path: Path, mode: str) -> None:
-    """``process`` asks and ends the main process only; ``mixed`` kills what is left at once."""
+    """``process`` signals only the main process; ``mixed`` kills the remaining ones at once."""
     child = tmp_path / "child"
     cluster.submit(
         "moded", service_file(f"ExecStart={UNIT} child {child} sleep", f"KillMode={mode}", "TimeoutStopSec=30s")
@@ -89,15 +89,17 @@ def test_kill_modes(cluster: Cluster, tmp_path: Path, mode: str) -> None:
 
 
 def _start_another_on(cluster: Cluster, machine: str) -> None:
-    """What the machine would have started of itself before this, it has started by then."""
+    """Start another unit as a barrier: anything that the machine would start by itself has started by then."""
     name = f"later-{machine}"
     cluster.submit(name, service_file(f"ExecStart={UNIT} sleep", fleet=f"MachineID={machine}"))
     cluster.start(name)
 
 
 def test_oneshot(cluster: Cluster, tmp_path: Path) -> None:
-    """A oneshot is done when its commands are; with RemainAfterExit it counts as active. None runs a
-    second time, or is cut short, because a supervisor or a host process began a new life."""
+    """A oneshot is done when its commands are; with RemainAfterExit it counts as active.
+
+    A restart of its supervisor or host process neither repeats nor interrupts it.
+    """
     runs = {name: tmp_path / name for name in ("job", "setup")}
     cluster.submit("job", service_file("Type=oneshot", f"ExecStart={UNIT} mark {runs['job']}"))
     cluster.submit(
@@ -145,7 +147,7 @@ def test_oneshot(cluster: Cluster, tmp_path: Path) -> None:
 
 
 def test_failed_unit_stays_failed_when_its_host_restarts(cluster: Cluster, tmp_path: Path) -> None:
-    """A new life of the host process is no reason to try again what has failed or ended."""
+    """A restart of the host process does not retry a unit that has failed or exited."""
     runs = tmp_path / "runs"
     cluster.submit("once", service_file(f"ExecStart={UNIT} mark {runs} exit 5"))
     cluster.ask("unit.start", units=["once"], no_block=True)
@@ -169,7 +171,7 @@ def test_a_stop_that_ends_in_failure_does_not_keep_the_unit_from_its_next_start(
 
 
 def test_a_unit_survives_its_shim_and_is_restarted_if_its_guard_dies_too(cluster: Cluster, tmp_path: Path) -> None:
-    """With its port and its key, and so that the next life of its host leaves it alone."""
+    """It keeps its port and its key, and a later restart of its host leaves it alone."""
     cluster.submit(
         "web@.service",
         service_file(
@@ -200,7 +202,7 @@ def test_a_unit_survives_its_shim_and_is_restarted_if_its_guard_dies_too(cluster
 
 
 def test_the_result_of_a_unit_survives_a_restart_of_its_host(cluster: Cluster, tmp_path: Path) -> None:
-    """Timers count from there."""
+    """Timers count from that time."""
     cluster.submit("brief", service_file(f"ExecStart={UNIT} mark {tmp_path}/runs exit 5"))
     cluster.ask("unit.start", units=["brief"], no_block=True)
     wait_until("the failure", lambda: cluster.row("brief")["active"] == "failed")
