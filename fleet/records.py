@@ -16,6 +16,8 @@ import msgspec
 from msgspec import field
 from msgspec.structs import force_setattr, replace
 
+from kernel.host_port import join_host_port
+
 #: What the stored form of an encrypted secret begins with.
 _ENCRYPTED = b"argosy-encrypted:1:"
 #: Bytes of a nonce of AES-GCM.
@@ -161,6 +163,48 @@ class Run(Record, frozen=True, array_like=True):
     exit: str
 
 
+class NamedPort(NamedTuple):
+    """A port of a unit, with the name that ``Port=`` gives it."""
+
+    name: str
+    number: int
+
+
+class EndpointRecord(Record, frozen=True):
+    """Where a unit can be reached; it exists while the unit is up and not failing, bound to the machine's lease."""
+
+    unit: str
+    machine: str  # its id
+    fence: int  # of two copies of a unit, the one that was placed later has the higher number
+    address: str  # a host name or an IP address
+    ports: tuple[NamedPort, ...]  # in the order of the unit file; at least one
+
+    def addresses(self) -> dict[str, str]:
+        """``HOST:PORT`` by the name of the port."""
+        return {port.name: join_host_port(self.address, port.number) for port in self.ports}
+
+    @property
+    def announcement(self) -> str:
+        """The value that ``Announce=`` writes: ``HOST:PORT`` of the first port."""
+        return join_host_port(self.address, self.ports[0].number)
+
+
+def endpoints_prefix(unit: str) -> bytes:
+    """The prefix of the endpoint records of a unit's service: ``api`` for ``api.service`` and ``api@1.service``."""
+    return key_of(ENDPOINTS, unit.removesuffix(".service") if "@" not in unit else unit.partition("@")[0], "")
+
+
+def endpoint_key(machine: str, unit: str) -> bytes:
+    """The key of a unit's endpoint record on a machine."""
+    return key_of(endpoints_prefix(unit), machine, unit)
+
+
+def names_in_endpoint_key(key: bytes) -> tuple[str, str]:
+    """The machine and the unit in the key of an endpoint record."""
+    machine, _, unit = key[len(ENDPOINTS) :].decode().partition("/")[2].partition("/")
+    return machine, unit
+
+
 class StateRecord(Record, frozen=True, omit_defaults=True):
     """The state of a unit on a machine, in systemd's terms; bound to the machine's lease."""
 
@@ -186,6 +230,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     health_detail: str | None = None
     starting: bool | None = None  # it is not healthy, and not expected to be yet
     announce: dict[str, str] = {}  # keys of the store and their values, while the unit is up
+    endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
 
     @property
     def run_id(self) -> RunId:
@@ -384,6 +429,7 @@ class AliveRecord(Record, frozen=True):
     name: str = ""
     boot_id: str = ""
     restarting: bool = False  # its host process ends on purpose, and the lease lasts until the next one has started
+    writes_endpoints: bool = False  # hosts before 0.3.0 neither write nor delete endpoint records
 
 
 #: Who drains a machine before it installs an update.
@@ -615,6 +661,7 @@ class ReleaseRollout(Record, frozen=True, omit_defaults=True):
 UNITS = b"/_argosy/units/"  # UnitRecord
 PLACES = b"/_argosy/place/"  # PlaceRecord by machine and unit
 STATES = b"/_argosy/state/"  # StateRecord by machine and unit
+ENDPOINTS = b"/_argosy/endpoints/"  # EndpointRecord by service, machine and unit
 VOLUMES = b"/_argosy/volumes/"  # VolumeCopy by machine and volume
 VOLUME_OPERATIONS = b"/_argosy/volume-operations/"  # VolumeOperation by id
 LAST_VOLUME_OPERATION = b"/_argosy/last-volume-operation"  # its id; written with it, so that one begins at a time

@@ -23,6 +23,7 @@ from fleet.records import (
     AGENTS,
     ALIVE,
     BY_UPDATER,
+    ENDPOINTS,
     LOCKS,
     MACHINES,
     ORDERS,
@@ -37,23 +38,27 @@ from fleet.records import (
     UPDATES,
     VERSIONS,
     AliveRecord,
+    EndpointRecord,
     MachineRecord,
     Orders,
     Record,
     StateRecord,
     UpdateStatus,
+    endpoint_key,
     key_of,
     names_in,
+    names_in_endpoint_key,
 )
 from fleet.unitfile import names, parser, secrets
+from kernel.host_port import PORT_MAX
 from transport.handshake import AGENT
 
 from ..leader.inventory import orders
 from ..store_client import to_json
 from .errors import NotAllowed
 
-#: Ranges that every agent may read: leases of machines, releases, and the reboot lock.
-_SHARED = (ALIVE, RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES, UPDATE_POLICY, LOCKS, locks.SEMAPHORES)
+#: Ranges that every agent may read: leases of machines, endpoints, releases, and the reboot lock.
+_SHARED = (ALIVE, ENDPOINTS, RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES, UPDATE_POLICY, LOCKS, locks.SEMAPHORES)
 #: Placements whose unit files are kept parsed, of all agents that ask here.
 CLAIMS_MAX = 4_096
 #: Agents whose own keys are remembered.
@@ -88,6 +93,13 @@ def is_own(agent: str, key: bytes) -> bool:
     """Whether a key belongs to a machine."""
     keys, prefixes = _own(agent)
     return key in keys or key.startswith(prefixes)
+
+
+def is_own_endpoint(agent: str, key: bytes) -> bool:
+    """Whether a key is that of the endpoint record of a unit on this machine."""
+    if not key.startswith(ENDPOINTS) or not key.isascii():
+        return False
+    return key == endpoint_key(agent, names_in_endpoint_key(key)[1])
 
 
 def secret_named(key: bytes) -> str:
@@ -157,9 +169,10 @@ def permitted(store: Store, agent: str, command: Command, granted: int) -> Comma
     """The form in which an agent may commit a command that has passed :func:`check_command`.
 
     Fields that an agent does not decide keep their stored values: see :func:`_with_stored_fields`.  In a transaction,
-    changes to application keys that are not its announcements are dropped: they are merely late, and the states of its
-    units must still be written.  Raises :class:`NotAllowed` for another machine's lease, and when no operation is
-    left; ``StoreError`` for a lease that does not exist.
+    changes to application keys that are not its announcements are dropped, as are endpoint records of units that are
+    not placed on it: they are merely late, and the states of its units must still be written.  Raises
+    :class:`NotAllowed` for another machine's lease, and when no operation is left; ``StoreError`` for a lease that does
+    not exist.
     """
     name = commands.name_of(command)
     if name == commands.TXN:
@@ -235,6 +248,8 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
         raise StoreError("lease_not_found", f"lease {lease:x} does not exist")
     if lease and not has_lease(store, agent, lease, granted):
         raise NotAllowed(f"machine {agent} may attach keys only to its own lease")
+    if is_put and key.startswith(ENDPOINTS):
+        return bool(lease) and key_of(PLACES, agent, names_in_endpoint_key(key)[1]) in store.live
     if key.startswith(OWN_PREFIX):
         return True  # check_command has accepted the key
     if is_put:
@@ -288,7 +303,7 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
         raise NotAllowed("an agent's transaction may only put and delete")
     key = commands.key_of(write)
     may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
-    if not may_be_announcement and not is_own(agent, key):
+    if not may_be_announcement and not is_own(agent, key) and not is_own_endpoint(agent, key):
         raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
     kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)
     if name == commands.PUT:
@@ -297,6 +312,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
             raise NotAllowed("an agent must give a lease by its id")
         if kind is not None:
             _check_record(name_of_agent, kind, put)
+        elif key.startswith(ENDPOINTS) and not _is_endpoint(put):
+            raise NotAllowed(f"{key!r}: not an endpoint record of this unit and machine")
     elif write != commands.delete(key):
         raise NotAllowed("an agent may delete only single keys")
     elif kind is not None and not key.startswith(STATES):
@@ -348,6 +365,17 @@ def _check_record(name: str, kind: type[Record], put: PutView) -> None:
         fits = False
     if not fits or (isinstance(record, (MachineRecord, AliveRecord)) and record.name != name):
         raise NotAllowed(f"{key!r}: not a record of machine {name}")
+
+
+def _is_endpoint(put: PutView) -> bool:
+    """Whether the value is a valid endpoint record that belongs under the key."""
+    try:
+        record = _record(EndpointRecord, put.value)
+    except (ValueError, TypeError, RecursionError):
+        return False
+    assert isinstance(record, EndpointRecord)
+    has_ports = bool(record.ports) and all(0 <= port.number <= PORT_MAX for port in record.ports)
+    return has_ports and (record.machine, record.unit) == names_in_endpoint_key(put.key)
 
 
 def _check_lock(name: str, lock: LockView) -> None:

@@ -62,7 +62,7 @@ def can_share(agent: str, command: Command) -> bool:
     if txn.failure or 1 + txn.size > TXN_TOTAL_MAX:
         return False
     own = (key_of(STATES, agent) + b"/", key_of(PLACES, agent) + b"/")
-    return all(key.startswith(own) for key in _keys(txn))
+    return all(key.startswith(own) or rights.is_own_endpoint(agent, key) for key in _keys(txn))
 
 
 class SharedWrites:

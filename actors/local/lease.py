@@ -62,6 +62,8 @@ class MachineLease:
         self.held = False
         #: whether a previous host process held a lease since the machine was booted
         self.resumes = False
+        #: whether this lease was taken over from a host process that did not maintain endpoint records
+        self.may_have_stale_endpoints = False
         self._turns = turns
         self._store = store
         self._ports = ports
@@ -97,6 +99,7 @@ class MachineLease:
             self.resumes = former.boot_id == self._boot_id
             if self.resumes and not former.restarting:  # a restart's lease is too long to detect failures
                 self.id = alive.lease
+                self.may_have_stale_endpoints = not former.writes_endpoints
                 self._turns.start_task(self._register_again())
         self._former_known = True
         self._turns.every(KEEP_ALIVE_S, self._keep)
@@ -117,7 +120,7 @@ class MachineLease:
             self._on_unregistered()
 
     async def _register(self, lease: int) -> int:
-        alive = AliveRecord(self._name, self._boot_id).dump()
+        alive = AliveRecord(self._name, self._boot_id, writes_endpoints=True).dump()
         return await self._store.write(
             [put(self._machine_key, self._record().dump()), put(self._alive_key, alive, lease)]
         )
@@ -210,13 +213,16 @@ class MachineLease:
             logger.warning("machine %s lost its lease: %s", self._name, why)
             self._on_change()
 
-    async def outlast_restart(self, states: dict[bytes, tuple[bytes, int]], others: dict[bytes, bytes]) -> bool:
+    async def outlast_restart(
+        self, states: dict[bytes, tuple[bytes, int]], others: dict[bytes, bytes], optional: dict[bytes, bytes]
+    ) -> bool:
         """Bind this machine's records to a longer lease, which covers the restart of the host process.
 
-        ``states``: values by key, with the revision in which each was written.  Returns whether that worked.
+        ``states``: values by key, with the revision in which each was written.  ``optional``: records that a voter may
+        refuse without harm to the others.  Returns whether that worked.
         """
         lease, now = self._new_id(), self._turns.now()
-        alive = AliveRecord(self._name, self._boot_id, restarting=True).dump()
+        alive = AliveRecord(self._name, self._boot_id, restarting=True, writes_endpoints=True).dump()
         steps = [(put(self._alive_key, alive, lease), [unmodified(self._alive_key, self._alive_revision)])]
         steps += [(put(key, value, lease), [unmodified(key, mod)]) for key, (value, mod) in states.items()]
         steps += [(put(key, value, lease), []) for key, value in others.items()]
@@ -225,9 +231,24 @@ class MachineLease:
             for start in range(0, len(steps), TXN_OPERATIONS_MAX):  # nearly always everything at once
                 batch = steps[start : start + TXN_OPERATIONS_MAX]
                 conditions = [condition for _, needed in batch for condition in needed]
-                if not await self._store.write([step for step, _ in batch], conditions):
+                revision = await self._store.write([step for step, _ in batch], conditions)
+                if not revision:
                     return False
+                if not start:
+                    self._alive_revision = revision
         except Exception:
             return False
         self._outlasts_restart = True
-        return self._tell_shims(RESTART_S, self._turns.now() - now)
+        is_kept = self._tell_shims(RESTART_S, self._turns.now() - now)
+        await self._bind_optional(optional, lease)
+        return is_kept
+
+    async def _bind_optional(self, records: dict[bytes, bytes], lease: int) -> None:
+        """Bind records to the lease of a restart.  A write that arrives after the next start has no effect."""
+        steps = [put(key, value, lease) for key, value in records.items()]
+        is_restarting = unmodified(self._alive_key, self._alive_revision)
+        try:
+            for start in range(0, len(steps), TXN_OPERATIONS_MAX):
+                await self._store.write(steps[start : start + TXN_OPERATIONS_MAX], [is_restarting])
+        except Exception as error:
+            logger.info("machine %s: some records will be missing during the restart: %s", self._name, error)

@@ -1,4 +1,4 @@
-"""Keeps what the store says of this machine's units true: their states and their announcements.
+"""Keeps what the store says of this machine's units true: their states, endpoints and announcements.
 
 All of it is bound to the machine's lease.  Each write of a state has the condition that the state
 is still the one written last: a write that was left behind, by an earlier life or on its way
@@ -12,14 +12,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
+from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.records import PLACES, STATES, StateRecord, key_of, name_in
+from fleet.records import PLACES, STATES, StateRecord, endpoint_key, key_of, name_in
 from kernel.turns import Turns
 
 from ..store_client import is_refusal
 from ..unit.messages import Placement
+from .endpoints import StoredEndpoints, is_not_allowed
 from .lease import MachineLease
 from .store import BatchWriter, StoreAccess, put, unmodified
 
@@ -33,11 +36,23 @@ RETRY_S = 0.2
 CLAIM_PAUSE_S_MAX = 0.5
 #: Units in one write.
 UNITS_PER_WRITE = 40
+#: Keys that change for one unit: its state, its endpoint record, its old and its new announcement.
+KEYS_PER_UNIT_MAX = 4
 
 
 def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[list[Any]]:
     """The operations of a transaction; None deletes a key."""
     return [["delete", key] if value is None else put(key, value, lease) for key, value in changes.items()]
+
+
+@dataclass(slots=True)
+class _Write:
+    """One transaction for several units; a value of None deletes its key."""
+
+    units: list[str] = field(default_factory=list)
+    changes: dict[bytes, bytes | None] = field(default_factory=dict)  # of states and announcements
+    endpoints: dict[bytes, bytes | None] = field(default_factory=dict)
+    announced: dict[str, dict[bytes, bytes]] = field(default_factory=dict)  # by unit: its announcements afterwards
 
 
 class UnitStates:
@@ -63,6 +78,7 @@ class UnitStates:
         self._supervised = supervised
         self._states: dict[str, StateRecord] = {}
         self._announced: dict[str, set[bytes]] = {}  # keys that were written for a unit
+        self._endpoints = StoredEndpoints(turns, machine, self._rewrite_endpoint)
         self._written: dict[bytes, bytes] = {}  # what the store has under the current lease; empty: of an earlier one
         self._written_under = 0  # the lease of it
         self._revisions: dict[bytes, int] = {}  # in which each state was written last
@@ -94,9 +110,15 @@ class UnitStates:
         self._changed[unit] = None
         self._schedule_write()
 
+    def _rewrite_endpoint(self, unit: str) -> None:
+        if unit not in self._last_claims:  # the last report must not replace a newer claim; another report follows
+            self.touch(unit)
+
     def lease_held(self) -> None:
         """The lease is held, for the first time or again."""
         if self._written_under != self._lease.id:
+            if not self._written_under and self._lease.may_have_stale_endpoints:
+                self._turns.start_task(self._endpoints.find_stale(self._store))
             self._written_under = self._lease.id
             self._written.clear()  # bound to the former lease, so it went with that
         self._read_revisions()
@@ -148,10 +170,14 @@ class UnitStates:
             lease = self._lease.id
             is_placed = [self._places + unit.encode(), "create", "=", placement.fence]
             changes = {**self._withdrawals(unit, {}), key: value}
+            endpoints = self._endpoints.changes(unit, None, lease)
             self._claiming.add(unit)
             try:
-                revision = await writer.write(_steps(changes, lease), [is_placed, self._unmodified(key)])
-            except Exception:
+                revision = await writer.write(_steps(changes | endpoints, lease), [is_placed, self._unmodified(key)])
+            except Exception as error:
+                if is_not_allowed(error) and writer is self._claims:  # perhaps for another claim of the batch
+                    self._endpoints.defer()
+                    continue
                 self._read_revisions()
                 raise
             finally:
@@ -160,6 +186,7 @@ class UnitStates:
             if revision:
                 self._announced.pop(unit, None)
                 self._note_written(changes, revision)
+                self._endpoints.confirm(endpoints, lease)
                 return self._lease.held and self._lease.id == lease
             self._read_revisions()
         return False
@@ -209,6 +236,8 @@ class UnitStates:
         """
         unit, state = name_in(self._prefix, key), StateRecord.load(item.value)
         self._written[key] = item.value if is_current else b""
+        if state.ports:
+            self._endpoints.may_exist(unit)
         for name, value in state.announce.items():
             if name.encode() not in self._written:  # of two units, the first by name has the key
                 self._announced.setdefault(unit, set()).add(name.encode())
@@ -228,36 +257,49 @@ class UnitStates:
         self._write_due = False
         if self._in_write or self._stopped or not self._lease.held or not self._revisions_known:
             return
-        units = [unit for unit in self._changed if unit not in self._claiming][: self._batch]
-        announced: dict[str, dict[bytes, bytes]] = {}
-        changes: dict[bytes, bytes | None] = {}
-        for unit in units:
-            del self._changed[unit]
-            if unit in self._states or unit not in self._supervised:  # a supervisor that was silent yet will speak
-                announced[unit] = self._announcements(unit)
-                changes |= self._changes_of(unit, announced[unit])
-        if not changes:
-            if units:
+        lease = self._lease.id
+        write = self._next_write(lease)
+        if not write.changes and not write.endpoints:
+            if write.units:
                 self._schedule_write()
             return
-        self._in_write = frozenset(units)
-        steps = _steps(changes, self._lease.id)
+        self._in_write = frozenset(write.units)
+        steps = _steps(write.changes | write.endpoints, lease)
         error: Exception | None = None
         try:
-            revision = await self._store.write(steps, [self._unmodified(self._key(unit)) for unit in units])
+            revision = await self._store.write(steps, [self._unmodified(self._key(unit)) for unit in write.units])
         except Exception as failure:
             revision, error = 0, failure
         self._in_write = frozenset()
         if revision:
             self._batch = UNITS_PER_WRITE
-            for unit, values in announced.items():
+            for unit, values in write.announced.items():
                 self._announced[unit] = set(values)
                 if not values:
                     del self._announced[unit]
-            self._note_written(changes, revision)
+            self._note_written(write.changes, revision)
+            self._endpoints.confirm(write.endpoints, lease)
+        elif write.endpoints and is_not_allowed(error):
+            self._endpoints.defer()
+            self._changed |= dict.fromkeys(write.units)
         else:
-            await self._recover(units, error)
+            await self._recover(write.units, error)
         self._schedule_write()
+
+    def _next_write(self, lease: int) -> _Write:
+        """Take as many changed units from the queue as fit into a transaction."""
+        write = _Write()
+        for unit in [unit for unit in self._changed if unit not in self._claiming][: self._batch]:
+            if len(write.changes) + len(write.endpoints) + KEYS_PER_UNIT_MAX > TXN_OPERATIONS_MAX:
+                break
+            del self._changed[unit]
+            write.units.append(unit)
+            state = self._states.get(unit)
+            if state is not None or unit not in self._supervised:  # otherwise its supervisor is about to report
+                write.announced[unit] = self._announcements(unit)
+                write.changes |= self._changes_of(unit, write.announced[unit])
+                write.endpoints |= self._endpoints.changes(unit, state.endpoint if state is not None else None, lease)
+        return write
 
     def _note_written(self, changes: dict[bytes, bytes | None], revision: int) -> None:
         for key, value in changes.items():
@@ -321,4 +363,9 @@ class UnitStates:
             key: (value, self._revisions.get(key, 0)) for key, value in written.items() if key.startswith(self._prefix)
         }
         others = {key: value for key, value in written.items() if key not in states}
-        return await self._lease.outlast_restart(states, others)
+        endpoints = {
+            endpoint_key(record.machine, record.unit): record.dump()
+            for value, _ in states.values()
+            if (record := StateRecord.load(value).endpoint) is not None
+        }
+        return await self._lease.outlast_restart(states, others, endpoints)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from brain.store import Item, prefix_end
@@ -9,6 +10,7 @@ from kernel.mailbox import Promise
 from kernel.turns import Turns
 
 from ..replica.messages import KeepAlive, Propose, Range
+from ..store_client import PAGE_KEYS
 
 #: Seconds that a write may take to be committed.
 WRITE_S = 5.0
@@ -60,6 +62,16 @@ class StoreAccess:
         request = Range(prefix, prefix_end(prefix), linearizable=True)
         _, found = await self._turns.ask(self._peer, request, ANSWER_S)
         return dict(found)
+
+    async def keys(self, prefix: bytes) -> Collection[bytes]:
+        """The keys with a prefix, read page by page: there may be very many."""
+        keys = [prefix]
+        while True:
+            request = Range(keys[-1] + b"\0", prefix_end(prefix), limit=PAGE_KEYS, linearizable=True)
+            _, found = await self._turns.ask(self._peer, request, ANSWER_S)
+            keys += [key for key, _ in found]
+            if len(found) < PAGE_KEYS:
+                return keys[1:]
 
     async def grant(self, lease: int, seconds: float) -> float:
         """Create a lease; how long it lasts: longer than asked for in a large fleet."""

@@ -6,14 +6,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from fleet.records import StateRecord
+from fleet.records import EndpointRecord, NamedPort, StateRecord
 from fleet.service import Service
 from kernel.actor import Timer
-from kernel.host_port import join_host_port
 from kernel.turns import Turns
 
 from .health import Health
-from .messages import Placement, Report
+from .messages import Here, Placement, Report
 from .secrets import UnitSecrets
 from .workload import Workload
 
@@ -26,13 +25,19 @@ class Reporter:
     """See the module docstring."""
 
     def __init__(
-        self, turns: Turns, machine: Any, unit: str, host: str, workload: Workload, health: Health, secrets: UnitSecrets
+        self,
+        turns: Turns,
+        machine: Any,
+        unit: str,
+        here: Here,
+        workload: Workload,
+        health: Health,
+        secrets: UnitSecrets,
     ) -> None:
-        """``host``: the address that the unit is announced with."""
         self._turns = turns
         self._machine = machine
         self._unit = unit
-        self._host = host
+        self._here = here
         self._workload = workload
         self._health = health
         self._secrets = secrets
@@ -71,6 +76,8 @@ class Reporter:
         )
         if service is None:
             return state
+        endpoint = self._endpoint(state) if service.is_up and not is_failing else None
+        key = service.spec.announcement
         return replace(
             state,
             load_state="loaded",
@@ -80,15 +87,16 @@ class Reporter:
             restarts=service.restarts,
             last_exit=str(service.last_exit) if service.last_exit is not None else None,
             status=service.status or None,
-            announce=self._announcement(service) if service.is_up and not is_failing else {},
+            announce={key: endpoint.announcement} if key and endpoint is not None else {},
+            endpoint=endpoint,
         )
 
-    def _announcement(self, service: Service) -> dict[str, str]:
-        """The key that the unit is announced with, and its address."""
-        ports = list(self._workload.notes.ports.values())
-        if not service.spec.announce or not ports:
-            return {}
-        return {service.spec.announcement: join_host_port(self._host, ports[0])}
+    def _endpoint(self, state: StateRecord) -> EndpointRecord | None:
+        """Where the unit can be reached; None if it has no ports."""
+        if not state.ports:
+            return None
+        ports = tuple(NamedPort(name, number) for name, number in state.ports.items())
+        return EndpointRecord(self._unit, self._here.id, state.fence, self._here.host, ports)
 
     def forget(self) -> None:
         """Send the next report in any case."""

@@ -27,7 +27,7 @@ class Status:
         self._workload = context.workload
         self._health = health
         self._reporter = Reporter(
-            context.turns, context.machine, context.unit, context.here.host, context.workload, health, context.secrets
+            context.turns, context.machine, context.unit, context.here, context.workload, health, context.secrets
         )
 
     def enter(self, sub: Sub) -> None:

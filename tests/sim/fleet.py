@@ -22,7 +22,7 @@ from actors.replica.state import PeerSettings
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
-from fleet.records import AGENTS, STATES, StateRecord
+from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, endpoint_key, key_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.processes import Books, SimContainers, SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
@@ -420,13 +420,22 @@ def _await_settled(fleet: Fleet) -> None:
 
 
 def _check_announcements(fleet: Fleet) -> None:
-    """The store has the announcements that the states of units name, and no others."""
+    """The store has the announcements and endpoint records that the states of units name, and no others."""
     live = fleet.machines[0].host.raft.view.store.live
     states = [StateRecord.load(item.value) for key, item in live.items() if key.startswith(STATES)]
     named = {name: address for state in states for name, address in state.announce.items()}
     stored = {key.decode(): item.value.decode() for key, item in live.items() if key.startswith(b"/services/")}
     if stored != named:
         raise FleetFailure(fleet.report(f"the store announces {stored}, the states of units {named}"))
+    wanted = {endpoint_key(e.machine, e.unit): e for state in states if (e := state.endpoint) is not None}
+    records = {key: EndpointRecord.load(item.value) for key, item in live.items() if key.startswith(ENDPOINTS)}
+    if records != wanted:
+        raise FleetFailure(fleet.report(f"the store has the endpoints {records}, the states of units {wanted}"))
+    for key, record in records.items():
+        if live[key].lease != live[key_of(STATES, record.machine, record.unit)].lease:
+            raise FleetFailure(fleet.report(f"{record} is not bound to the lease of its unit's state"))
+    if not set(stored.values()) <= {record.announcement for record in records.values()}:
+        raise FleetFailure(fleet.report(f"the store announces {stored}, but has the endpoints {records}"))
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:

@@ -6,11 +6,14 @@ from typing import Any
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import asdict
 
-from fleet.records import MOVES, TIMERS, Desired, Move, StateRecord, UnitRecord, key_of
+from brain.store import Store
+from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, endpoint_key, key_of
 from fleet.unitfile import names
 from kernel.errors import Missing
 
+from ...replica.messages import ReplicaError
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..completion import Completion
@@ -223,11 +226,33 @@ def _history(fleet: FleetMirror, unit: str) -> list[UnitEvent]:
     return sorted(events, key=lambda event: (event.time, event.event != "ended"))
 
 
+class StatusRow(UnitRow):
+    """A row of ``unit status``."""
+
+    endpoints: dict[str, str] = {}  # HOST:PORT by the name of the port, while the unit is up and not failing
+
+
+async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
+    fleet = call.fleet
+    # a host that was rolled back to 0.2.0 may leave a record behind, but its states name none
+    keys = [endpoint_key(m, unit) for m, state in fleet.states_of(unit).items() if state.endpoint is not None]
+
+    def read(store: Store) -> list[EndpointRecord]:
+        return [EndpointRecord.load(store.live[key].value) for key in keys if key in store.live]
+
+    try:
+        records = await call.read(read, linearizable=False) if keys and not fleet.is_outdated else []
+    except ReplicaError:  # this replica is damaged; the rest of the status is still useful
+        records = []
+    addresses = {fleet.machine_name(record.machine): record.addresses() for record in records}
+    return [StatusRow(**asdict(row), endpoints=addresses.get(row.machine, {})) for row in rows(fleet, [unit])]
+
+
 class UnitStatus(Struct):
     """Everything about one unit; ``processes`` as the machines list them."""
 
     unit: str
-    rows: list[UnitRow]
+    rows: list[StatusRow]
     why: Explanation
     history: list[UnitEvent]
     processes: list[dict[str, Any]]
@@ -238,7 +263,7 @@ async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
     """A unit's rows, reason, history, processes and last log lines."""
     fleet = call.fleet
     unit = fleet.known_unit(args.unit)
-    status = UnitStatus(unit, rows(fleet, [unit]), explain(fleet, unit), _history(fleet, unit), [], [])
+    status = UnitStatus(unit, await _status_rows(call, unit), explain(fleet, unit), _history(fleet, unit), [], [])
     log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES), unit_verbs.PROCESSES_HERE(unit)
     asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
     answers = await call.on_all(asked)
