@@ -168,8 +168,8 @@ class UnitManager(Actor):
     def _on_lease(self, message: LeaseState) -> None:
         self._permission.follow_lease(message.held)
         self._status.invalidate()  # the store deleted the unit's state with the previous lease
-        if self.workload.link is Link.UNOPENED:
-            return
+        if self.workload.link in (Link.UNOPENED, Link.OPENING):
+            return  # what runs is not known yet: a running unit would be reported as inactive
         self._executor.report()
         self._restart_after_fence()
         self._settle()

@@ -28,7 +28,7 @@ from fleet.records import (
 )
 from kernel.sim import Faults, World
 
-from .stage import Stage
+from ..stage import Stage
 
 PORTS = "[X-Argosy]\nPort=web:8080\nPort=admin:81\nAnnounce=/services/%p\n"
 
