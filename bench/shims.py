@@ -13,8 +13,8 @@ from typing import TypeVar
 import uvloop
 
 from fleet.workloads import Event, Hello, Lost, Process, Started
+from runners.machine.processes import parent_of
 from runners.processes.port import Processes
-from runners.shim.facts import parent_of
 from runners.units.labels import kill_marked
 
 from .lab import Lab, median, percentile

@@ -41,6 +41,7 @@ ADAPTERS = {
     "kernel/registry.py",
     "kernel/current.py",
     "kernel/sim.py",
+    "kernel/unix_http.py",
 }
 PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port"}
 LINES_MAX = 1000

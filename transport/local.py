@@ -6,11 +6,12 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
 from kernel.errors import code_of
+from kernel.unix_http import UnixConnection
 
 from .client import ClientTimeout, UnreachableError
 from .codec import FrameError, decode, encode, pack, unpack
@@ -57,19 +58,16 @@ def answer_body(value: Any, error: BaseException | None) -> bytes:
     return encode([False, [0, [code_of(error), str(error)]]])
 
 
-class LocalConnection(HTTPConnection):
-    """HTTP over a Unix socket."""
+class LocalConnection(UnixConnection):
+    """HTTP over a Unix socket whose path may have any length."""
 
     def __init__(self, path: Path, timeout: float) -> None:
-        super().__init__("localhost", timeout=timeout)
-        self._path = path
+        super().__init__(str(path), timeout)
 
     def connect(self) -> None:
         """Open the socket."""
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(self.timeout)
-        with short_path(self._path) as address:
-            self.sock.connect(address)
+        with short_path(Path(self.path)) as address:
+            self._connect_to(address)
 
 
 class LocalClient:

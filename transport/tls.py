@@ -7,12 +7,13 @@ A certificate names who it is for (common name: machine id or client) and in whi
 from __future__ import annotations
 
 import hashlib
-import os
 import ssl
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from kernel.atomic_file import write_atomically
 
 
 class IdentityError(Exception):
@@ -41,20 +42,7 @@ def fingerprint(authorities: bytes) -> str:
 
 def write_private(path: Path, data: bytes) -> None:
     """Write a file that only its owner may read, atomically; an ``OSError`` names it."""
-    temporary = path.with_name(path.name + ".new")
-    temporary.unlink(missing_ok=True)  # whatever was left there must not lend its mode
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    try:
-        view = memoryview(data)
-        while view:
-            view = view[os.write(handle, view) :]
-        os.fsync(handle)
-    except OSError as error:
-        temporary.unlink(missing_ok=True)
-        raise OSError(error.errno, error.strerror, str(path)) from None
-    finally:
-        os.close(handle)
-    os.replace(temporary, path)
+    write_atomically(path, data, mode=0o600, sync=True)
 
 
 class PrivateFile:

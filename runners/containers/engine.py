@@ -16,8 +16,7 @@ from http.client import HTTPException
 from typing import Any, TypeVar
 
 from fleet.service import Exit
-
-from ..container_guard import Connection
+from kernel.unix_http import UnixConnection
 
 T = TypeVar("T")
 #: Seconds the engine has to answer a question, to send a signal, and to create or remove something.
@@ -177,7 +176,7 @@ class Engine:
         """The version of the engine; a local one is asked without the library, which takes long to load."""
         if not self.base_url.startswith("unix://"):
             return self._ask(lambda client: str(client.version()["Version"]))
-        connection = Connection(self.base_url.removeprefix("unix://"))
+        connection = UnixConnection(self.base_url.removeprefix("unix://"))
         try:
             connection.request("GET", "/version")
             return str(json.loads(connection.getresponse().read())["Version"])

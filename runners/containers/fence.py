@@ -5,14 +5,13 @@ from __future__ import annotations
 import fcntl
 import json
 import os
-import struct
 import subprocess
 import sys
 import threading
 from pathlib import Path
 
 from ..container_guard import ENDED_FILE, LOCK_FILE
-from ..shim.facts import LEASE, boottime
+from ..fence import LeaseFile
 from ..units.labels import DIRECTORY_VARIABLE
 
 #: Seconds the guard has to start.
@@ -31,11 +30,7 @@ class ContainerFence:
 
     def lease_is_over(self) -> bool:
         """Whether the machine's lease has run out, or there is none."""
-        try:
-            stop_at, _ = LEASE.unpack((self._base / "lease").read_bytes()[: LEASE.size])
-        except (OSError, struct.error):
-            return True
-        return bool(boottime() >= stop_at)
+        return LeaseFile(self._base / "lease").is_over()
 
     def has_ended(self, container: str) -> bool:
         """Whether the guard ended a container because the lease ran out."""

@@ -32,13 +32,15 @@ from fleet.workloads import (
     Started,
 )
 
-from ..container_guard import RECORD_FILE, visible_start
-from ..units.sessions import ContainerSession, UnitSession
+from ..container_guard import RECORD_FILE
+from ..machine.processes import visible_start
+from ..units.sessions import UnitSession
 from .engine import INVOCATION, STEP, EngineAway, Refused, Seen
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .image_pull import Cancelled
 from .record import REMOVED, UNIT, ContainerRecord, Ran, Site
+from .session import ContainerSession
 from .start import ContainerStart, LeaseOver
 from .watch import ContainerWatch, drain
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,8 +13,8 @@ from fleet.service import Exit
 from fleet.workloads import Ended
 from kernel.atomic_file import write_atomically
 
-from ..container_guard import RECORD_FILE, stop_signal_number
-from ..shim.facts import start_time
+from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
+from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
 from .engine import Seen
 from .engine_calls import EngineCalls
@@ -71,7 +70,7 @@ class Ran(msgspec.Struct, frozen=True):
     @property
     def lives(self) -> bool:
         """Whether the process is seen to run."""
-        return bool(self.start) and start_time(self.pid) == self.start
+        return is_same_process(self.pid, self.start)
 
     @property
     def is_gone(self) -> bool:
@@ -80,15 +79,8 @@ class Ran(msgspec.Struct, frozen=True):
 
     def kill(self, number: int) -> bool:
         """Signal the process itself, as the engine would; whether that was possible."""
-        if number == signal.SIGTERM:
-            number = stop_signal_number(self.stop_signal)
-        try:
-            if self.lives:
-                os.kill(self.pid, number)
-                return True
-        except OSError:
-            pass
-        return False
+        process = FirstProcess(self.pid, self.start, stop_signal_number(self.stop_signal))
+        return process.kill(process.stop_signal if number == signal.SIGTERM else number)
 
 
 class ContainerRecord(msgspec.Struct):

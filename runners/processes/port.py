@@ -20,8 +20,8 @@ from fleet.unitfile import environment
 from fleet.unitfile.spec import Condition
 from fleet.workloads import Event, Handle, Instance, LogPage, Probe, RunningProcess
 
+from ..fence import LeaseFile
 from ..machine.interfaces import unused_port
-from ..shim.facts import LEASE, boottime
 from ..units import logs
 from ..units.credentials import Credentials
 from ..units.labels import folder_name
@@ -47,6 +47,7 @@ class Processes(workloads.Processes):
         self.credentials = Credentials(base)
         self._loop = loop
         self._base = base
+        self._lease = LeaseFile(base / "lease")
         self._shims = Shims(loop, base, self.credentials)
         self.boot_id = self._shims.boot_id
         self._prober = Prober(self._processes_of)
@@ -69,13 +70,8 @@ class Processes(workloads.Processes):
         self._shims.forget(unit)
 
     def set_lease(self, stop_in: float, kill_in: float) -> None:
-        """Write the lease where the shims read it."""
-        now = boottime()
-        handle = os.open(self._base / "lease", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in), 0)
-        finally:
-            os.close(handle)
+        """Write the lease where the fences read it."""
+        self._lease.renew(stop_in, kill_in)
 
     def free_port(self) -> int:
         """A TCP port that is not in use, and that was not given out in the last minute."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fleet.workloads import RunningProcess
 
-from ..shim.facts import descendants, start_time
+from ..machine.processes import children_by_parent, descendants, is_in_container, start_time, stat_fields
 
 #: Processes of one unit that are shown, and characters of one command line.
 PROCESSES_MAX = 200
@@ -23,15 +23,17 @@ def tree_of(folder: Path, container: str, pid: int) -> list[RunningProcess]:
     ``folder``: the unit's own, which names its shim; ``container`` and ``pid``: its container
     instead, and the first process of that.
     """
-    children = _children()
+    children = children_by_parent()
     if container:
-        return _rows([pid] if _is_in(pid, container) else [], children)  # an engine elsewhere has other processes
+        return _rows(
+            [pid] if is_in_container(pid, container) else [], children
+        )  # an engine elsewhere has other processes
     return _rows(children.get(_shim_of(folder), []), children)
 
 
 def tree_among(pids: list[int]) -> list[RunningProcess]:
     """These processes, each after its parent."""
-    children = _children()
+    children = children_by_parent()
     inner = {child for pid in pids for child in children.get(pid, ())}
     return _rows([pid for pid in pids if pid not in inner], children)
 
@@ -51,16 +53,9 @@ def _rows(first: list[int], children: dict[int, list[int]]) -> list[RunningProce
 def processes_of(folder: Path, container: str, pid: int) -> list[int] | None:
     """Ids of all processes of a unit, with the arguments of :func:`tree_of`; None if they are unknown."""
     if container:
-        return [pid, *descendants(pid)] if _is_in(pid, container) else None
+        return [pid, *descendants(pid)] if is_in_container(pid, container) else None
     shim = _shim_of(folder)
     return descendants(shim) if shim > 0 else None
-
-
-def _is_in(pid: int, container: str) -> bool:
-    try:
-        return container in Path(f"/proc/{pid}/cgroup").read_text()
-    except OSError:
-        return False
 
 
 def _shim_of(folder: Path) -> int:
@@ -72,28 +67,14 @@ def _shim_of(folder: Path) -> int:
         return -1
 
 
-def _stat(pid: int) -> list[str]:
-    """The fields of /proc/PID/stat after the name: state, parent, ..."""
-    return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-
-
-def _children() -> dict[int, list[int]]:
-    found: dict[int, list[int]] = {}
-    for name in os.listdir("/proc"):
-        if name.isdigit():
-            try:
-                found.setdefault(int(_stat(int(name))[1]), []).append(int(name))
-            except (OSError, IndexError, ValueError):
-                continue
-    return found
-
-
 def _row(pid: int, depth: int) -> RunningProcess | None:
+    fields = stat_fields(pid)
+    if not fields:
+        return None
     try:
-        fields = _stat(pid)
         words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        name = Path(f"/proc/{pid}/comm").read_text().strip()
-    except (OSError, IndexError):
+        name = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
+    except OSError:
         return None
     command = b" ".join(words).decode("utf-8", "replace").strip() or f"[{name}]"
     memory = int(fields[21]) * _PAGE_BYTES

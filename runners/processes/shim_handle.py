@@ -21,7 +21,7 @@ from fleet.workloads import Event, Handle, Inside, Lost, Process, ShimEvent
 
 from ..machine import descriptors
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
-from ..units.sessions import ProcessSession
+from .session import ProcessSession
 from .shims import Connection, NotStarted, Shims
 
 logger = logging.getLogger("argosy.units")

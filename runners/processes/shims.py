@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from ..machine import priority
-from ..shim.facts import BUSY
+from ..shim.link import BUSY
 from ..units import logs
 from ..units.credentials import Credentials
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE, folder_name, kill_marked, unit_name

@@ -11,9 +11,10 @@ import os
 import signal
 import sys
 
+from ..machine.daemon import daemonize
 from . import child
 from .descriptors import Descriptors
-from .facts import BUSY
+from .link import BUSY
 from .shim import Shim
 
 
@@ -21,16 +22,7 @@ def main() -> None:
     """``DIRECTORY LEASE_FILE|-``: returns in the first process once there is a shim."""
     directory, lease_path = sys.argv[1], sys.argv[2]
     os.chdir(directory)
-    ready_read, ready_write = os.pipe()
-    if os.fork():
-        os.close(ready_write)
-        sys.exit({b".": 0, b"b": BUSY}.get(os.read(ready_read, 1), 1))
-    os.close(ready_read)
-    os.setsid()
-    null = os.open("/dev/null", os.O_RDWR)
-    for fd in (0, 1, 2):
-        os.dup2(null, fd)
-    os.closerange(3, ready_write)
+    ready_write = daemonize({b".": 0, b"b": BUSY})
     lock = os.open("shim.lock", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -3,6 +3,8 @@
 import json
 import socket
 
+#: Exit status of a shim whose directory has another one already.
+BUSY = 75
 #: Longest command from the host process, and what may wait to be read by it, in bytes.
 LINE_BYTES_MAX = 4 * 1024 * 1024
 WAITING_BYTES_MAX = 1024 * 1024

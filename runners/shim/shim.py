@@ -10,17 +10,15 @@ import json
 import os
 import select
 import signal
-import socket
-import struct
 import time
 
 from kernel.atomic_file import write_atomically
 
-from . import child
+from ..fence import Fence, boottime
+from ..machine.processes import descendants, has_ended, parent_of, send_signal, start_time
+from . import child, notify
 from .child import EXEC, HANDLED
 from .descriptors import Descriptors
-from .facts import boottime, descendants, has_ended, parent_of, start_time
-from .fence import Fence
 from .groups import Group
 from .link import Link
 from .log import READ_BYTES, open_log
@@ -35,12 +33,8 @@ ALIEN_LOOK_S = 0.2
 EVENTS_MAX = 256
 #: Bytes of output read in one turn, so that a unit that writes a lot does not delay its fence.
 OUTPUT_BYTES_TURN = 1024 * 1024
-#: Longest message of sd_notify(3), in bytes, and longest value kept from one, in characters.
-NOTIFY_BYTES_MAX = 4096
-STATUS_BYTES_MAX = 512
 #: Prefix of steps that are sessions of operators, not part of the service.
 SESSION = "exec."
-_CREDENTIALS = struct.Struct("3i")  # pid, uid, gid
 
 
 class Shim:
@@ -128,7 +122,7 @@ class Shim:
             for pipe in [pipe for pipe in self.starting if pipe in ready]:
                 self.look_at_start(pipe)
             if self.notify in ready:
-                self.hear()  # before its sender is reaped
+                notify.receive(self.notify, self.on_notification)  # before its sender is reaped
             self.reap()
             self.reap_aliens(ready)
             link.send()
@@ -147,10 +141,10 @@ class Shim:
         if self.quitting:
             return 0.05
         if self.polled:
-            return min(ALIEN_LOOK_S, self.fence.patience()) if self.fence.is_on else ALIEN_LOOK_S
+            return min(ALIEN_LOOK_S, self.fence.timeout()) if self.fence.is_on else ALIEN_LOOK_S
         if not self.fence.is_on or (not self.processes and self.was_empty):
             return 30.0
-        return self.fence.patience()
+        return self.fence.timeout()
 
     def may_end(self) -> bool:
         if self.quitting:
@@ -340,31 +334,14 @@ class Shim:
         return found
 
     def signal_all(self, number: int) -> None:
-        for pid in self.everything():
-            self.signal_one(pid, number)
+        send_signal(self.everything(), number)
 
     # -- what the service says, and which process it is ----------------------------------------
 
-    def hear(self) -> None:
-        """Handle a message of sd_notify(3) from a permitted process."""
-        try:
-            data, ancillary, _, _ = self.notify.recvmsg(NOTIFY_BYTES_MAX, 4096, socket.MSG_CMSG_CLOEXEC)
-        except OSError:
+    def on_notification(self, sender: tuple[int, ...], said: dict[str, str]) -> None:
+        """Handle a message of sd_notify(3), if NotifyAccess= permits its sender."""
+        if not self.may_speak(sender[0]):
             return
-        sender = 0
-        for level, kind, content in ancillary:
-            if level == socket.SOL_SOCKET and kind == socket.SCM_CREDENTIALS:
-                sender = _CREDENTIALS.unpack(content[: _CREDENTIALS.size])[0]
-            elif level == socket.SOL_SOCKET and kind == socket.SCM_RIGHTS:
-                for (fd,) in struct.iter_unpack("i", content[: len(content) // 4 * 4]):
-                    os.close(fd)  # BARRIER=1 waits for this; FDSTORE=1 is not supported
-        if not self.may_speak(sender):
-            return
-        said = {}
-        for line in data.decode("utf-8", "replace").split("\n"):
-            key, equals, value = line.partition("=")
-            if equals and key.isascii() and key.replace("_", "").isalnum():
-                said[key] = value[:STATUS_BYTES_MAX]
         pid = said.get("MAINPID", "")
         if pid.isascii() and pid.isdigit() and len(pid) <= 10:
             self.name_main(int(pid))
@@ -372,7 +349,7 @@ class Shim:
             if said and self.link.client is not None:
                 self.link.push({"ev": "notify", "said": said})
             return
-        self.notified.update({k: v for k, v in said.items() if k in ("READY", "STATUS", "WATCHDOG_USEC")})
+        self.notified.update({k: v for k, v in said.items() if k in notify.KEPT_FIELDS})
         self.emit({"ev": "notify", "said": said})
 
     def may_speak(self, sender: int) -> bool:
@@ -463,32 +440,23 @@ class Shim:
         if self.group is not None and self.was_empty:
             self.group.remove()
 
-    @staticmethod
-    def signal_one(pid: int, number: int) -> None:
-        try:
-            os.kill(pid, number)
-            if number not in (signal.SIGKILL, signal.SIGCONT):
-                os.kill(pid, signal.SIGCONT)
-        except OSError:
-            pass
-
     def kill(self, command: dict) -> None:
         if command.get("step"):  # an operator's session ends
-            for pid in [pid for pid, known in self.processes.items() if known["step"] == command["step"]]:
-                self.signal_one(-pid, command["signal"])  # each leads a process group
+            groups = [-pid for pid, known in self.processes.items() if known["step"] == command["step"]]
+            send_signal(groups, command["signal"])  # each leads a process group
         elif command["whole"]:
             self.signal_all(command["signal"])
         else:
-            for pid, known in list(self.processes.items()):  # the main process, and a step that runs
+            for pid, known in self.processes.items():  # the main process, and a step that runs
                 if known["step"] != "former" and not known["step"].startswith(SESSION):
-                    self.signal_one(pid, command["signal"])
+                    send_signal([pid], command["signal"])
         self.reap()
         if self.was_empty:
             self.emit({"ev": "empty"})
 
     def check_fence(self) -> None:
         if not self.fence.is_on or self.was_empty:
-            self.fence.stage = 0
+            self.fence.rearm()
             return
         number, text = self.fence.check()
         if text:

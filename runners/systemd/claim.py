@@ -6,6 +6,7 @@ import fcntl
 import os
 from pathlib import Path
 
+from ..machine.processes import members
 from . import paths
 
 
@@ -33,4 +34,4 @@ def claim(base: Path) -> int:
 def _has_units() -> bool:
     """Whether processes of units run."""
     group = paths.slice_group(is_fenced=False)
-    return any(paths.members(folder) for folder in group.glob("*/") if folder.name != paths.FENCE)
+    return any(members(folder) for folder in group.glob("*/") if folder.name != paths.FENCE)

@@ -1,9 +1,9 @@
-"""Ends the machine's fenced units when its lease is over, also if the host process is frozen or dead.
+"""The fence service: enforces :mod:`runners.fence` for the units that systemd runs.
 
-A program of its own, run by systemd as ``python -I -S runners/systemd LEASE_FILE GROUP FOLDER``: the
-control group of the units, and the directory with ``lease``, without which systemd starts none of them, and
-``fenced``, which says when they were sent signals.  It needs no host process, no bus and no systemd.
-It also receives the messages of the units (:mod:`runners.systemd.notify`).
+systemd starts it as ``python -I -S runners/systemd LEASE_FILE GROUP FOLDER``.  GROUP is the control group of the fenced
+units.  FOLDER has the file ``lease``, without which systemd starts none of them, and ``fenced``, which records when
+they were signalled.  To stop units, it needs neither the host process nor the bus nor systemd.  It also relays the
+notifications of the units (:mod:`runners.systemd.notify`).
 """
 
 import os
@@ -12,26 +12,16 @@ import signal
 import sys
 import time
 
-from runners.shim.fence import Fence
+from kernel.atomic_file import write_atomically
 
+from ..fence import KILL_POLL_S, Fence, Stage
+from ..machine.processes import members, send_signal
 from .notify import Relay
 
-#: Seconds between two looks at processes that are being killed, and at the lease.
-KILLING_S, LOOK_S = 0.02, 0.5
+#: Longest time between two reads of the lease file, in seconds.
+POLL_S = 0.5
 #: Where the unit files of the services are.
 FILES = "/run/systemd/system"
-
-
-def members(group: str) -> list[int]:
-    """All processes in a control group and below it."""
-    found: list[int] = []
-    for folder, _, _ in os.walk(group):
-        try:
-            with open(f"{folder}/cgroup.procs") as file:
-                found += map(int, file)
-        except OSError:
-            continue  # it has just been removed
-    return found
 
 
 def kill_signal(service: str) -> int:
@@ -49,18 +39,7 @@ def ask_to_stop(group: str) -> None:
     """Send the processes of each service in a control group its KillSignal=."""
     _, services, _ = next(os.walk(group), ("", [], []))
     for service in services:
-        end(members(f"{group}/{service}"), kill_signal(service))
-
-
-def end(pids: list[int], number: int) -> None:
-    """Send a signal to processes."""
-    for pid in pids:
-        try:
-            os.kill(pid, number)
-            if number != signal.SIGKILL:
-                os.kill(pid, signal.SIGCONT)
-        except OSError:
-            pass  # it has just ended
+        send_signal(members(f"{group}/{service}"), kill_signal(service))
 
 
 class Guard:
@@ -73,7 +52,7 @@ class Guard:
         self._first = 0  # when the units were sent their first signal; microseconds of the monotonic clock
 
     def check(self) -> float:
-        """End the units if that is due; returns the seconds until the next look."""
+        """Signal the units if that is due; returns the seconds until the next check."""
         number, text = self._fence.check()
         if number:
             try:
@@ -84,26 +63,27 @@ class Guard:
         if pids:
             if text:
                 print(text, flush=True)
-            self._note()
+            self._record_signal()
             if number == signal.SIGKILL:
-                end(pids, number)
-                return KILLING_S
+                send_signal(pids, number)
+                return KILL_POLL_S
             ask_to_stop(self._group)
-            return min(self._fence.patience(), LOOK_S)
+            return min(self._fence.timeout(), POLL_S)
         if number:  # nothing runs, and nothing can start
-            self._fence.stage = 0
-            return LOOK_S
-        if self._fence.stage == 0:
+            self._fence.rearm()
+            return POLL_S
+        if self._fence.stage is Stage.RUN:
             self._first = 0
-        return min(self._fence.patience(), LOOK_S)
+        return min(self._fence.timeout(), POLL_S)
 
-    def _note(self) -> None:
-        """Write down that the units are sent a signal now."""
+    def _record_signal(self) -> None:
+        """Record the times of the first and the last signal, from which the host learns why a unit exited."""
         now = time.monotonic_ns() // 1000
         self._first = self._first or now
-        with open(f"{self._record}.new", "w") as file:
-            file.write(f"{self._first} {now}")
-        os.replace(f"{self._record}.new", self._record)
+        try:
+            write_atomically(self._record, f"{self._first} {now}".encode())
+        except OSError:
+            pass  # a full /run must not prevent the signal
 
 
 def main() -> None:

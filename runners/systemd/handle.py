@@ -39,10 +39,11 @@ from fleet.workloads import (
 )
 
 from ..machine import descriptors
+from ..machine.processes import parent_of, send_signal, start_time
+from ..processes.session import ProcessSession
 from ..shim.child import remove_tree
-from ..shim.facts import parent_of, start_time
+from ..shim.notify import KEPT_FIELDS
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
-from ..units.sessions import ProcessSession
 from . import paths, unit_file
 from .bus import Disconnected, SystemdError
 from .machine import Message, SystemdMachine
@@ -59,8 +60,6 @@ _LEFT_S = 0.1
 _SETUP_S = 5.0
 #: Seconds between two looks whether systemd has started the first process of a daemon.
 _SPAWNED_S = 0.01
-#: What the next host process must know of the service's messages.
-_KEPT_WORDS = ("READY", "STATUS", "WATCHDOG_USEC")
 
 
 class SystemdHandle(Handle):
@@ -240,7 +239,7 @@ class SystemdHandle(Handle):
         part = self._kept.parts.get(message.service)
         if part is None or not self._may_speak(part, message.pid):
             return
-        kept = {key: value for key, value in message.said.items() if key in _KEPT_WORDS}
+        kept = {key: value for key, value in message.said.items() if key in KEPT_FIELDS}
         if kept:
             self._kept.said = {**self._kept.said, **kept}
             self._save()
@@ -474,7 +473,7 @@ class SystemdHandle(Handle):
         named = [part.pid for part in running if not part.is_session]
         # many programs take a second request to stop as one to abort
         spared, self._signalled = self._signalled if number != signal.SIGKILL else 0, 0
-        _signal([pid for pid in (self._processes() if whole else named) if pid != spared], number)
+        send_signal([pid for pid in (self._processes() if whole else named) if pid != spared], number)
         if not self._processes() and not any(part.up for part in running):
             self._is_empty = True
             self._report(Empty())
@@ -484,7 +483,7 @@ class SystemdHandle(Handle):
         service = paths.service_name(self._unit, step)
         part = self._kept.parts.get(service)
         if part is not None:
-            _signal(self._machine.processes([service], self._kept.fenced), number)
+            send_signal(self._machine.processes([service], self._kept.fenced), number)
 
     async def _remember(self, notes: dict[str, Any]) -> None:
         if notes.get("invocation") != self._kept.notes.get("invocation"):
@@ -530,7 +529,7 @@ class SystemdHandle(Handle):
 
     async def _quit(self) -> None:
         while left := self._processes():
-            _signal(left, signal.SIGKILL)
+            send_signal(left, signal.SIGKILL)
             await asyncio.sleep(0.02)
         for service in list(self._kept.parts):
             await self._forget(service)
@@ -554,13 +553,3 @@ def _remove(directories: list[str], files: list[str]) -> None:
             pass  # it is gone, or not the unit's
     for file in files:
         Path(file).unlink(missing_ok=True)
-
-
-def _signal(pids: list[int], number: int) -> None:
-    for pid in pids:
-        try:
-            os.kill(pid, number)
-            if number not in (signal.SIGKILL, signal.SIGCONT):
-                os.kill(pid, signal.SIGCONT)
-        except OSError:
-            pass  # it has just ended

@@ -6,7 +6,6 @@ import asyncio
 import fcntl
 import logging
 import os
-import struct
 import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -18,7 +17,8 @@ from fleet.version import VERSION
 from fleet.workloads import Process
 from kernel._aliases import keep_old_names
 
-from ..shim.facts import LEASE, boottime
+from ..fence import FENCE_S_MAX, LeaseFile
+from ..machine.processes import members
 from ..units.labels import folder_name, unit_name
 from . import paths
 from .bus import Systemd, SystemdError
@@ -31,8 +31,6 @@ _SECRET_FOLDERS = ("CREDENTIALS_DIRECTORY", "ARGOSY_TOKEN_FILE")
 _OWN_CREDENTIALS = frozenset(
     "DynamicUser LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted".split()
 )
-#: Microseconds after a signal of the fence in which an end counts as its work.
-_FENCED_US = 90_000_000
 #: Messages of one service that are kept until its handle is open.
 _UNHEARD_MAX = 100
 #: Commands that are started at the same time.
@@ -170,10 +168,7 @@ PassCredentials=yes
 
     def is_lease_over(self) -> bool:
         """Whether fenced units may not start."""
-        try:
-            return bool(boottime() >= LEASE.unpack((self.base / "lease").read_bytes())[0])
-        except (OSError, struct.error):
-            return True
+        return LeaseFile(self.base / "lease").is_over()
 
     def was_fenced(self, found: dict[str, Any]) -> bool:
         """Whether the fence ended a service with these properties."""
@@ -182,7 +177,7 @@ PassCredentials=yes
         except (OSError, ValueError):
             return False
         began, ended = found["ExecMainStartTimestampMonotonic"], found["ExecMainExitTimestampMonotonic"]
-        return bool(began <= last and first <= ended <= last + _FENCED_US)
+        return bool(began <= last and first <= ended <= last + FENCE_S_MAX * 1e6)
 
     # -- messages of sd_notify(3) -------------------------------------------------------------------------
 
@@ -233,7 +228,7 @@ PassCredentials=yes
     def processes(self, services: Iterable[str], is_fenced: bool) -> list[int]:
         """The processes of some services."""
         group = paths.slice_group(is_fenced)
-        return [pid for service in services for pid in paths.members(paths.group_of(group, service))]
+        return [pid for service in services for pid in members(paths.group_of(group, service))]
 
     def hand_over(self, service: str, command: Process) -> tuple[dict[str, str], tuple[str, ...]]:
         """(variables, LoadCredential=) of a command: systemd hands over its secrets where only it can."""

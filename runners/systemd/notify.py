@@ -7,15 +7,12 @@ and the status that ``systemctl status`` shows.
 
 import os
 import socket
-import struct
 from collections import deque
 from typing import Any
 
-from runners.shim.link import Link
+from ..shim.link import Link
+from ..shim.notify import CREDENTIALS, receive
 
-#: Longest message, and longest value in one that is kept, as for the built-in supervisor.
-MESSAGE_BYTES_MAX = 4096
-VALUE_CHARS_MAX = 512
 #: Messages that wait for a host process; the oldest are dropped.
 WAITING_MAX = 10_000
 #: Messages handled in one turn, so that they do not delay the fence.
@@ -23,7 +20,6 @@ TURN_MAX = 100
 SYSTEMD = "/run/systemd/notify"
 #: The first socket that systemd hands over (sd_listen_fds(3)).
 _HANDED = 3
-_SENDER = struct.Struct("3i")  # pid, uid, gid
 _COPIED = ("MAINPID", "STATUS")
 
 
@@ -84,44 +80,22 @@ class Relay:
                 self.link.push(self.waiting.popleft())
         if self.notify in ready:
             for _ in range(TURN_MAX):
-                if not self._hear():
+                if not receive(self.notify, self._relay):
                     break
         self.link.send()
 
-    def _hear(self) -> bool:
-        """Take one message; whether there was one."""
-        try:
-            data, ancillary, _, _ = self.notify.recvmsg(MESSAGE_BYTES_MAX, 4096, socket.MSG_CMSG_CLOEXEC)
-        except OSError:
-            return False
-        sender, handles = (0, 0, 0), b""
-        for level, kind, content in ancillary:
-            if level == socket.SOL_SOCKET and kind == socket.SCM_CREDENTIALS:
-                sender = _SENDER.unpack(content[: _SENDER.size])
-            elif level == socket.SOL_SOCKET and kind == socket.SCM_RIGHTS:
-                handles += content[: len(content) // 4 * 4]
-        self._take(data, sender)
-        for (handle,) in struct.iter_unpack("i", handles):
-            os.close(handle)  # BARRIER=1 waits for this; FDSTORE=1 is not supported
-        return True
-
-    def _take(self, data: bytes, sender: tuple[int, int, int]) -> None:
+    def _relay(self, sender: tuple[int, ...], fields: dict[str, str]) -> None:
         service = service_of(sender[0])
-        said = {}
-        for line in data.decode("utf-8", "replace").split("\n"):
-            key, equals, value = line.partition("=")
-            if equals and key.isascii() and key.replace("_", "").isalnum():
-                said[key] = value[:VALUE_CHARS_MAX]
-        if not said or not service:
+        if not fields or not service:
             return
-        event = {"service": service, "pid": sender[0], "said": said}
+        event = {"service": service, "pid": sender[0], "said": fields}
         if self.link.client is not None:
             self.link.push(event)
-        elif set(said) != {"WATCHDOG"}:  # frequent, and useless later
+        elif set(fields) != {"WATCHDOG"}:  # frequent, and useless later
             self.waiting.append(event)
-        copy = "\n".join(f"{key}={said[key]}" for key in _COPIED if key in said)
+        copy = "\n".join(f"{key}={fields[key]}" for key in _COPIED if key in fields)
         if copy:
-            credentials = [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, _SENDER.pack(*sender))]
+            credentials = [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, CREDENTIALS.pack(*sender))]
             try:
                 self._systemd.sendmsg([copy.encode()], credentials, 0, SYSTEMD)
             except OSError:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from functools import cache
 from pathlib import Path
 
@@ -69,17 +68,6 @@ def _root() -> Path:
 def slice_group(is_fenced: bool) -> Path:
     """The control group of a slice."""
     return _root() / SLICE / FENCED_SLICE if is_fenced else _root() / SLICE
-
-
-def members(group: Path) -> list[int]:
-    """The processes in a control group and below it."""
-    found: list[int] = []
-    for folder, _, _ in os.walk(group):
-        try:
-            found += map(int, (Path(folder) / "cgroup.procs").read_text().split())
-        except OSError:
-            continue  # it has just been removed
-    return found
 
 
 def group_of(slice_: Path, service: str) -> Path:

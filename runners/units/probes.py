@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shlex
 import subprocess
 from collections.abc import Callable
@@ -12,10 +13,10 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from fleet.workloads import Instance, Probe
-from kernel.host_port import join_host_port
+from kernel.host_port import join_host_port, split_host_port
 
-from ..container_guard import visible_start
 from ..machine import descriptors, priority
+from ..machine.processes import visible_start
 from ..shim.child import find_user
 from ..slots import reboot_blockers
 from . import listeners
@@ -70,10 +71,9 @@ class Prober:
         raise ValueError(f"{probe.kind}: no such check")
 
     async def _connect(self, probe: Probe) -> Verdict:
-        host_port, _, path = probe.target.partition("/")
-        host, _, port = host_port.rpartition(":")
-        number = int(probe.environment.get(port, port))
-        host, reader, writer = await _open(host.strip("[]"), number)
+        endpoint, _, path = probe.target.partition("/")
+        host, number = split_host_port(_with_port_number(endpoint, probe.environment))
+        host, reader, writer = await _open(host, number)
         try:
             address = writer.get_extra_info("peername")[0]
             is_here = ip_address(address).is_loopback or address == writer.get_extra_info("sockname")[0]
@@ -141,6 +141,11 @@ class Prober:
             process.kill()
             raise
         return code == 0, f"exit status {code}"
+
+
+def _with_port_number(endpoint: str, environment: dict[str, str]) -> str:
+    """``HOST:PORT`` with the value of the variable that stands for its port, if one does."""
+    return re.sub(r"(?<=:)\w+$", lambda port: environment.get(port[0], port[0]), endpoint)
 
 
 async def _open(host: str, port: int) -> tuple[str, asyncio.StreamReader, asyncio.StreamWriter]:

@@ -7,7 +7,7 @@ import socket
 import threading
 from typing import Any
 
-from runners.units.sessions import ContainerSession
+from runners.containers.session import ContainerSession
 
 from ...waiting import wait_until
 

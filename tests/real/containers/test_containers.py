@@ -37,7 +37,7 @@ from runners import container_guard
 from runners.containers import port as containers
 from runners.containers.engine_calls import EngineCalls
 from runners.containers.port import Containers
-from runners.shim.facts import LEASE, boottime
+from runners.fence import LEASE, boottime
 from runners.units.labels import kill_marked
 
 from ...waiting import wait_until
@@ -755,5 +755,5 @@ def test_an_exit_long_after_the_guards_signal_does_not_count_as_fenced(tmp_path:
     guard.running = {"old": (1, ""), "young": (2, "")}
     guard.write_ended(["old", "young", "gone"])
     guard.ended["old"] -= container_guard.FENCE_S_MAX + 1
-    guard.relent()
+    guard.rearm()
     assert set(guard.read_ended()) == {"young", "gone"}

@@ -31,10 +31,11 @@ from fleet.workloads import (
     Process,
     Started,
 )
+from runners.fence import LEASE, boottime
+from runners.machine.processes import parent_of, start_time
 from runners.processes import shims
 from runners.processes.port import Processes
 from runners.shim import child, shim
-from runners.shim.facts import LEASE, boottime, parent_of, start_time
 from runners.shim.log import Log
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 

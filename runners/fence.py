@@ -1,0 +1,126 @@
+"""The fence: stops exclusive units before the machine's lease ends, so that none runs twice.
+
+The host process writes two deadlines into the lease file whenever it renews the lease: when to stop units, and when to
+kill them.  Shims, the container guard and the fence service of systemd read that file, so they work while the host
+process is frozen or dead.  They run without ``site-packages``: this module needs only the standard library.  Their
+earlier versions outlive an upgrade, so the format of the file must not change.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import struct
+import time
+from enum import IntEnum
+
+#: The lease file: when to stop and when to kill, in seconds of :func:`boottime`.
+LEASE = struct.Struct("<dd")
+#: Longest time between two reads of the file, in seconds: a long lease may be replaced by one that stops units after
+#: 2.8 s.
+LEASE_POLL_S = 2.0
+#: Shortest time between two reads, which is also the interval at which SIGKILL is repeated.
+KILL_POLL_S = 0.02
+#: Seconds after which the exit of a unit that survived its stop signal is no longer attributed to the fence.
+FENCE_S_MAX = 90.0
+
+
+class Stage(IntEnum):
+    """What the lease demands of exclusive units."""
+
+    RUN = 0
+    STOP = 1
+    KILL = 2
+
+
+def boottime() -> float:
+    """The clock of the lease.  Unlike the monotonic clock, it advances while the machine is suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class LeaseFile:
+    """The machine's lease file.  One that is missing or damaged stands for a lease that has expired."""
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        self._path = path
+
+    def renew(self, stop_in: float, kill_in: float) -> None:
+        """Set the deadlines, in seconds from now.  The file is overwritten in place, which works on a full disk."""
+        now = boottime()
+        handle = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in), 0)
+        finally:
+            os.close(handle)
+
+    def _deadlines(self) -> tuple[float, float]:
+        try:
+            with open(self._path, "rb") as file:
+                stop_at, kill_at = LEASE.unpack(file.read(LEASE.size))
+        except (OSError, struct.error):
+            return 0.0, 0.0
+        return stop_at, kill_at
+
+    def stage(self) -> Stage:
+        """What is due now."""
+        stop_at, kill_at = self._deadlines()
+        now = boottime()
+        return Stage.KILL if now >= kill_at else Stage.STOP if now >= stop_at else Stage.RUN
+
+    def is_over(self) -> bool:
+        """Whether exclusive units may no longer start."""
+        return self.stage() is not Stage.RUN
+
+    def seconds_to_kill(self) -> float:
+        """Seconds until units must be killed; negative afterwards."""
+        return self._deadlines()[1] - boottime()
+
+    def timeout(self, enforced: Stage) -> float:
+        """Seconds for which a process that has enforced this stage may sleep."""
+        stop_at, kill_at = self._deadlines()
+        deadline = stop_at if enforced is Stage.RUN else kill_at
+        return min(max(deadline - boottime(), KILL_POLL_S), LEASE_POLL_S)
+
+
+class Fence:
+    """Decides which signal a group of processes gets: SIGTERM once, then SIGKILL until none is left.
+
+    ``path`` names the lease file, or is ``-`` for a unit that does not stop with the lease.
+    """
+
+    def __init__(self, path: str) -> None:
+        self.is_on = path != "-"
+        self.stage = Stage.RUN  # the last one that was enforced
+        self.signalled = False  # exits are attributed to the fence until the owner resets this
+        self._lease = LeaseFile(path)
+        self._renewed_at = 0.0
+
+    def is_over(self) -> bool:
+        """Whether nothing may be started."""
+        return self.is_on and self._lease.is_over()
+
+    def timeout(self) -> float:
+        """Seconds until :meth:`check` must be called again."""
+        return self._lease.timeout(self.stage)
+
+    def check(self) -> tuple[int, str]:
+        """The signal that is due now for all processes, or 0, and a line for the log, which may be empty."""
+        due, before = self._lease.stage(), self.stage
+        if due is Stage.KILL:
+            self.stage, self.signalled = due, True
+            return signal.SIGKILL, "" if before is due else "the machine's lease is over: killed"
+        if due is Stage.STOP and before is Stage.RUN:
+            self.stage, self.signalled = due, True
+            return signal.SIGTERM, "the machine's lease runs out: stopping"
+        if due is Stage.RUN and before is not Stage.RUN:
+            self.stage, self._renewed_at = due, boottime()
+        return 0, ""
+
+    def rearm(self) -> None:
+        """Begin with SIGTERM again; call it when no process is left."""
+        self.stage = Stage.RUN
+
+    def mark(self) -> dict[str, bool]:
+        """The field that an event has if the fence caused the exit that it reports."""
+        has_survived = self.stage is Stage.RUN and boottime() - self._renewed_at > FENCE_S_MAX
+        return {"fenced": True} if self.signalled and not has_survived else {}
