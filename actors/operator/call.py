@@ -19,6 +19,7 @@ from typing import Any, Generic, Protocol, TypeVar
 import msgspec
 
 from brain import commands
+from brain.commands import Compare, Operation
 from brain.store import Store
 from fleet.records import Role
 from kernel._aliases import keep_old_names
@@ -125,7 +126,7 @@ class Call:
             logged.is_stored = result["succeeded"]
         return result
 
-    async def transaction(self, guards: Sequence[Any], steps: Sequence[Any]) -> int:
+    async def transaction(self, guards: Sequence[Compare], steps: Sequence[Operation]) -> int:
         """Commit all steps if all guards hold: the revision, or 0 if one does not."""
         result = await self.change(commands.txn(guards, steps))
         return int(result["revision"]) if result["succeeded"] else 0

@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.records import ALIVE, ROLLOUTS_OF_RELEASES, UPDATES, ReleaseRollout, key_of, name_in
 from fleet.updates import release, waves
 from fleet.updates.release import ReleaseError
@@ -37,7 +38,7 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
 
 async def _put_rollout(call: Call, channel: Channel, rollout: ReleaseRollout) -> dict[str, Any]:
     key = key_of(ROLLOUTS_OF_RELEASES, channel.name)
-    if not await call.transaction([[key, "mod", "=", channel.revision]], [["put", key, rollout.dump()]]):
+    if not await call.transaction([commands.modified_at(key, channel.revision)], [commands.put(key, rollout.dump())]):
         raise Failed("somebody else is changing this rollout")
     return {"channel": channel.name, **plain(rollout)}
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from msgspec import Struct
 
+from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, ReleaseRollout, key_of
 from fleet.updates import release
@@ -45,8 +46,8 @@ async def trust(call: Call, args: TrustArguments) -> Trust | None:
         else:
             new = release.rotate(old, args.envelope)
     stored = args.envelope.dump()
-    steps = [["put", TRUST, stored], ["put", trust_key(new.version), stored]]
-    if not await call.transaction([[TRUST, "mod", "=", revision]], steps):
+    steps = [commands.put(TRUST, stored), commands.put(trust_key(new.version), stored)]
+    if not await call.transaction([commands.modified_at(TRUST, revision)], steps):
         raise Failed("somebody else is changing the keys")
     return new
 
@@ -108,10 +109,12 @@ async def publish(call: Call, args: PublishArguments) -> PublishedRelease:
     if newest > made.sequence:
         raise BadRequest(f"channel {channel.name} has a newer release already: sequence {newest}")
     kept = sorted({*channel.releases, made.sequence})[-RELEASES_KEPT:]
-    gone = [["delete", release_key(channel.name, sequence)] for sequence in channel.releases if sequence not in kept]
+    gone = [
+        commands.delete(release_key(channel.name, sequence)) for sequence in channel.releases if sequence not in kept
+    ]
     key = release_key(channel.name, made.sequence)
-    guard = [key, "create", "=" if same is None else "!=", 0]
-    if not await call.transaction([guard], [["put", key, args.envelope.dump()], *gone]):
+    guard = commands.compare(key, "create", "=" if same is None else "!=", 0)
+    if not await call.transaction([guard], [commands.put(key, args.envelope.dump()), *gone]):
         raise Failed(f"somebody else is publishing sequence {made.sequence}")
     return PublishedRelease(channel.name, made.version, made.sequence)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from brain import commands
 from brain.store import Item
 from fleet.records import UPDATE_POLICY
 from fleet.updates import policy as update_policy
@@ -28,7 +29,7 @@ async def policy(call: Call, args: PolicyArguments) -> Policy:
     except ValueError as error:
         raise BadRequest(str(error)) from None
     if given:
-        await call.change(["put", UPDATE_POLICY, made.dump()])
+        await call.change(commands.put(UPDATE_POLICY, made.dump()))
     return made
 
 

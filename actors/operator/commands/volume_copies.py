@@ -12,6 +12,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from kernel.errors import BadRequest, Failed
 
@@ -53,8 +54,8 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
         raise BadRequest(f"{fleet.machine_name(target)} has a volume {volume} of its own; 'volume forget' it first")
     key, units = key_of(VOLUMES, source, volume), units_using(fleet, source, copy)
     changed = replace(copy, target="" if target == source else fleet.machine_name(target))
-    guard = [key, "mod", "=", fleet.items(VOLUMES)[key].mod]
-    await commit_change(call, volume, [guard], [["put", key, changed.dump()]])
+    guard = commands.modified_at(key, fleet.items(VOLUMES)[key].mod)
+    await commit_change(call, volume, [guard], [commands.put(key, changed.dump())])
     await fleet.until(
         lambda: True if target == source or not units_using(fleet, source, copy) else None,
         args.within,
@@ -95,11 +96,11 @@ async def finish(call: Call, args: FinishArguments) -> Any:
     if copy.target != fleet.machine_name(target):
         raise BadRequest(f"volume {volume} is not being moved to {fleet.machine_name(target)}")
     old, new = key_of(VOLUMES, source, volume), key_of(VOLUMES, target, volume)
-    guards = [[old, "mod", "=", fleet.items(VOLUMES)[old].mod], [new, "version", "=", 0]]
+    guards = [commands.modified_at(old, fleet.items(VOLUMES)[old].mod), commands.absent(new)]
     if args.session:
         await call.on(target, volume_verbs.FINISH_HERE(args.session), STEP_S)
     record = VolumeCopy(copy.target, copy.units)
-    if not await call.transaction(guards, [["delete", old], ["put", new, record.dump()]]):
+    if not await call.transaction(guards, [commands.delete(old), commands.put(new, record.dump())]):
         raise Failed(f"volume {volume} was changed meanwhile; it is still on {copy.machine}")
     return await call.on(source, volume_verbs.DELETE_HERE(volume), STEP_S) if args.session else True
 

@@ -8,6 +8,8 @@ from typing import Any, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
+from brain import commands
+from brain.commands import Compare, Operation
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
@@ -130,8 +132,8 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
         one for one in inventory.volume_operations(call.fleet.items) if one.volume == args.volume and is_awaited(one)
     ]
     keys = [key_of(VOLUME_OPERATIONS, one.id) for one in failed]
-    guards = [[key, "mod", "=", call.fleet.items(VOLUME_OPERATIONS)[key].mod] for key in keys[-1:]]
-    steps = [["put", keys[-1], replace(one, awaited=False).dump()] for one in failed[-1:]]
+    guards = [commands.modified_at(key, call.fleet.items(VOLUME_OPERATIONS)[key].mod) for key in keys[-1:]]
+    steps = [commands.put(keys[-1], replace(one, awaited=False).dump()) for one in failed[-1:]]
     if failed and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
         refuse_busy(running_on(call.fleet, args.volume))
         await commit_change(call, args.volume, guards, steps)
@@ -141,11 +143,11 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     using = units_using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
     if using:
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
-    await commit_change(call, args.volume, guards, [*steps, ["delete", key_of(VOLUMES, machine, args.volume)]])
+    await commit_change(call, args.volume, guards, [*steps, commands.delete(key_of(VOLUMES, machine, args.volume))])
     return Forgotten(args.volume, copy.machine, list(copy.units))
 
 
-async def commit_change(call: Call, volume: str, guards: list[list[Any]], steps: list[list[Any]]) -> None:
+async def commit_change(call: Call, volume: str, guards: list[Compare], steps: list[Operation]) -> None:
     """Commit a transaction about a volume; raises :class:`Failed` if a guard does not hold."""
     if not await call.transaction(guards, steps):
         raise Failed(f"volume {volume} is being changed right now; try again")
