@@ -24,7 +24,7 @@ from actors.replica.state import TICK_S, PeerSettings
 from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_MIN
 from brain.kv import HISTORY_AGE_MS_MIN
 from brain.raft import Settings
-from gateway.server import ETCD_VERSION
+from gateway.status import ETCD_VERSION
 from host.config import HostConfig
 from host.membership import HostError, Membership, lock_directory, write_founding
 from host.process import VERSION, StoreOnly, serve

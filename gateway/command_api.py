@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from actors.operator.access import FromUser
 from actors.operator.command import Command
+from kernel.address import Address
 from transport.codec import FrameError, decode, unpack
 from transport.local import answer_body
 
@@ -14,7 +13,7 @@ from .http.request import Request
 CONTENT_TYPE = "application/cbor"
 
 
-def answer(control: Any, request: Request) -> None:
+def answer(control: Address, request: Request) -> None:
     """Carry out one command of an administrator."""
     if request.method != "POST" or request.header("content-type") != CONTENT_TYPE:
         _refuse(request, 405, f"a command is a POST of {CONTENT_TYPE}")
@@ -28,7 +27,7 @@ def answer(control: Any, request: Request) -> None:
         _refuse(request, 400, "only commands are accepted here")
         return
 
-    def done(value: Any, error: BaseException | None) -> None:
+    def done(value: object, error: BaseException | None) -> None:
         request.answer(200, answer_body(value, error), CONTENT_TYPE)
 
     control.ask_back(FromUser(request.caller.user, command), done)

@@ -10,16 +10,19 @@ import base64
 import binascii
 import json
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote
 
 from actors.operator.command import Command
 from fleet.unitfile import names, syntax
+from kernel.address import Address
 from kernel.errors import outcome_of
 from kernel.host_port import host_of
 from kernel.task import Task, Wait
 
-from .auth.operators import signed, token_of
+from . import policy
+from .auth.operators import signed
 from .http.request import HttpError, Request
 
 #: Entities of one page (fleet's token_limit).
@@ -34,8 +37,6 @@ _RUNNING = frozenset({"active", "activating", "reloading"})
 #: Keys of a unit in a request.
 _UNIT_KEYS = frozenset({"name", "desiredState", "options", "currentState", "machineID"})
 PREFIXES = ("/fleet/v1/", "/v1-alpha/")
-#: What everybody may read; units hold passwords in their ``Environment=``.
-OPEN = frozenset({"state", "machines", "discovery"})
 
 #: An object of fleet's API, as JSON; and an HTTP status with the body, if there is one.
 Entity: TypeAlias = dict[str, Any]
@@ -66,13 +67,23 @@ class Stops:
         return self._now() < at + STOP_SHOWN_S
 
 
+@dataclass(frozen=True, slots=True)
+class FleetApi:
+    """What all requests to fleet's API share."""
+
+    control: Address
+    stops: Stops
+    #: the reason given to callers without credentials
+    refusal: str
+
+
 class FleetRequest:
     """One request.  Its handler is a coroutine that continues when the control actor answers."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
+    def __init__(self, api: FleetApi, request: Request) -> None:
+        self._api = api
         self.request = request
-        self.is_open = False
+        self._is_public = False
 
     def run(self) -> None:
         """Authorize the request and start its handler."""
@@ -88,9 +99,9 @@ class FleetRequest:
             if handler is None:
                 exists = any(route[1:] == (resource, len(parts)) for route in _ROUTES)
                 raise HttpError(405 if exists else 404, "method not allowed" if exists else "not found")
-            self.is_open = request.method == "GET" and resource in OPEN
-            if not self.is_open and not request.caller.administrator and not token_of(request):
-                raise HttpError(403, self.door.way_in)
+            self._is_public = policy.is_public_fleet_route(request.method, resource)
+            if not policy.may_use_fleet_api(request, resource):
+                raise HttpError(403, self._api.refusal)
             status, answer = await handler(self, *parts[1:])
         except HttpError as error:
             status, answer = error.status, {"error": {"code": error.status, "message": str(error)}}
@@ -100,9 +111,9 @@ class FleetRequest:
     async def _ask(self, verb: str, **args: Any) -> Any:
         """The answer to an operator's command."""
         command = Command(verb, args)
-        message = command if self.is_open else signed(self.request, command)
+        message = command if self._is_public else signed(self.request, command)
         try:
-            return await Wait[Any](lambda resume: self.door.control.ask_back(message, resume))
+            return await Wait[Any](lambda resume: self._api.control.ask_back(message, resume))
         except Exception as error:
             raise HttpError(outcome_of(error).http, str(error)) from None
 
@@ -140,7 +151,7 @@ class FleetRequest:
         raise HttpError(404, "unit does not exist")
 
     def _entity(self, record: Mapping[str, Any]) -> Entity:
-        return _entity(record, record["unit"] in self.door.stops)
+        return _entity(record, record["unit"] in self._api.stops)
 
     async def _put(self, name: str) -> Answer:
         """Create or replace a unit (201), or change its desired state (204)."""
@@ -159,10 +170,10 @@ class FleetRequest:
             await self._ask("unit.submit", files=[file], replace=True, unload=wanted == "inactive")
         if wanted != before:
             # a process that was just stopped may still be running
-            verb = "unit.restart" if wanted == "launched" and name in self.door.stops else _STATES[wanted]
+            verb = "unit.restart" if wanted == "launched" and name in self._api.stops else _STATES[wanted]
             await self._ask(verb, units=[name], no_block=True)
             if before == "launched":
-                self.door.stops.add(name)
+                self._api.stops.add(name)
         return 204 if same else 201, None
 
     async def _delete(self, name: str) -> Answer:

@@ -15,6 +15,7 @@ from msgspec import Meta, Struct
 
 from actors.operator.command import Command
 from brain import locks
+from kernel.address import Address
 from kernel.errors import code_of, outcome_of
 
 from .http.request import Request
@@ -28,8 +29,8 @@ BODY_MAX = 16 * 1024
 class LockRequest:
     """One request."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
+    def __init__(self, control: Address, request: Request) -> None:
+        self._control = control
         self.request = request
 
     def run(self) -> None:
@@ -55,7 +56,7 @@ class LockRequest:
             command = Command("lock.acquire", {**args, "reason": "reboot"})
         else:
             command = Command("lock.release", {**args, "force": True})
-        self.door.control.ask_back(command, lambda value, error: self._asked(client.group, value, error))
+        self._control.ask_back(command, lambda value, error: self._asked(client.group, value, error))
 
     def _asked(self, group: str, value: Any, error: BaseException | None) -> None:
         if error is not None:

@@ -103,16 +103,16 @@ class Reader(Protocol):
         """The feed has ended; with code ``compacted`` if history does not reach back far enough."""
 
 
-class Door(Protocol):
+class EventSource(Protocol):
     """What feeds need from the gateway."""
 
-    feeds: WatchSubscriptions
+    subscriptions: WatchSubscriptions
     turns: Turns
 
-    def ask_peer(self, message: Any, then: Callable[[Any, BaseException | None], None]) -> None:
+    def ask_peer(self, message: object, then: Callable[[Any, BaseException | None], None]) -> None:
         """Ask the Raft peer."""
 
-    def tell(self, message: Any) -> None:
+    def tell(self, message: object) -> None:
         """Send a message to the Raft peer."""
 
     def store(self) -> Store:
@@ -178,8 +178,8 @@ class _Subscription:
 class WatchSubscriptions:
     """All feeds of a gateway."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
+    def __init__(self, source: EventSource) -> None:
+        self._source = source
         self._all: set[WatchSubscription] = set()
         self._ranges: dict[tuple[bytes, bytes | None], _Range] = {}
         self._numbers: dict[int, _Range] = {}
@@ -210,7 +210,7 @@ class WatchSubscriptions:
 
     def store(self) -> Store | None:
         """The store to read history from; None while the Raft peer starts."""
-        store = self._door.store()
+        store = self._source.store()
         return store if store is self._store else None
 
     def wait(self, feed: WatchSubscription) -> None:
@@ -228,7 +228,7 @@ class WatchSubscriptions:
             self._hub.add(self._next, *key)
         found.feeds[feed] = None
         if self._subscription is None and not self._events:
-            self._heard = self._door.store().revision
+            self._heard = self._source.store().revision
             self._subscribe()
         return found
 
@@ -248,7 +248,7 @@ class WatchSubscriptions:
 
     def renew(self) -> None:
         """The Raft peer was restarted: watch again from the last known revision."""
-        self._store = self._door.store()
+        self._store = self._source.store()
         self._heard = min(self.told_up_to, self._store.revision)
         self._events.clear()
         self._bytes = 0
@@ -262,17 +262,17 @@ class WatchSubscriptions:
         subscription = self._subscription = _Subscription(self)
         self._watch = 0
         watch = Watch(b"", b"", self._heard + 1, subscription, PIECE_BYTES)
-        self._door.ask_peer(watch, lambda answer, error: self._subscribed(subscription, answer, error))
+        self._source.ask_peer(watch, lambda answer, error: self._subscribed(subscription, answer, error))
 
     def _subscribed(self, subscription: _Subscription, answer: Any, error: BaseException | None) -> None:
         if subscription is not self._subscription:
             if error is None:
-                self._door.tell(Unwatch(answer.watch))
+                self._source.tell(Unwatch(answer.watch))
         elif error is None:
             self._watch = answer.watch
             if not answer.watch:  # this was a piece of history: the next one is requested after its delivery
                 self._subscription = None
-                self._door.turns.add(self)
+                self._source.turns.add(self)
         elif isinstance(error, ArgosyError):  # otherwise the peer has crashed, and publishes when it is up again
             self._subscription = None
             self._read_separately()
@@ -291,7 +291,7 @@ class WatchSubscriptions:
             self._events.append(event)
             self._bytes += bytes_of(event)
         self._heard = events[-1].revision
-        self._door.turns.add(self)
+        self._source.turns.add(self)
         if self._watch and (self._bytes > EVENTS_BYTES_MAX or not self._ranges):
             self._subscription = None
         return self._subscription is not None
@@ -303,7 +303,7 @@ class WatchSubscriptions:
             self._bytes -= bytes_of(event)
             for number, parts in self._hub.match([event]).items():
                 self._numbers[number].add(parts[0])
-                self._door.turns.add(self._numbers[number])
+                self._source.turns.add(self._numbers[number])
         if not self._events and self._ranges and self._subscription is None:
             self._subscribe()
         return bool(self._events)
@@ -312,11 +312,11 @@ class WatchSubscriptions:
 class WatchSubscription:
     """One range of keys, watched for one reader."""
 
-    __slots__ = ("_door", "_joined", "_paused", "_range", "_reader", "_started", "closed", "next")
+    __slots__ = ("_joined", "_paused", "_range", "_reader", "_source", "_started", "closed", "next")
 
-    def __init__(self, door: Door, key: bytes, end: bytes | None, start: int, reader: Reader) -> None:
+    def __init__(self, source: EventSource, key: bytes, end: bytes | None, start: int, reader: Reader) -> None:
         """``start``: the first revision to deliver; 0 for events from now on."""
-        self._door = door
+        self._source = source
         self._range = (key, end)
         self._reader = reader
         self._joined: _Range | None = None  # None until it has caught up
@@ -327,24 +327,24 @@ class WatchSubscription:
 
     def open(self) -> None:
         """Start the watch; it ends at once if the gateway has too many."""
-        if not self._door.feeds.add(self):
+        if not self._source.subscriptions.add(self):
             text = f"door_watches_max: this member serves {DOOR_WATCHES_MAX} watches already; ask another one"
             self._end_with(StoreError("watches_max", text))
         elif self.next:
-            self._door.turns.add(self)
+            self._source.turns.add(self)
         else:  # a peer that has just started must first learn the commit index
-            self._door.ask_peer(Query(lambda store: store.revision, False, NOW_S_MAX), self._found)
+            self._source.ask_peer(Query(lambda store: store.revision, False, NOW_S_MAX), self._found)
 
     def _found(self, revision: Any, error: BaseException | None) -> None:
         if self.closed:
             return
         if error is None:
             self.next = revision + 1
-            self._door.turns.add(self)
+            self._source.turns.add(self)
         elif isinstance(error, ArgosyError):
             self._end_with(error)
         else:  # the peer has crashed
-            self._door.feeds.wait(self)
+            self._source.subscriptions.wait(self)
 
     def _end_with(self, error: BaseException) -> None:
         self.close()
@@ -354,43 +354,43 @@ class WatchSubscription:
         """The reader has room again."""
         if self._paused and not self.closed:
             self._paused = False
-            self._door.turns.add(self)
+            self._source.turns.add(self)
 
     def close(self) -> None:
         """End the feed."""
         self.closed = True
-        self._door.feeds.remove(self)
+        self._source.subscriptions.remove(self)
         self._leave()
 
     def _leave(self) -> None:
         joined, self._joined = self._joined, None
         if joined is not None:
-            self._door.feeds.leave(self, joined)
+            self._source.subscriptions.leave(self, joined)
 
     @property
     def told_up_to(self) -> int:
         """The revision up to which the reader has had everything."""
         if self._joined is None:
             return self.next - 1
-        return max(self.next - 1, self._joined.told_up_to(self._door.feeds.told_up_to))
+        return max(self.next - 1, self._joined.told_up_to(self._source.subscriptions.told_up_to))
 
     def read_on(self, revision: int) -> None:
         """Read history instead of live events, from ``revision`` on, or from where the reader is if that is later."""
         self._leave()
         self.next = max(self.next, revision)
-        self._door.turns.add(self)
+        self._source.turns.add(self)
 
     def step(self) -> bool:
         """Continue in the history, then switch to live events."""
         if self.closed or self._paused or self._joined is not None:
             return False
-        feeds = self._door.feeds
+        feeds = self._source.subscriptions
         store = feeds.store()
         if store is None:
             feeds.wait(self)
             return False
         try:
-            if refusal := self._door.quarantine():
+            if refusal := self._source.quarantine():
                 raise ReplicaError(CORRUPT, refusal)
             events = store.events_from(self.next, LOOKED_THROUGH_MAX)
         except (ReplicaError, StoreError) as error:

@@ -11,14 +11,17 @@ import hashlib
 import json
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import dataclass
 from importlib.resources import files
 from typing import Any
 from urllib.parse import parse_qs
 
 from actors.operator.command import Command
 from fleet.severity import severity, up_and_wanted
+from kernel.address import Address
 from kernel.errors import code_of, outcome_of
 
+from .backend import Backend
 from .http.request import Request
 from .v2.keys import identify
 
@@ -105,10 +108,10 @@ def _counted_as(row: dict[str, Any]) -> str:
     return "failing" if row["health"] == "failing" else "waiting" if row["waits"] else str(row["active"])
 
 
-class Look:
+class OverviewCache:
     """The last overview of the fleet, and the clients that wait for the next one."""
 
-    def __init__(self, control: Any, now: Callable[[], float]) -> None:
+    def __init__(self, control: Address, now: Callable[[], float]) -> None:
         """``control``: whom operators ask."""
         self._control = control
         self._now = now
@@ -145,11 +148,20 @@ class Look:
             then(self._body, self._tag)
 
 
+@dataclass(frozen=True, slots=True)
+class Page:
+    """What all requests of the web page share."""
+
+    backend: Backend
+    control: Address
+    overview: OverviewCache
+
+
 class PageRequest:
     """One request of the page, or for it."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
+    def __init__(self, page: Page, request: Request) -> None:
+        self._page = page
         self.request = request
 
     def run(self) -> None:
@@ -158,11 +170,10 @@ class PageRequest:
         if request.method not in ("GET", "HEAD"):
             self._text(405, "the page shows and changes nothing: GET and HEAD are accepted", {"Allow": "GET, HEAD"})
             return
-        identify(self.door, request, self._identified)
+        identify(self._page.backend, request, self._identified)
 
     def _identified(self, known: bool, user: str | None) -> None:
-        is_open = self.request.caller.administrator or not self.door.access.book().enabled
-        if not known or (user is None and not is_open):
+        if not known or not self._page.backend.policy.may_view_page(self.request, user):
             self._text(401, "a user's name and password are needed", {"WWW-Authenticate": 'Basic realm="Argosy"'})
             return
         path = self.request.path
@@ -171,7 +182,7 @@ class PageRequest:
             name, kind = asset
             self.request.answer(200, (files(__package__) / "page" / name).read_bytes(), kind, _HEADERS)
         elif path == "/ui/v1/overview":
-            self.door.look.get(self._overview)
+            self._page.overview.get(self._overview)
         elif path == "/ui/v1/events":
             self._events()
         elif path == "/ui/v1/unit":
@@ -205,9 +216,9 @@ class PageRequest:
             def history(past: Any, trouble: BaseException | None) -> None:
                 self._json({**value, "history": past if trouble is None else None})
 
-            self.door.control.ask_back(Command("unit.history", {"unit": name}), history)
+            self._page.control.ask_back(Command("unit.history", {"unit": name}), history)
 
-        self.door.control.ask_back(Command("unit.why", {"unit": name}), why)
+        self._page.control.ask_back(Command("unit.why", {"unit": name}), why)
 
     def _argument(self, name: str) -> str:
         return parse_qs(self.request.query).get(name, [""])[0]
@@ -219,7 +230,7 @@ class PageRequest:
             else:
                 self._json(value)
 
-        self.door.control.ask_back(Command(verb, args), done)
+        self._page.control.ask_back(Command(verb, args), done)
 
     def _failed(self, error: BaseException) -> None:
         self._text(outcome_of(error).http, str(error) or code_of(error))

@@ -29,8 +29,9 @@ from actors.replica.state import PeerSettings
 from fleet import version
 from fleet.cluster import cloud
 from gateway.agent_proxy import AgentProxy
+from gateway.policy import FleetAccess
 from gateway.relay import Relay
-from gateway.server import FleetAccess, Gateway
+from gateway.server import Gateway
 from kernel.boot_record import SlotImage
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.host_port import join_host_port

@@ -75,41 +75,41 @@ class Access:
         self.queue = PasswordQueue(run)
         self._now = now
         self._mod = -1
-        self._book = AuthState()
+        self._state = AuthState()
         self._key = os.urandom(32)
         self._verified: OrderedDict[bytes, None] = OrderedDict()
         #: requests of one client that wait for the same check
         self._checked: dict[tuple[str, bytes], list[Callable[[bool | None], None]]] = {}
 
-    def book(self) -> AuthState:
+    def state(self) -> AuthState:
         """The current users and roles."""
         store = self._store()
         item = store.live.get(auth.KEY)
         mod = item.mod if item is not None else 0
         if mod != self._mod:
             try:
-                self._book = auth.book_of(store)
+                self._state = auth.book_of(store)
             except (ValueError, KeyError, TypeError, AttributeError):
                 logger.critical("the book of users cannot be read: nobody is let in")
-                self._book = AuthState(enabled=True)
+                self._state = AuthState(enabled=True)
             self._mod = mod
-        return self._book
+        return self._state
 
     def roles(self, user: str | None) -> list[str]:
         """The user of a request; without a name, the guest if that role exists."""
-        book = self.book()
+        state = self.state()
         if user is None:
-            return [auth.GUEST] if auth.GUEST in book.roles else []
-        return list(book.users[user].roles) if user in book.users else []
+            return [auth.GUEST] if auth.GUEST in state.roles else []
+        return list(state.users[user].roles) if user in state.users else []
 
     def allows(self, user: str | None, what: str, key: bytes, end: bytes | None = None) -> bool:
         """Whether ``user`` may read (r) or write (w) all of a range; yes while authentication is off."""
-        book = self.book()
-        return not book.enabled or book.allows(self.roles(user), what, key, end)
+        state = self.state()
+        return not state.enabled or state.allows(self.roles(user), what, key, end)
 
     def is_root(self, user: str | None) -> bool:
         """Whether ``user`` may manage the cluster; everybody while authentication is off."""
-        return not self.book().enabled or auth.ROOT in self.roles(user)
+        return not self.state().enabled or auth.ROOT in self.roles(user)
 
     def hash(self, client: str, name: str, password: str, then: Callable[[str | None], None]) -> None:
         """The digest of a new password; None if too many passwords of the client wait."""
@@ -145,12 +145,12 @@ class Access:
                     logger.exception("a request could not be answered after its password was checked")
 
         # names that nobody has take turns as one: there is no end of them
-        user = name if name in self.book().users else ""
+        user = name if name in self.state().users else ""
         self.queue.add(client, user, lambda: verify_password(password, stored), done)
 
     def _stored(self, name: str) -> str:
         """The digest of a user's password; empty for a user who does not exist."""
-        user = self.book().users.get(name)
+        user = self.state().users.get(name)
         return user.hash if user is not None else ""
 
     def token(self, user: str) -> str:
@@ -169,12 +169,12 @@ class Access:
             return None
         expires, _, rest = text.partition(".")
         entry, _, user = rest.partition(".")
-        known = user in self.book().users and entry == self._entry(user)
+        known = user in self.state().users and entry == self._entry(user)
         return user if known and int(expires) >= self._now() else None
 
     def _entry(self, user: str) -> str:
         """What changes with the user's password, and with the user: a token ends with it."""
-        return hashlib.sha256(self.book().users[user].hash.encode()).hexdigest()[:16]
+        return hashlib.sha256(self.state().users[user].hash.encode()).hexdigest()[:16]
 
     def _sign(self, text: str) -> str:
-        return hmac.digest(self.book().secret.encode(), text.encode(), "sha256").hex()
+        return hmac.digest(self.state().secret.encode(), text.encode(), "sha256").hex()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from mypy_extensions import mypyc_attr
 
@@ -46,25 +46,6 @@ class HttpError(Exception):
         self.status = status
 
 
-class Message(Protocol):
-    """A call of gRPC whose message need not become JSON, and its answer neither."""
-
-    def read(self, message: bytes) -> dict[str, Any]:
-        """A message of the request, with all of its fields."""
-
-    def answer(self, fields: dict[str, Any]) -> None:
-        """All of the answer, with bytes and numbers as they are."""
-
-    def part(self, parts: list[bytes]) -> bool:
-        """One message of a stream, put together from parts; False if the reader is gone."""
-
-    def encode(self, document: dict[str, Any]) -> bytes:
-        """Some fields of the message."""
-
-    def send(self, parts: list[bytes]) -> None:
-        """All of it."""
-
-
 class Connection(Protocol):
     """The client's connection, or what stands for it."""
 
@@ -101,7 +82,6 @@ class Request:
         "head_bytes",
         "held",
         "keep_alive",
-        "message",
         "method",
         "on_body",
         "on_close",
@@ -124,8 +104,6 @@ class Request:
         self.head_bytes = 0
         self.body = b""
         self.keep_alive = True
-        #: Of gRPC alone.
-        self.message: Message | None = None
         self.on_close: Callable[[], None] | None = None
         self.on_drain: Callable[[], None] | None = None
         #: Whether more of the body may come; then ``on_body(data, more)`` gets it, and ``body`` is empty.
@@ -140,6 +118,11 @@ class Request:
         """A header of the request by its lower-case name; empty when it was not sent."""
         value = self._headers.get(name.encode())
         return "" if value is None else value.decode("latin-1")
+
+    @property
+    def authorization(self) -> str:
+        """The ``Authorization`` header; empty when it was not sent."""
+        return self.header("authorization")
 
     def answer_with(self, status: int, head: bytes, body: bytes) -> None:
         """:meth:`answer` with header lines that are rendered already."""

@@ -1,8 +1,8 @@
-"""The administrative paths of the v2 API, and who may use them."""
+"""The administrative paths of the v2 API."""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
 from urllib.parse import unquote
 
 from ..http.request import HttpError
@@ -12,7 +12,7 @@ from .keys import REFUSED, identify
 
 #: What etcd says is allowed, in its order.
 _ALLOW = {"machines": "GET,HEAD", "members": "GET,POST,DELETE,PUT", "stats": "GET", "auth": "GET,PUT,DELETE"}
-_ADMIN: dict[tuple[str, str], Any] = {
+_ADMIN: dict[tuple[str, str], Callable[[AdminCall, list[str]], None]] = {
     ("machines", "GET"): cluster.machines,
     ("members", "GET"): cluster.members_get,
     ("members", "POST"): cluster.members_post,
@@ -30,7 +30,7 @@ class AdminRequest(AdminCall):
 
     def run(self) -> None:
         """Authenticate the client, then handle the request."""
-        identify(self.door, self.request, self._identified)
+        identify(self.backend, self.request, self._identified)
 
     def _identified(self, known: bool, user: str | None) -> None:
         parts = [unquote(part) for part in self.request.path.split("/")[2:] if part]
@@ -41,15 +41,14 @@ class AdminRequest(AdminCall):
             if function is None:
                 verbs = _ALLOW.get(parts[0])
                 raise PlainError(405, "Method Not Allowed", verbs) if verbs else PlainError(404, "404 page not found")
-            may = self.door.manages_users if parts[0] == "auth" else self.door.operates
-            open_to_all = method in ("GET", "HEAD") and (parts[0] != "auth" or parts[1:] == ["enable"])
-            if not known or not (open_to_all or may(self.request, user)):
-                told = self.door.way_in if known else ""
-                raise HttpError(403, told) if told else HttpError(401, REFUSED)
+            policy = self.backend.policy
+            if not known or not policy.may_use_v2_admin(self.request, user, parts):
+                reason = policy.administrators_only if known else ""
+                raise HttpError(403, reason) if reason else HttpError(401, REFUSED)
             if method not in ("GET", "HEAD"):
-                self.door.log_change(self.request, user)
+                policy.audit(self.request, user, method, self.request.path)
             function(self, parts[1:])
         except PlainError as error:
-            self.door.plain(self.request, error.status, str(error), error.allow)
+            self.backend.plain(self.request, error.status, str(error), error.allow)
         except HttpError as error:
             self.message(error.status, str(error))

@@ -11,8 +11,9 @@ from brain import auth
 
 from ..http.request import HttpError, Request
 from . import convert
+from .keys import Keys
 
-logger = logging.getLogger("argosy.door")
+logger = logging.getLogger("argosy.gateway")
 
 #: Paths whose answers do not name the cluster.
 _NAMELESS = ("/v2/machines", "/v2/stats")
@@ -30,27 +31,28 @@ class PlainError(Exception):
 class AdminCall:
     """One request to ``/v2/members``, ``/v2/stats``, ``/v2/auth`` or ``/v2/machines``."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
+    def __init__(self, keys: Keys, request: Request) -> None:
+        self.backend = keys.backend
+        self.keys = keys
         self.request = request
 
     def message(self, status: int, text: str) -> None:
         """etcd's error of these paths."""
-        headers = dict(self.door.cors) if status == 401 else self.headers()
+        headers = dict(self.backend.cors) if status == 401 else self.headers()
         self.request.answer(status, convert.dumps({"message": text})[:-1], headers=headers)
 
     def headers(self) -> dict[str, str]:
         """Headers of an answer; most of them name the cluster."""
         if self.request.path.startswith(_NAMELESS):
-            return dict(self.door.cors)
-        return {**self.door.cors, "X-Etcd-Cluster-Id": self.door.cluster_id}
+            return dict(self.backend.cors)
+        return {**self.backend.cors, "X-Etcd-Cluster-Id": self.backend.cluster_id}
 
-    def reply(self, value: Any, status: int = 200, newline: bool = True) -> None:
+    def reply(self, value: object, status: int = 200, newline: bool = True) -> None:
         """An answer in JSON."""
         body = convert.dumps(value)
         self.request.answer(status, body if newline else body[:-1], headers=self.headers())
 
-    def ask(self, message: Any, then: Callable[[Any], None]) -> None:
+    def ask(self, message: object, then: Callable[[Any], None]) -> None:
         """Ask the Raft peer; errors are answered."""
 
         def done(value: Any, error: BaseException | None) -> None:
@@ -67,7 +69,7 @@ class AdminCall:
                     logger.exception("request for %s failed", self.request.path)
                     self.message(503, "the request could not be answered")
 
-        self.door.ask_peer(message, done)
+        self.backend.ask_peer(message, done)
 
     def json_body(self, reads: str) -> dict[str, Any]:
         """The object in the body; ``reads``: what it is about, since etcd words its refusals differently."""

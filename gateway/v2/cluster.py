@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from actors.replica.messages import ReplicaStatus, Status
+from actors.replica.messages import ChangeConfig, ReplicaStatus, Status
 
 from .. import members
 from ..http.request import HttpError
@@ -19,7 +19,7 @@ def machines(call: AdminCall, _: list[str]) -> None:
     """``/v2/machines``: every client URL."""
 
     def done(status: ReplicaStatus) -> None:
-        found = members.members_of(status, call.door.secure)
+        found = members.members_of(status, call.backend.secure)
         urls = sorted(url for member in found for url in member.client_urls)
         call.request.answer(200, ", ".join(urls).encode(), "text/plain; charset=utf-8", call.headers())
 
@@ -30,7 +30,7 @@ def members_get(call: AdminCall, rest: list[str]) -> None:
     """``/v2/members`` and ``/v2/members/leader``."""
 
     def done(status: ReplicaStatus) -> None:
-        found = members.members_of(status, call.door.secure)
+        found = members.members_of(status, call.backend.secure)
         if rest == ["leader"]:
             if not status.leader:
                 raise HttpError(503, "During election")
@@ -50,7 +50,7 @@ def members_post(call: AdminCall, rest: list[str]) -> None:
         raise HttpError(400, 'a member to add is {"peerURLs": [URL]}')
 
     def add(status: ReplicaStatus) -> None:
-        change = members.addition(members.members_of(status, call.door.secure), urls, call.door.secure)
+        change = members.addition(members.members_of(status, call.backend.secure), urls, call.backend.secure)
         new = members.Member(change.member, "", urls, [], True)
         call.ask(change, lambda _: call.reply(_member_json(new), 201))
 
@@ -78,13 +78,15 @@ def members_delete(call: AdminCall, rest: list[str]) -> None:
     _change(call, rest, members.removal)
 
 
-def _change(call: AdminCall, rest: list[str], change: Callable[[list[members.Member], members.Member], Any]) -> None:
+def _change(
+    call: AdminCall, rest: list[str], change: Callable[[list[members.Member], members.Member], ChangeConfig]
+) -> None:
     if len(rest) != 1:
         _not_on_all(call)
         return
 
     def go(status: ReplicaStatus) -> None:
-        found = members.members_of(status, call.door.secure)
+        found = members.members_of(status, call.backend.secure)
         message = change(found, members.find(found, rest[0]))
         call.ask(message, lambda _: call.request.answer(204, b"", "", call.headers()))
 
@@ -105,20 +107,20 @@ def stats(call: AdminCall, rest: list[str]) -> None:
 
 
 def _store_stats(call: AdminCall) -> dict[str, int]:
-    counts = call.door.keys.operations
+    counts = call.keys.operations
     out = {}
     for name in COUNTERS:
         out[f"{name}Success"], out[f"{name}Fail"] = counts[name]
-    return {**out, "expireCount": call.door.store().expired, "watchers": len(call.door.feeds)}
+    return {**out, "expireCount": call.backend.store().expired, "watchers": len(call.backend.subscriptions)}
 
 
 def _self_stats(call: AdminCall, status: ReplicaStatus) -> dict[str, Any]:
-    replica = call.door.replica()
+    replica = call.backend.replica()
     return {
         "name": status.info[status.id].name if status.id in status.info else "",
         "id": status.id[:16],
         "state": "StateLeader" if status.leader == status.id else "StateFollower",
-        "startTime": convert.rfc3339(call.door.started_ms),
+        "startTime": convert.rfc3339(call.backend.started_ms),
         "leaderInfo": {
             "leader": status.leader[:16],
             "uptime": f"{replica.leader_seconds:.9f}s",
@@ -130,7 +132,7 @@ def _self_stats(call: AdminCall, status: ReplicaStatus) -> dict[str, Any]:
 
 
 def _leader_stats(call: AdminCall) -> None:
-    replica = call.door.replica()
+    replica = call.backend.replica()
     if not replica.leads:
         raise HttpError(403, "not current leader")
     followers = {}

@@ -21,24 +21,19 @@ from kernel.errors import code_of
 
 from ..auth.password_queue import CHECKS_PER_CLIENT_MAX
 from ..auth.users import Access, basic
+from ..backend import Backend
 from ..http.request import Request
+from ..policy import CLOSED, LOCKSMITH
 from ..subscriptions import Batch, WatchSubscription
-from ..v3.large_range import LargeListing
 from . import convert
 from .convert import Form, FormError
+from .large_listing import LargeListing
 
-logger = logging.getLogger("argosy.door")
+logger = logging.getLogger("argosy.gateway")
 
 #: Seconds a write or a quorum read may take before it is answered with an error.
 REQUEST_S_MAX: Final = 5.0
 REFUSED: Final = "Insufficient credentials"
-#: Told to whoever may not change locksmith's record of the reboot lock.
-LOCKSMITH: Final = "locksmith's record can be changed where the host's configuration has locksmith-clients = true"
-#: Told to whoever needs the token of a unit to touch a key.
-CLOSED: Final = (
-    "keys are closed here (open-keys = false): a unit may use those of Keys= in its file, with $ARGOSY_TOKEN "
-    "as Authorization: Bearer TOKEN"
-)
 TOO_MANY_PASSWORDS: Final = (
     f"checks_per_client_max: {CHECKS_PER_CLIENT_MAX} passwords of this client wait to be checked; try again"
 )
@@ -54,49 +49,49 @@ _COUNTED: Final = {
 }
 
 
-def identify(door: Any, request: Request, then: Callable[[bool, str | None], None]) -> None:
+def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
     """``then(known, user)``: who asks by Basic authentication; nobody in particular is known too."""
-    needed = door.access.book().enabled and not request.caller.administrator
+    needed = backend.access.state().enabled and not request.caller.administrator
     header = request.header("authorization") if needed else ""
     if not header:
         then(True, None)
         return
     given = basic(header)
     if given is None:
-        then(door.unit_tokens.grants(header) is not None, None)  # a unit's rights are looked up for each key
+        then(backend.unit_tokens.grants(header) is not None, None)  # a unit's rights are looked up for each key
         return
     name, password = given
 
     def verified(right: bool | None) -> None:
         if right is None:
-            door.plain(request, 429, TOO_MANY_PASSWORDS)
+            backend.plain(request, 429, TOO_MANY_PASSWORDS)
         else:
             then(right, name if right else None)
 
-    door.access.verify(request.client, name, password, verified)
+    backend.access.verify(request.client, name, password, verified)
 
 
 class Keys:
     """What all requests to ``/v2/keys`` share."""
 
-    def __init__(self, door: Any, peer: Address) -> None:
-        self.door = door
+    def __init__(self, backend: Backend, peer: Address) -> None:
+        self.backend = backend
         self.peer = peer
         self.operations = {name: [0, 0] for name in COUNTERS}  # [done, refused]
-        self._access: Access = door.access
-        self._needs_tokens: bool = door.fleet is not None and not door.fleet.open_keys
-        fixed = {**door.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": door.cluster_id}
+        self._access: Access = backend.access
+        self._needs_tokens: bool = backend.policy.keys_are_closed
+        fixed = {**backend.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": backend.cluster_id}
         self._head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
 
     def answer(self, request: Request) -> None:
         """Read a request; answer it, or watch."""
         method = request.method
         if method == "OPTIONS":
-            request.answer(200, b"", "", self.door.cors)
+            request.answer(200, b"", "", self.backend.cors)
         elif method not in ("GET", "HEAD", "PUT", "POST", "DELETE"):
-            self.door.plain(request, 405, "Method Not Allowed")
-        elif self._needs_tokens or self._access.book().enabled:
-            identify(self.door, request, KeysRequest(self, request, is_open=False).run)
+            self.backend.plain(request, 405, "Method Not Allowed")
+        elif self._needs_tokens or self._access.state().enabled:
+            identify(self.backend, request, KeysRequest(self, request, is_open=False).run)
         else:
             KeysRequest(self, request, is_open=True).run(True, None)
 
@@ -121,7 +116,7 @@ class KeysRequest:
     def __init__(self, keys: Keys, request: Request, is_open: bool) -> None:
         """``is_open``: whether keys may be used without a password or a token."""
         self.keys = keys
-        self.door = keys.door
+        self.backend = keys.backend
         self._is_open = is_open
         self.request = request
         self.path = ""
@@ -143,7 +138,7 @@ class KeysRequest:
             convert.check(request.method, self.form)
             reads = request.method in ("GET", "HEAD")
             if not known or not (self._is_open or self._allowed(user, READ if reads else WRITE, key)):
-                raise FormError(110, CLOSED if known and self.door.needs_token(request, user) else REFUSED)
+                raise FormError(110, CLOSED if known and self.backend.policy.needs_token(request, user) else REFUSED)
             if not reads and self._is_locksmiths(key):
                 raise FormError(110, LOCKSMITH)
             if reads:
@@ -158,21 +153,25 @@ class KeysRequest:
     def _is_locksmiths(self, key: bytes) -> bool:
         """Whether a change of a key, or of what is below it, could touch locksmith's record."""
         touches = key.startswith(SEMAPHORES) or SEMAPHORES.startswith(key + b"/")
-        return touches and self.door.keeps_lock(self.request, SEMAPHORES)
+        return touches and self.backend.policy.protects_lock(self.request, SEMAPHORES)
 
     def _allowed(self, user: str | None, what: str, key: bytes) -> bool:
         """A recursive request needs all that lies below as well."""
-        if not self.door.allows(self.request, user, what, key):
+        if not self.backend.policy.allows(self.request, user, what, key):
             return False
         if not self.form.flag("recursive"):
             return True
         below = key if key.endswith(b"/") else key + b"/"
-        return bool(self.door.allows(self.request, user, what, below, prefix_end(below)))
+        return self.backend.policy.allows(self.request, user, what, below, prefix_end(below))
+
+    def head(self, revision: int) -> bytes:
+        """The rendered headers of an answer."""
+        return self.keys.head(revision)
 
     def refuse(self, number: int, cause: str, index: int) -> None:
         """etcd's error."""
         status = convert.HTTP_STATUS.get(number, 400)
-        headers = self.door.headers(index, None)
+        headers = self.backend.v2_headers(index, None)
         self.request.answer(status, convert.dumps(convert.error_json(number, cause, index)), headers=headers)
 
     def fail(self, error: BaseException) -> None:
@@ -198,11 +197,11 @@ class KeysRequest:
             if error is not None:
                 self.fail(error)
                 return
-            body = convert.outcome_body(outcome, self.door.log_time_ms, no_value)
+            body = convert.outcome_body(outcome, self.backend.log_time_ms, no_value)
             self.request.answer_with(convert.outcome_status(outcome), self.keys.head(outcome.index), body)
 
         grows = command[0] not in ("v2_delete", "v2_cad")
-        if key.startswith(SEMAPHORES) and self.door.decides_lock(key):
+        if key.startswith(SEMAPHORES) and self.backend.decides_lock(key):
             command = ["locksmith", command]
         self.keys.peer.ask_back(Propose(command, REQUEST_S_MAX, bounded=grows), done)
 
@@ -238,10 +237,10 @@ class KeysRequest:
         if error is not None:
             self.fail(error)
         elif found is None:
-            self.door.large_ranges.add(LargeListing(self, self.path))
+            self.backend.large_reads.add(LargeListing(self, self.path))
         else:
             revision, node = found
-            body = convert.get_body(node, self.door.log_time_ms)
+            body = convert.get_body(node, self.backend.log_time_ms)
             self.request.answer_with(200, self.keys.head(revision), body)
 
 
@@ -250,25 +249,25 @@ class _WatchRequest:
 
     def __init__(self, keys: KeysRequest, recursive: bool, stream: bool, index: int) -> None:
         self._keys = keys
-        self._door = keys.door
+        self._backend = keys.backend
         self._request = keys.request
         self._recursive = recursive
         self._stream = stream
         self._index = index
         low, end = convert.watch_range(keys.path, recursive)
-        self._feed = WatchSubscription(keys.door, low, end, index, self)
+        self._subscription = WatchSubscription(keys.backend, low, end, index, self)
         self._begun = False
 
     def start(self) -> None:
-        self._request.on_close = self._feed.close
-        self._request.on_drain = self._feed.resume
-        self._feed.open()
+        self._request.on_close = self._subscription.close
+        self._request.on_drain = self._subscription.resume
+        self._subscription.open()
 
     def watching(self, revision: int) -> None:
         """The head goes out at once, with the index of this moment."""
-        applied, term = self._door.raft_position()
+        applied, term = self._backend.raft_position()
         self._begun = True
-        self._request.begin(self._door.headers(revision, (applied, term)))
+        self._request.begin(self._backend.v2_headers(revision, (applied, term)))
 
     def take(self, batch: Batch) -> bool:
         """A long poll ends with its first event."""
@@ -276,12 +275,12 @@ class _WatchRequest:
             for shown in batch.once((event.revision, self._keys.path, self._recursive), partial(self._show, event)):
                 if not self._request.chunk(shown) or not self._stream:
                     self._request.end()
-                    self._feed.close()
+                    self._subscription.close()
                     return False
         return not self._request.full
 
     def _show(self, event: Event) -> list[bytes]:
-        shown = convert.watch_events(event, self._keys.path, self._recursive, self._door.log_time_ms())
+        shown = convert.watch_events(event, self._keys.path, self._recursive, self._backend.log_time_ms())
         return [convert.dumps(one) for one in shown]
 
     def lost(self, error: BaseException) -> None:
@@ -292,8 +291,8 @@ class _WatchRequest:
             else:
                 self._keys.fail(error)
             return
-        store = self._door.store()
-        cause = f"the requested history has been cleared [{store.compacted + 1}/{self._feed.next}]"
+        store = self._backend.store()
+        cause = f"the requested history has been cleared [{store.compacted + 1}/{self._subscription.next}]"
         if not self._begun:
             self._keys.refuse(401, cause, store.revision)
             return

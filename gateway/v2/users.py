@@ -17,41 +17,41 @@ from .keys import REQUEST_S_MAX, TOO_MANY_PASSWORDS
 
 def auth_get(call: AdminCall, rest: list[str]) -> None:
     """The existing ones."""
-    book = call.door.access.book()
+    state = call.backend.access.state()
     if rest == ["enable"]:
-        call.reply({"enabled": book.enabled})
+        call.reply({"enabled": state.enabled})
     elif rest == ["users"]:
-        users = [_user_json(call, book, name) for name in sorted(book.users)]
+        users = [_user_json(call, state, name) for name in sorted(state.users)]
         call.reply({"users": users or None})
     elif rest == ["roles"]:
-        names = sorted({*book.roles, ROOT})
-        call.reply({"roles": [_role_json(book, name) for name in names]})
+        names = sorted({*state.roles, ROOT})
+        call.reply({"roles": [_role_json(state, name) for name in names]})
     elif len(rest) == 2 and rest[0] == "users":
-        if rest[1] not in book.users:
+        if rest[1] not in state.users:
             raise HttpError(404, f"auth: User {rest[1]} does not exist.")
-        call.reply(_user_json(call, book, rest[1]))
+        call.reply(_user_json(call, state, rest[1]))
     elif len(rest) == 2 and rest[0] == "roles":
-        if rest[1] not in book.roles and rest[1] != ROOT:
+        if rest[1] not in state.roles and rest[1] != ROOT:
             raise HttpError(404, f"auth: Role {rest[1]} does not exist.")
-        call.reply(_role_json(book, rest[1]))
+        call.reply(_role_json(state, rest[1]))
     else:
         raise PlainError(404, "404 page not found")
 
 
-def _user_json(call: AdminCall, book: auth.AuthState, name: str) -> dict[str, Any]:
-    roles = book.users[name].roles
+def _user_json(call: AdminCall, state: auth.AuthState, name: str) -> dict[str, Any]:
+    roles = state.users[name].roles
     for role in roles:
-        if role not in book.roles and role != ROOT:
+        if role not in state.roles and role != ROOT:
             raise HttpError(404, f"auth: Role {role} does not exist.")
-    shown = [_role_json(book, role) for role in roles]
+    shown = [_role_json(state, role) for role in roles]
     return {"user": name, "roles": shown} if shown else {"user": name}
 
 
 def auth_put(call: AdminCall, rest: list[str]) -> None:
     """Enable, or make or change a user or role."""
     if rest == ["enable"]:
-        book = call.door.access.book()
-        if book.enabled:
+        state = call.backend.access.state()
+        if state.enabled:
             raise HttpError(409, "auth: already enabled")
         _commit(call, "enable", {"secret": secrets.token_hex(32), "guest": True})
     elif len(rest) == 2 and rest[0] == "users":
@@ -73,14 +73,14 @@ def _commit(call: AdminCall, verb: str, arguments: dict[str, Any], then: Callabl
 
 
 def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
-    book = call.door.access.book()
+    state = call.backend.access.state()
     if given.get("user") != name:
         raise HttpError(400, "User JSON name does not match the name in the URL")
     password = given.get("password") or ""
     if type(password) is not str or not _is_text(password) or not _is_text(name):
         raise HttpError(400, "Invalid JSON in request body.")
     roles, grant, revoke = (_names(given, field) for field in ("roles", "grant", "revoke"))
-    exists = name in book.users
+    exists = name in state.users
     if roles and (grant or revoke):
         raise HttpError(400, "User JSON contains both roles and grant/revoke")
     if (grant or revoke) and not exists:
@@ -89,7 +89,7 @@ def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
         raise HttpError(400, f"auth: Cannot create user {name} with an empty password")
     if roles and exists:
         raise HttpError(409, f"auth: User {name} already exists.")
-    mine = set(book.users[name].roles) if exists else set(roles) | ({ROOT} if name == ROOT else set())
+    mine = set(state.users[name].roles) if exists else set(roles) | ({ROOT} if name == ROOT else set())
     if mine & set(grant):
         raise HttpError(409, f"auth: Granting duplicate role {min(mine & set(grant))} for user {name}")
     if set(revoke) - mine:
@@ -116,18 +116,18 @@ def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
         )
 
     if password:
-        call.door.access.hash(call.request.client, name, password, hashed)
+        call.backend.access.hash(call.request.client, name, password, hashed)
     else:
         hashed("")
 
 
 def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
-    book = call.door.access.book()
+    state = call.backend.access.state()
     if given.get("role") != name:
         raise HttpError(400, "Role JSON name does not match the name in the URL")
     if name == ROOT:
         raise HttpError(403, f"auth: Cannot modify role {name}: is root role.")
-    exists = name in book.roles
+    exists = name in state.roles
     changes: list[Any] = []
     if not (given.get("grant") or given.get("revoke")):
         if exists:
@@ -138,7 +138,7 @@ def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
         if not exists:
             raise HttpError(404, f"auth: Role {name} does not exist.")
         wanted = _rights(given.get("grant"))
-    held = {(key, end): right for right, key, end in book.roles.get(name, ())}
+    held = {(key, end): right for right, key, end in state.roles.get(name, ())}
     for letter, kind in ((READ, "read"), (WRITE, "write")):
         for where, right in wanted.items():
             if letter in right and letter in held.get(where, ""):
@@ -158,28 +158,28 @@ def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
         raise HttpError(400, "auth: Role not updated. Use grant/revoke to update the role.")
 
     def done() -> None:
-        call.reply(_role_json(call.door.access.book(), name), 200 if exists else 201)
+        call.reply(_role_json(call.backend.access.state(), name), 200 if exists else 201)
 
     _commit(call, "all", {"changes": changes}, done)
 
 
 def auth_delete(call: AdminCall, rest: list[str]) -> None:
     """Disable, or remove a user or role."""
-    book = call.door.access.book()
+    state = call.backend.access.state()
     if rest == ["enable"]:
-        if not book.enabled:
+        if not state.enabled:
             raise HttpError(409, "auth: already disabled")
         _commit(call, "disable", {})
     elif len(rest) == 2 and rest[0] == "users":
-        if book.enabled and rest[1] == ROOT:
+        if state.enabled and rest[1] == ROOT:
             raise HttpError(403, "auth: Cannot delete root user while auth is enabled.")
-        if rest[1] not in book.users:
+        if rest[1] not in state.users:
             raise HttpError(404, f"auth: User {rest[1]} does not exist")
         _commit(call, "user_delete", {"name": rest[1]})
     elif len(rest) == 2 and rest[0] == "roles":
         if rest[1] == ROOT:
             raise HttpError(403, f"auth: Cannot modify role {rest[1]}: is root role.")
-        if rest[1] not in book.roles:
+        if rest[1] not in state.roles:
             raise HttpError(404, f"auth: Role {rest[1]} doesn't exist.")
         _commit(call, "role_drop", {"name": rest[1]})
     else:
@@ -215,9 +215,9 @@ def _rights(permissions: Any) -> dict[tuple[bytes, bytes | None], str]:
     return out
 
 
-def _role_json(book: auth.AuthState, name: str) -> dict[str, Any]:
+def _role_json(state: auth.AuthState, name: str) -> dict[str, Any]:
     rights: dict[str, list[str]] = {READ: [], WRITE: []}
-    grants = book.roles.get(name, [])
+    grants = state.roles.get(name, [])
     if name == ROOT:
         grants = [(READ + WRITE, *auth.pattern_range("/*"))]
     for right, key, end in grants:

@@ -1,7 +1,4 @@
-"""One request to ``/v3``: authentication, authorization, and the answer or stream of answers.
-
-What a path means is in the modules around it; they take the call and the message.
-"""
+"""What every v3 handler uses: checks of the caller's rights, requests to the store, and answers with a header."""
 
 from __future__ import annotations
 
@@ -14,176 +11,115 @@ from brain import auth
 from brain.store import Store
 from kernel.errors import ArgosyError, Grpc
 
-from ..http.request import REASONS, Request
+from ..backend import Backend
 from ..members import MemberError
-from ..v2.keys import CLOSED, LOCKSMITH
-from . import convert
+from ..policy import CLOSED, LOCKSMITH, Right
 from .convert import V3Error, auth_error, error_of
-from .encoding import Form, body, lean, line
+from .exchange import Document, Exchange
 
-logger = logging.getLogger("argosy.door")
+logger = logging.getLogger("argosy.gateway")
 
 #: Seconds a request may take before it is answered with an error.
 REQUEST_S_MAX: Final = 5.0
 
-Message = dict[str, Any]
 Then = Callable[[Any], None]
 
 
 class Call:
-    """See the module docstring."""
+    """One v3 call on a voter, over either protocol."""
 
-    def __init__(self, door: Any, request: Request) -> None:
-        self.door = door
-        self.request = request
+    def __init__(self, backend: Backend, exchange: Exchange) -> None:
+        self.backend = backend
+        self.exchange = exchange
         self.user: str | None = None
-        self.streaming = False
 
-    # -- who asks ------------------------------------------------------------------------------
+    # -- the caller ----------------------------------------------------------------------------
 
     def identify(self) -> None:
-        """Find the user by the token; raise for a wrong one, and for none where there is no guest."""
-        book = self.door.access.book()
-        if not book.enabled or self.request.caller.administrator:
+        """Find the user by the token; raises for an invalid token, and for none unless the guest role exists."""
+        state = self.backend.access.state()
+        if not state.enabled or self.exchange.caller.administrator:
             return
-        token = self.request.header("authorization")
-        if self.door.unit_tokens.grants(token) is not None:
-            return  # its rights are looked up for each key
+        token = self.exchange.authorization
+        if self.backend.unit_tokens.grants(token) is not None:
+            return  # a unit's rights are looked up for each key
         if token:
-            self.user = self.door.access.user_of(token)
+            self.user = self.backend.access.user_of(token)
             if self.user is None:
                 raise auth_error("invalid auth token")
-        elif auth.GUEST not in book.roles:
+        elif auth.GUEST not in state.roles:
             raise auth_error("user name is empty")
 
     def need(self, what: str, key: bytes, end: bytes | None = None) -> None:
-        """Raise unless this user may read (r) or write (w) the range."""
-        if not self.door.allows(self.request, self.user, what, key, end):
-            raise self._closed() if self.door.needs_token(self.request, self.user) else auth_error("permission denied")
-        if what == auth.WRITE and self.door.keeps_lock(self.request, key, end):
-            raise V3Error(Grpc.PERMISSION_DENIED, f"etcdserver: permission denied: {LOCKSMITH}")
+        """Raise unless the caller may read (r) or write (w) the range."""
+        policy = self.backend.policy
+        if not policy.allows(self.exchange, self.user, what, key, end):
+            raise _denied(CLOSED if policy.needs_token(self.exchange, self.user) else "")
+        if what == auth.WRITE and policy.protects_lock(self.exchange, key, end):
+            raise _denied(LOCKSMITH)
 
     def need_token(self) -> None:
-        """Raise for a caller without a name where keys are closed; what also leases and compaction need."""
-        if not self.door.needs_token(self.request, self.user):
+        """Raise for an anonymous caller where keys are closed; this also covers leases and compaction."""
+        if not self.backend.policy.needs_token(self.exchange, self.user):
             return
-        if self.door.unit_tokens.grants(self.request.header("authorization")) is None:
-            raise self._closed()
+        if self.backend.unit_tokens.grants(self.exchange.authorization) is None:
+            raise _denied(CLOSED)
 
-    def _closed(self) -> V3Error:
-        return V3Error(Grpc.PERMISSION_DENIED, f"etcdserver: permission denied: {CLOSED}")
+    def need_right(self, right: Right) -> None:
+        """Raise unless the caller has this right."""
+        policy = self.backend.policy
+        if not policy.has_right(self.exchange, self.user, right):
+            raise _denied("" if right is Right.ROOT else policy.administrators_only)
 
-    def need_operator(self) -> None:
-        """Raise unless this request may change members and maintain the store."""
-        if not self.door.operates(self.request, self.user):
-            raise self._not_permitted()
+    # -- answers -------------------------------------------------------------------------------
 
-    def need_manager(self) -> None:
-        """Raise unless this request may manage users and roles."""
-        if not self.door.manages_users(self.request, self.user):
-            raise self._not_permitted()
-
-    def _not_permitted(self) -> V3Error:
-        told = self.door.way_in
-        return (
-            V3Error(Grpc.PERMISSION_DENIED, f"etcdserver: permission denied: {told}")
-            if told
-            else auth_error("permission denied")
-        )
-
-    # -- answering -----------------------------------------------------------------------------
-
-    @property
-    def form(self) -> Form:
-        """What makes the parts of an answer that :meth:`respond` gets: of JSON, or plain ones for gRPC."""
-        return lean if self.request.message is None else dict
-
-    def header(self, revision: int | None = None) -> dict[str, Any]:
-        """The header of every answer."""
-        return self.door.v3_header(revision)  # type: ignore[no-any-return]
+    def header(self, revision: int | None = None) -> Document:
+        """The header of an answer; by default with the store's current revision."""
+        return self.backend.v3_header(revision)
 
     def respond(self, revision: int, fields: dict[str, Any]) -> None:
-        """One answer, in :attr:`form`."""
-        message = self.request.message
-        if message is None:
-            self.reply(revision, **fields)
-        else:
-            message.answer({"header": self.door.v3_header(revision, dict), **fields})
+        """Answer with a header and fields in the exchange's ``form``."""
+        self.exchange.answer({"header": self.backend.v3_header(revision, self.exchange.form), **fields})
 
-    def reply(self, revision: int | None = None, **fields: Any) -> None:
-        """One answer."""
-        self.request.answer(200, body({"header": self.header(revision), **fields}), headers=self.door.v3_headers)
+    def reply(self, revision: int | None = None, **fields: object) -> None:
+        """Answer with a header and fields in the JSON gateway's spelling."""
+        self.exchange.answer_document({"header": self.header(revision), **fields})
 
-    def bare(self, **fields: Any) -> None:
-        """One answer that etcd gives without a header."""
-        self.request.answer(200, body(fields), headers=self.door.v3_headers)
+    def send(self, revision: int | None = None, **fields: object) -> bool:
+        """The same for one message of a stream; False if the client is gone."""
+        return self.exchange.send({"header": self.header(revision), **fields})
 
-    def plain(self, status: int, text: str) -> None:
-        """A line of text."""
-        headers = {**self.door.cors, "X-Content-Type-Options": "nosniff"}
-        self.request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", headers)
+    # -- the store -----------------------------------------------------------------------------
 
-    def refuse(self, error: V3Error) -> None:
-        """An error, in a stream as its last message."""
-        text = str(error)
-        status = convert.STATUS.get(error.grpc, 500)
-        if self.streaming:
-            said = {"grpc_code": error.grpc, "http_code": status, "message": text, "http_status": REASONS[status]}
-            self.request.chunk(body({"error": said}) + b"\n")
-            self.request.end()
-            return
-        answer = {"error": text, "message": text, "code": error.grpc}
-        self.request.answer(status, body(answer), headers=self.door.cors)
+    def ask(self, message: object, then: Then) -> None:
+        """Ask the Raft peer; its errors, and those that ``then`` raises, end the call."""
 
-    def begin(self) -> None:
-        """Start a stream."""
-        self.streaming = True
-        self.request.begin(self.door.v3_headers)
-
-    def send(self, **fields: Any) -> bool:
-        """One message of a stream, in a chunk of its own."""
-        message = self.request.message
-        return self.request.chunk(line(fields)) if message is None else message.part([message.encode(fields)])
-
-    def event(self, document: dict[str, Any]) -> bytes:
-        """An event as :meth:`send_events` takes it, for all calls of the same kind."""
-        message = self.request.message
-        return body(document) if message is None else message.encode({"events": [document]})
-
-    def send_events(self, events: list[bytes], **fields: Any) -> bool:
-        """One message of a watch."""
-        message = self.request.message
-        if message is not None:
-            return message.part([message.encode(fields), *events])
-        return self.request.chunk(b'%b,"events":[%b]}}\n' % (line(fields)[: -len(b"}}\n")], b",".join(events)))
-
-    # -- asking --------------------------------------------------------------------------------
-
-    def ask(self, message: Any, then: Then) -> None:
-        """Ask the Raft peer; errors are answered."""
-
-        def done(value: Any, error: BaseException | None) -> None:
+        def done(value: object, error: BaseException | None) -> None:
             if error is not None:
                 if not isinstance(error, ArgosyError):
-                    logger.error("request for %s failed", self.request.path, exc_info=error)
-                self.refuse(error_of(error))
+                    logger.error("request for %s failed", self.exchange.path, exc_info=error)
+                self.exchange.refuse(error_of(error))
                 return
             try:
                 then(value)
             except MemberError as of_members:
-                self.refuse(of_members.v3)
+                self.exchange.refuse(of_members.v3)
             except V3Error as refusal:
-                self.refuse(refusal)
+                self.exchange.refuse(refusal)
             except Exception:
-                logger.exception("request for %s failed", self.request.path)
-                self.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
+                logger.exception("request for %s failed", self.exchange.path)
+                self.exchange.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
 
-        self.door.ask_peer(message, done)
+        self.backend.peer.ask_back(message, done)
 
     def propose(self, command: list[Any], then: Then, grows: bool = False) -> None:
-        """Commit a command."""
+        """Commit a command; one that ``grows`` the store is refused beyond the quota."""
         self.ask(Propose(command, REQUEST_S_MAX, bounded=grows), then)
 
-    def query(self, function: Callable[[Store], Any], then: Then, serializable: bool = False) -> None:
+    def query(self, function: Callable[[Store], object], then: Then, serializable: bool = False) -> None:
         """Read the store, linearizable by default."""
         self.ask(Query(function, not serializable, REQUEST_S_MAX), then)
+
+
+def _denied(reason: str) -> V3Error:
+    return V3Error(Grpc.PERMISSION_DENIED, "etcdserver: permission denied" + (f": {reason}" if reason else ""))

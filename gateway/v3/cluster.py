@@ -14,17 +14,20 @@ from kernel.errors import Grpc
 
 from .. import members
 from ..members import MemberError
+from ..policy import Right
+from ..status import ETCD_VERSION
 from . import convert
-from .call import Call, Message
+from .call import Call
 from .convert import V3Error
 from .encoding import b64, lean
+from .exchange import Message
 from .messages import ALARM_ACTION
 
 # -- members --------------------------------------------------------------------------------------
 
 
 def _with_members(call: Call, then: Callable[[list[members.Member]], None]) -> None:
-    call.ask(Status(), lambda status: then(members.members_of(status, call.door.secure)))
+    call.ask(Status(), lambda status: then(members.members_of(status, call.backend.secure)))
 
 
 def member_list(call: Call, _: Message) -> None:
@@ -32,23 +35,25 @@ def member_list(call: Call, _: Message) -> None:
     _with_members(call, lambda found: _reply_members(call, found))
 
 
-def _reply_members(call: Call, found: list[members.Member], **fields: Any) -> None:
+def _reply_members(call: Call, found: list[members.Member], **fields: object) -> None:
     header = {k: v for k, v in call.header().items() if k != "revision"}
-    call.bare(header=header, **fields, members=[_member(m) for m in found])
+    call.exchange.answer_document({"header": header, **fields, "members": [_member(m) for m in found]})
 
 
 def member_add(call: Call, m: Message) -> None:
     """``/cluster/member/add``: the new one votes once it runs and has caught up."""
 
     def add(found: list[members.Member]) -> None:
-        change = members.addition(found, m["peerURLs"], call.door.secure)
+        change = members.addition(found, m["peerURLs"], call.backend.secure)
         new = members.Member(change.member, "", m["peerURLs"], [], True)
         call.ask(change, lambda _: _reply_members(call, [*found, new], member=_member(new)))
 
     _with_members(call, add)
 
 
-def _change_member(call: Call, m: Message, change: Callable[[list[members.Member], members.Member], Any]) -> None:
+def _change_member(
+    call: Call, m: Message, change: Callable[[list[members.Member], members.Member], ChangeConfig]
+) -> None:
     def go(found: list[members.Member]) -> None:
         try:
             member = members.find(found, f"{m['ID']:016x}")
@@ -72,7 +77,7 @@ def member_update(call: Call, m: Message) -> None:
 def member_promote(call: Call, m: Message) -> None:
     """``/cluster/member/promote``."""
 
-    def change(_: list[members.Member], member: members.Member) -> Any:
+    def change(_: list[members.Member], member: members.Member) -> ChangeConfig:
         if not member.learner:
             raise V3Error(Grpc.FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
         return ChangeConfig("promote", member.id)
@@ -91,7 +96,7 @@ def status(call: Call, _: Message) -> None:
         call.reply(
             s.revision,
             **lean(
-                version=call.door.etcd_version,
+                version=ETCD_VERSION["etcdserver"],
                 dbSize=s.bytes,
                 leader=members.number_of(s.leader),
                 raftIndex=s.commit_index,
@@ -111,19 +116,19 @@ def alarm(call: Call, m: Message) -> None:
     if not ALARM_ACTION.name(m["action"]):
         raise V3Error(Grpc.INVALID_ARGUMENT, f"action is one of {', '.join(ALARM_ACTION.names)}")
     if m["action"]:
-        call.need_operator()
+        call.need_right(Right.OPERATE)
 
     def done(s: ReplicaStatus) -> None:
         mine = lean(memberID=members.number_of(s.id))
         alarms = [{**mine, "alarm": name} for name in _alarms(s)]
-        call.bare(**lean(alarms=alarms if m["action"] == 0 else []))
+        call.exchange.answer_document(lean(alarms=alarms if m["action"] == 0 else []))
 
     call.ask(Status(), done)
 
 
 def defragment(call: Call, _: Message) -> None:
     """``/maintenance/defragment``: nothing fragments, so it is done."""
-    call.bare()
+    call.exchange.answer_document({})
 
 
 def hash_all(call: Call, _: Message) -> None:
@@ -136,14 +141,14 @@ def hash_all(call: Call, _: Message) -> None:
 def hash_kv(call: Call, m: Message) -> None:
     """``/maintenance/hashkv``: the rolling hash at a revision that is still known."""
 
-    def look(store: Store) -> Any:
+    def look(store: Store) -> tuple[int, int, int]:
         store.check_revision(max(0, m["revision"]))
         if store.is_now(m["revision"]):
             return store.revision, store.hash, store.compact_revision
         digest = next((e.digest for e in store.events_since(m["revision"])), 0)
         return store.revision, digest, store.compact_revision
 
-    def done(found: Any) -> None:
+    def done(found: tuple[int, int, int]) -> None:
         call.reply(found[0], hash=found[1], **lean(compact_revision=found[2]))
 
     call.query(look, done, serializable=True)
@@ -158,7 +163,7 @@ def transfer_leadership(call: Call, m: Message) -> None:
         target = [v for v in s.voters if members.number_of(v) == m["targetID"]]
         if not target:
             raise V3Error(Grpc.FAILED_PRECONDITION, "etcdserver: bad leader transferee")
-        call.door.tell(TransferLeadership(target[0]))
+        call.backend.tell(TransferLeadership(target[0]))
         call.reply()
 
     call.ask(Status(), done)
@@ -168,7 +173,7 @@ def snapshot(call: Call, _: Message) -> None:
     """``/maintenance/snapshot``: the whole state in pieces, as ``cluster snapshot save`` keeps it."""
 
     def done(chunks: list[bytes]) -> None:
-        call.begin()
+        call.exchange.begin()
         pieces = deque(chunks)
         size = sum(map(len, chunks))
         left = size + len(seal(size, lambda _: bytes(32)))
@@ -180,16 +185,16 @@ def snapshot(call: Call, _: Message) -> None:
 
         def go_on() -> None:
             nonlocal left
-            while left and not call.request.full:
+            while left and not call.exchange.full:
                 piece = pieces.popleft() if pieces else seal(size, digest)
                 so_far.update(piece)
                 left -= len(piece)
-                if not call.send(header=call.header(), blob=b64(piece), **lean(remaining_bytes=left)):
+                if not call.send(blob=b64(piece), **lean(remaining_bytes=left)):
                     return
             if not left:
-                call.request.end()
+                call.exchange.end()
 
-        call.request.on_drain = go_on
+        call.exchange.on_drain(go_on)
         go_on()
 
     call.ask(Save(), done)

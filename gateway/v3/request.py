@@ -1,14 +1,12 @@
-"""The v3 JSON gateway: each path one message in, one message or a stream of them out.
+"""Runs a v3 call: authorizes it, finds its handler, and has those for keys, leases, locks and elections.
 
-A request is checked against its schema, then against the book of users, and becomes a
-command or a read of the store; what it means is in ``gateway/v3.py``.
+A handler turns a message into a command or a read of the store; ``convert.py`` translates both ways.
 """
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from enum import Enum
 from typing import Any, Final
 
 from actors.replica.messages import TimeToLive
@@ -18,91 +16,51 @@ from brain.store import OWN_PREFIX, Store, prefix_end
 from kernel.errors import Grpc
 
 from ..members import MemberError
+from ..policy import V3_ANONYMOUS, V3_AUDITED, V3_KEY_METHODS, V3_RIGHTS, Right
 from . import cluster, convert, users
 from .call import Call, Then
 from .convert import V3Error, auth_error
-from .encoding import BadMessage, b64, documents, lean, read
+from .encoding import b64, lean, read
+from .exchange import Message
 from .large_range import LargeRange
-from .messages import BY_PATH, STREAMS
+from .messages import STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages
 from .watch import WatchStream
 
 
-class Right(Enum):
-    """Which callers may use a method."""
-
-    ANY = "everybody; where keys are concerned, the method looks at the user's roles"
-    ROOT = "etcd's root user; everybody while authentication is off"
-    USERS = "who manages users: Gateway.manages_users"
-    OPERATE = "who operates the cluster: Gateway.operates"
-
-
-#: Methods with these rights that change nothing.
-_SHOW: Final = ("/list", "/get", "/snapshot")
-
-
 class V3Request(Call):
-    """One request to ``/v3``."""
+    """One call, with the handlers of the ``KV``, ``Watch``, ``Lease``, ``Lock`` and ``Election`` services."""
 
     def run(self, path: str) -> None:
-        """``path`` is what follows ``/v3``."""
-        known = PATHS.get(path)
-        if known is None:
-            self.plain(404, "Not Found")
-        elif self.request.method == "OPTIONS":
-            self.request.answer(200, b"", "", self.door.cors)
-        elif self.request.method != "POST":
-            self.plain(405, "Method Not Allowed")
-        else:
-            try:
-                self._run(path, *known)
-            except BadMessage as malformed:
-                self.refuse(V3Error(Grpc.UNKNOWN if path in STREAMS else Grpc.INVALID_ARGUMENT, str(malformed)))
-            except MemberError as of_members:
-                self.refuse(of_members.v3)
-            except V3Error as error:
-                self.refuse(error)
+        """Answer the call; ``path`` is that of its method below ``/v3``."""
+        try:
+            request = self._messages() if path in STREAMS else self.exchange.message()
+            self._authorize(path)
+            PATHS[path](self, request)
+        except MemberError as of_members:
+            self.exchange.refuse(of_members.v3)
+        except V3Error as error:
+            self.exchange.refuse(error)
 
-    def _run(self, path: str, method: Callable[..., None], right: Right) -> None:
-        """``method`` gets the message, or all of them."""
-        asked = BY_PATH[ALIASES.get(path, path)].request
-        if self.request.open:
-            self._admit(path, right)
-            method(self, OpenMessages(self, asked))
-            return
-        if self.request.message is not None:
-            given = self.request.message.read(self.request.body)
-            self._admit(path, right)
-            method(self, given)
-            return
-        if len(self.request.body) > convert.REQUEST_BYTES_MAX:
-            raise convert.refusal("too_large")
-        messages = [read(asked, document) for document in documents(self.request.body, path in STREAMS)]
-        self._admit(path, right)
-        if path in STREAMS:
-            method(self, Messages(messages))
-        else:
-            method(self, messages[0] if messages else read(asked, {}))
+    def _messages(self) -> Messages:
+        given = self.exchange.all_messages()
+        return OpenMessages(self.exchange, self.backend.after) if given is None else Messages(given)
 
-    def _admit(self, path: str, right: Right) -> None:
-        if path not in NAMELESS:
+    def _authorize(self, path: str) -> None:
+        if path not in V3_ANONYMOUS:
             self.identify()
-        if path.startswith(_OF_KEYS):
+        if path.startswith(V3_KEY_METHODS):
             self.need_token()
-        if right is Right.OPERATE:
-            self.need_operator()
-        elif right is Right.USERS:
-            self.need_manager()
-        elif right is Right.ROOT and not self.request.caller.administrator:
-            if not self.door.access.is_root(self.user):
-                raise auth_error("permission denied")
-        if right in (Right.OPERATE, Right.USERS) and not path.endswith(_SHOW):
-            self.door.log_change(self.request, self.user)
+        right = V3_RIGHTS[path]
+        if right is not Right.ANY:
+            self.need_right(right)
+        if path in V3_AUDITED:
+            self.backend.policy.audit(self.exchange, self.user, "POST", self.exchange.path)
 
     # -- keys ----------------------------------------------------------------------------------
 
-    def range(self, m: dict[str, Any]) -> None:
+    def range(self, m: Message) -> None:
         """``/kv/range``."""
         key, end, options = convert.need_key(m["key"]), convert.end_of(m["range_end"]), convert.options_of(m)
         self.need(auth.READ, key, end)
@@ -113,13 +71,13 @@ class V3Request(Call):
         def done(answer: tuple[int, Found | None]) -> None:
             revision, found = answer
             if found is not None:
-                self.respond(revision, convert.range_answer(found, m["keys_only"], self.form))
+                self.respond(revision, convert.range_answer(found, m["keys_only"], self.exchange.form))
             elif end is not None:
-                self.door.large_ranges.add(LargeRange(self, key, end, options, m["keys_only"]))
+                self.backend.large_reads.add(LargeRange(self, key, end, options, m["keys_only"]))
 
         self.query(look, done, m["serializable"])
 
-    def put(self, m: dict[str, Any]) -> None:
+    def put(self, m: Message) -> None:
         """``/kv/put``."""
         command = convert.put_of(m)
         self.need(auth.WRITE, command[1])
@@ -127,18 +85,20 @@ class V3Request(Call):
             self.need(auth.READ, command[1])
 
         def done(result: Any) -> None:
-            self.respond(result["revision"], convert.prev_answer(command[1], result["prev"], m["prev_kv"], self.form))
+            self.respond(
+                result["revision"], convert.prev_answer(command[1], result["prev"], m["prev_kv"], self.exchange.form)
+            )
 
         self.propose(command, done, grows=True)
 
-    def delete(self, m: dict[str, Any]) -> None:
+    def delete(self, m: Message) -> None:
         """``/kv/deleterange``."""
         command = convert.delete_of(m)
         if m["prev_kv"]:
             self.need(auth.READ, command[1], command[2])
 
         def done(result: Any) -> None:
-            self.respond(result["revision"], convert.delete_answer(result["prevs"], m["prev_kv"], self.form))
+            self.respond(result["revision"], convert.delete_answer(result["prevs"], m["prev_kv"], self.exchange.form))
 
         self._delete(command, done)
 
@@ -149,7 +109,7 @@ class V3Request(Call):
             raise auth_error("permission denied")
         self.propose([*command, True], done)
 
-    def txn(self, m: dict[str, Any]) -> None:
+    def txn(self, m: Message) -> None:
         """``/kv/txn``; a transaction that only reads does not write to the log."""
         command = convert.txn_of(m)
         for need in convert.needs_of_txn(m):
@@ -157,7 +117,7 @@ class V3Request(Call):
 
         def done(result: Any) -> None:
             revision = result["revision"]
-            self.respond(revision, convert.txn_answer(m, result, revision, self.form))
+            self.respond(revision, convert.txn_answer(m, result, revision, self.exchange.form))
 
         _, compares, success, failure = command
         if kv.is_read(success) and kv.is_read(failure):
@@ -165,7 +125,7 @@ class V3Request(Call):
         else:
             self.propose([*command, True], done, grows=_puts(success) or _puts(failure))
 
-    def compaction(self, m: dict[str, Any]) -> None:
+    def compaction(self, m: Message) -> None:
         """``/kv/compaction``; to revision 0 it does nothing, and may, where nothing was compacted yet."""
 
         def looked(compacted: int) -> None:
@@ -173,7 +133,7 @@ class V3Request(Call):
                 raise convert.refusal("compacted")
             self.reply()
 
-        if self.door.needs_token(self.request, self.user):
+        if self.backend.policy.needs_token(self.exchange, self.user):
             self.need(auth.WRITE, b"\0", b"")  # the history of all keys
         if m["revision"]:
             self.propose(["compact", m["revision"]], lambda _: self.reply())
@@ -182,7 +142,7 @@ class V3Request(Call):
 
     # -- leases --------------------------------------------------------------------------------
 
-    def lease_grant(self, m: dict[str, Any]) -> None:
+    def lease_grant(self, m: Message) -> None:
         """``/lease/grant``."""
         lease, ttl = m["ID"] or secrets.randbits(62) + 1, max(m["TTL"], convert.LEASE_TTL_S_MIN)
         if ttl > convert.LEASE_TTL_S_MAX:
@@ -195,7 +155,7 @@ class V3Request(Call):
 
         self.propose(["lease_grant", lease, ttl * 1000], done, grows=True)
 
-    def lease_revoke(self, m: dict[str, Any]) -> None:
+    def lease_revoke(self, m: Message) -> None:
         """``/lease/revoke``."""
         lease = m["ID"]
         if lease <= 0:
@@ -217,7 +177,7 @@ class V3Request(Call):
         """``/lease/keepalive``: an answer for every message."""
         KeepAlives(self, messages).start()
 
-    def lease_time_to_live(self, m: dict[str, Any]) -> None:
+    def lease_time_to_live(self, m: Message) -> None:
         """``/lease/timetolive``."""
         lease = m["ID"]
         keys: list[bytes] = []
@@ -244,7 +204,7 @@ class V3Request(Call):
 
         self.query(lambda store: _lease_keys(store, lease), looked)
 
-    def lease_leases(self, _: dict[str, Any]) -> None:
+    def lease_leases(self, _: Message) -> None:
         """``/lease/leases``."""
 
         def look(store: Store) -> list[int]:
@@ -260,7 +220,7 @@ class V3Request(Call):
 
     # -- locks and elections -------------------------------------------------------------------
 
-    def lock(self, m: dict[str, Any]) -> None:
+    def lock(self, m: Message) -> None:
         """``/lock/lock``: answered when the lock is held."""
         if not m["name"]:
             raise convert.refusal("key_not_found")
@@ -270,11 +230,11 @@ class V3Request(Call):
 
         Campaign(self, m["name"], m["lease"], b"", held).start()
 
-    def unlock(self, m: dict[str, Any]) -> None:
+    def unlock(self, m: Message) -> None:
         """``/lock/unlock``."""
         self._delete(["delete", convert.need_key(m["key"]), None], lambda result: self.reply(result["revision"]))
 
-    def campaign(self, m: dict[str, Any]) -> None:
+    def campaign(self, m: Message) -> None:
         """``/election/campaign``: answered when elected."""
 
         def elected(claim: Campaign) -> None:
@@ -283,7 +243,7 @@ class V3Request(Call):
 
         Campaign(self, m["name"], m["lease"], m["value"], elected).start()
 
-    def proclaim(self, m: dict[str, Any]) -> None:
+    def proclaim(self, m: Message) -> None:
         """``/election/proclaim``: another value, while still elected."""
         leader = m["leader"] or read("LeaderKey", {})
         put = convert.put_of(
@@ -299,7 +259,7 @@ class V3Request(Call):
         held = [[put[1], "create", "=", leader["rev"]]]
         self.propose(["txn", held, [put], [], True], done, grows=True)
 
-    def leader(self, m: dict[str, Any]) -> None:
+    def leader(self, m: Message) -> None:
         """``/election/leader``."""
         self.need(auth.READ, m["name"] + b"/", prefix_end(m["name"] + b"/"))
 
@@ -308,15 +268,15 @@ class V3Request(Call):
                 raise V3Error(Grpc.UNKNOWN, "election: no leader")
             self.reply(kv=convert.pair_answer(*found))
 
-        self.query(lambda store: self.door.leaders.find(store, m["name"]), done)
+        self.query(lambda store: self.backend.queues.leaders.find(store, m["name"]), done)
 
-    def observe(self, m: dict[str, Any]) -> None:
+    def observe(self, m: Message) -> None:
         """``/election/observe``: the leader, whenever it changes."""
         self.need(auth.READ, m["name"] + b"/", prefix_end(m["name"] + b"/"))
-        self.begin()
+        self.exchange.begin()
         Observe(self, m["name"]).start()
 
-    def resign(self, m: dict[str, Any]) -> None:
+    def resign(self, m: Message) -> None:
         """``/election/resign``."""
         leader = m["leader"] or read("LeaderKey", {})
         key = convert.need_key(leader["key"])
@@ -334,60 +294,56 @@ def _puts(steps: list[Any]) -> bool:
     return any(step[0] == "put" or (step[0] == "txn" and (_puts(step[2]) or _puts(step[3]))) for step in steps)
 
 
-#: Path below /v3 -> (method, who may call it).
-PATHS: dict[str, tuple[Any, Right]] = {
-    "/kv/range": (V3Request.range, Right.ANY),
-    "/kv/put": (V3Request.put, Right.ANY),
-    "/kv/deleterange": (V3Request.delete, Right.ANY),
-    "/kv/txn": (V3Request.txn, Right.ANY),
-    "/kv/compaction": (V3Request.compaction, Right.ANY),
-    "/watch": (V3Request.watch, Right.ANY),
-    "/lease/grant": (V3Request.lease_grant, Right.ANY),
-    "/lease/revoke": (V3Request.lease_revoke, Right.ANY),
-    "/lease/keepalive": (V3Request.lease_keepalive, Right.ANY),
-    "/lease/timetolive": (V3Request.lease_time_to_live, Right.ANY),
-    "/lease/leases": (V3Request.lease_leases, Right.ANY),
-    "/lock/lock": (V3Request.lock, Right.ANY),
-    "/lock/unlock": (V3Request.unlock, Right.ANY),
-    "/election/campaign": (V3Request.campaign, Right.ANY),
-    "/election/proclaim": (V3Request.proclaim, Right.ANY),
-    "/election/leader": (V3Request.leader, Right.ANY),
-    "/election/observe": (V3Request.observe, Right.ANY),
-    "/election/resign": (V3Request.resign, Right.ANY),
-    "/cluster/member/list": (cluster.member_list, Right.ANY),
-    "/cluster/member/add": (cluster.member_add, Right.OPERATE),
-    "/cluster/member/remove": (cluster.member_remove, Right.OPERATE),
-    "/cluster/member/update": (cluster.member_update, Right.OPERATE),
-    "/cluster/member/promote": (cluster.member_promote, Right.OPERATE),
-    "/maintenance/status": (cluster.status, Right.ANY),
-    "/maintenance/alarm": (cluster.alarm, Right.ROOT),
-    "/maintenance/defragment": (cluster.defragment, Right.OPERATE),
-    "/maintenance/hash": (cluster.hash_all, Right.ROOT),
-    "/maintenance/hashkv": (cluster.hash_kv, Right.ROOT),
-    "/maintenance/snapshot": (cluster.snapshot, Right.OPERATE),
-    "/maintenance/transfer-leadership": (cluster.transfer_leadership, Right.OPERATE),
-    "/auth/enable": (users.auth_enable, Right.USERS),
-    "/auth/disable": (users.auth_disable, Right.USERS),
-    "/auth/status": (users.auth_status, Right.ANY),
-    "/auth/authenticate": (users.authenticate, Right.ANY),
-    "/auth/user/add": (users.user_add, Right.USERS),
-    "/auth/user/get": (users.user_get, Right.ANY),
-    "/auth/user/list": (users.user_list, Right.USERS),
-    "/auth/user/delete": (users.user_delete, Right.USERS),
-    "/auth/user/changepw": (users.user_password, Right.USERS),
-    "/auth/user/grant": (users.user_grant, Right.USERS),
-    "/auth/user/revoke": (users.user_revoke, Right.USERS),
-    "/auth/role/add": (users.role_add, Right.USERS),
-    "/auth/role/get": (users.role_get, Right.ANY),
-    "/auth/role/list": (users.role_list, Right.USERS),
-    "/auth/role/delete": (users.role_delete, Right.USERS),
-    "/auth/role/grant": (users.role_grant, Right.USERS),
-    "/auth/role/revoke": (users.role_revoke, Right.USERS),
+#: The handler of each path below ``/v3``; it gets the call and its message, or its :class:`Messages`.
+PATHS: Final[dict[str, Callable[..., None]]] = {
+    "/kv/range": V3Request.range,
+    "/kv/put": V3Request.put,
+    "/kv/deleterange": V3Request.delete,
+    "/kv/txn": V3Request.txn,
+    "/kv/compaction": V3Request.compaction,
+    "/watch": V3Request.watch,
+    "/lease/grant": V3Request.lease_grant,
+    "/lease/revoke": V3Request.lease_revoke,
+    "/lease/keepalive": V3Request.lease_keepalive,
+    "/lease/timetolive": V3Request.lease_time_to_live,
+    "/lease/leases": V3Request.lease_leases,
+    "/lock/lock": V3Request.lock,
+    "/lock/unlock": V3Request.unlock,
+    "/election/campaign": V3Request.campaign,
+    "/election/proclaim": V3Request.proclaim,
+    "/election/leader": V3Request.leader,
+    "/election/observe": V3Request.observe,
+    "/election/resign": V3Request.resign,
+    "/cluster/member/list": cluster.member_list,
+    "/cluster/member/add": cluster.member_add,
+    "/cluster/member/remove": cluster.member_remove,
+    "/cluster/member/update": cluster.member_update,
+    "/cluster/member/promote": cluster.member_promote,
+    "/maintenance/status": cluster.status,
+    "/maintenance/alarm": cluster.alarm,
+    "/maintenance/defragment": cluster.defragment,
+    "/maintenance/hash": cluster.hash_all,
+    "/maintenance/hashkv": cluster.hash_kv,
+    "/maintenance/snapshot": cluster.snapshot,
+    "/maintenance/transfer-leadership": cluster.transfer_leadership,
+    "/auth/enable": users.auth_enable,
+    "/auth/disable": users.auth_disable,
+    "/auth/status": users.auth_status,
+    "/auth/authenticate": users.authenticate,
+    "/auth/user/add": users.user_add,
+    "/auth/user/get": users.user_get,
+    "/auth/user/list": users.user_list,
+    "/auth/user/delete": users.user_delete,
+    "/auth/user/changepw": users.user_password,
+    "/auth/user/grant": users.user_grant,
+    "/auth/user/revoke": users.user_revoke,
+    "/auth/role/add": users.role_add,
+    "/auth/role/get": users.role_get,
+    "/auth/role/list": users.role_list,
+    "/auth/role/delete": users.role_delete,
+    "/auth/role/grant": users.role_grant,
+    "/auth/role/revoke": users.role_revoke,
 }
 #: Older spellings that etcd 3.4 still takes.
 ALIASES: Final = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
-PATHS |= {alias: PATHS[path] for alias, path in ALIASES.items()}
-#: Paths that are about keys; members, status and alarms stay open where keys are closed.
-_OF_KEYS: Final = ("/kv/", "/watch", "/lease/", "/lock/", "/election/")
-#: Paths that need no name while authentication is on.
-NAMELESS: Final = frozenset({"/auth/authenticate", "/auth/status"})
+PATHS.update({alias: PATHS[path] for alias, path in ALIASES.items()})

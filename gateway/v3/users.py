@@ -8,10 +8,12 @@ from typing import Any
 
 from kernel.errors import Grpc
 
+from ..policy import Right
 from . import convert
-from .call import Call, Message, Then
+from .call import Call, Then
 from .convert import V3Error, auth_error
 from .encoding import lean
+from .exchange import Message
 from .messages import PERMISSION
 
 
@@ -31,24 +33,24 @@ def auth_disable(call: Call, _: Message) -> None:
 
 def auth_status(call: Call, _: Message) -> None:
     """``/auth/status``."""
-    book = call.door.access.book()
-    call.reply(**lean(enabled=book.enabled, authRevision=book.revision))
+    state = call.backend.access.state()
+    call.reply(**lean(enabled=state.enabled, authRevision=state.revision))
 
 
 def authenticate(call: Call, m: Message) -> None:
     """``/auth/authenticate``: a token for name and password."""
-    if not call.door.access.book().enabled:
+    if not call.backend.access.state().enabled:
         raise auth_error("authentication is not enabled")
 
     def verified(right: bool | None) -> None:
         if right:
-            call.reply(token=call.door.access.token(m["name"]))
+            call.reply(token=call.backend.access.token(m["name"]))
         elif right is None:
-            call.refuse(convert.refusal("overloaded"))
+            call.exchange.refuse(convert.refusal("overloaded"))
         else:
-            call.refuse(auth_error("authentication failed, invalid user ID or password"))
+            call.exchange.refuse(auth_error("authentication failed, invalid user ID or password"))
 
-    call.door.access.verify(call.request.client, m["name"], m["password"], verified)
+    call.backend.access.verify(call.exchange.client, m["name"], m["password"], verified)
 
 
 def _hashed(call: Call, m: Message, then: Callable[[str], None]) -> None:
@@ -59,11 +61,11 @@ def _hashed(call: Call, m: Message, then: Callable[[str], None]) -> None:
 
     def hashed(digest: str | None) -> None:
         if digest is None:
-            call.refuse(convert.refusal("overloaded"))
+            call.exchange.refuse(convert.refusal("overloaded"))
         else:
             then(digest)
 
-    call.door.access.hash(call.request.client, m["name"], m["password"], hashed)
+    call.backend.access.hash(call.exchange.client, m["name"], m["password"], hashed)
 
 
 def user_add(call: Call, m: Message) -> None:
@@ -85,17 +87,17 @@ def user_delete(call: Call, m: Message) -> None:
 
 def user_get(call: Call, m: Message) -> None:
     """``/auth/user/get``."""
-    user = call.door.access.book().users.get(m["name"])
+    user = call.backend.access.state().users.get(m["name"])
     if user is None:
         raise auth_error("user name not found")
     if call.user != m["name"]:
-        call.need_manager()
+        call.need_right(Right.USERS)
     call.reply(**lean(roles=list(user.roles)))
 
 
 def user_list(call: Call, _: Message) -> None:
     """``/auth/user/list``."""
-    call.reply(**lean(users=sorted(call.door.access.book().users)))
+    call.reply(**lean(users=sorted(call.backend.access.state().users)))
 
 
 def user_grant(call: Call, m: Message) -> None:
@@ -120,9 +122,9 @@ def role_delete(call: Call, m: Message) -> None:
 
 def role_get(call: Call, m: Message) -> None:
     """``/auth/role/get``."""
-    if m["role"] not in call.door.access.roles(call.user):
-        call.need_manager()
-    grants = call.door.access.book().roles.get(m["role"])
+    if m["role"] not in call.backend.access.roles(call.user):
+        call.need_right(Right.USERS)
+    grants = call.backend.access.state().roles.get(m["role"])
     if grants is None:
         raise auth_error("role name not found")
     call.reply(**lean(perm=[convert.grant_answer(grant) for grant in grants]))
@@ -130,7 +132,7 @@ def role_get(call: Call, m: Message) -> None:
 
 def role_list(call: Call, _: Message) -> None:
     """``/auth/role/list``."""
-    call.reply(**lean(roles=sorted(call.door.access.book().roles)))
+    call.reply(**lean(roles=sorted(call.backend.access.state().roles)))
 
 
 def role_grant(call: Call, m: Message) -> None:

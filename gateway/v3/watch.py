@@ -10,9 +10,10 @@ from kernel.errors import code_of
 
 from ..subscriptions import DOOR_WATCHES_MAX, Batch, WatchSubscription
 from . import convert
-from .call import Call, Message
+from .call import Call
 from .convert import V3Error
 from .encoding import lean
+from .exchange import Message
 from .stream import Messages
 
 #: Seconds between two words to a watch that asked for progress and has nothing to hear.
@@ -26,7 +27,7 @@ FRAGMENT_BYTES = 1_500_000
 class _Watch:
     """One watch of a stream."""
 
-    def __init__(self, stream: WatchStream, ident: int, asked: dict[str, Any]) -> None:
+    def __init__(self, stream: WatchStream, ident: int, asked: Message) -> None:
         self._stream = stream
         self.ident = ident
         self._key = asked["key"] or b"\0"  # etcd: no key is the first one
@@ -36,7 +37,9 @@ class _Watch:
         self._fragment = asked["fragment"]
         self.progress = asked["progress_notify"]
         self._quiet = True
-        self.feed = WatchSubscription(stream.door, self._key, self._end, max(0, asked["start_revision"]), self)
+        self.subscription = WatchSubscription(
+            stream.backend, self._key, self._end, max(0, asked["start_revision"]), self
+        )
 
     def watching(self, revision: int) -> None:
         """It stands."""
@@ -45,8 +48,8 @@ class _Watch:
 
     def take(self, batch: Batch) -> bool:
         """Send what the filters let through."""
-        begins = self._stream.door.store().compact_revision if self._prev else 0
-        form = (self._no_put, self._no_delete, self._prev, begins, self._stream.is_grpc)
+        begins = self._stream.backend.store().compact_revision if self._prev else 0
+        form = (self._no_put, self._no_delete, self._prev, begins, type(self._stream.exchange))
         shown = batch.once(form, lambda: self._show(batch, begins))
         if shown:
             self._quiet = False
@@ -58,7 +61,7 @@ class _Watch:
         for event in batch.events:  # what was before the beginning of history is not shown
             prev = self._prev and event.revision > begins
             shown += convert.event_answers(event, self._key, self._end, self._no_put, self._no_delete, prev)
-        return list(map(self._stream.event, shown))
+        return [self._stream.exchange.encode_items("events", [event]) for event in shown]
 
     def _send(self, shown: list[bytes], revision: int) -> None:
         if not self._fragment:
@@ -78,18 +81,15 @@ class _Watch:
 
     def lost(self, error: BaseException) -> None:
         """Cancel the watch because its revision was compacted, and name the first one that is left."""
-        store = self._stream.door.store()
+        store = self._stream.backend.store()
         if code_of(error) != "compacted":
             text = str(convert.error_of(error))
             self._stream.send(self.ident, store.revision, canceled=True, cancel_reason=text)
         else:
-            if not self.feed.next or self._quiet:  # etcd creates a watch before it looks back
+            if not self.subscription.next or self._quiet:  # etcd creates a watch before it looks back
                 self._stream.send(self.ident, store.revision, created=True)
-            behind = (
-                ""
-                if self._quiet
-                else (f"the watcher lagged behind at revision {self.feed.next}: read again, then watch from there")
-            )
+            lag = f"the watcher lagged behind at revision {self.subscription.next}: read again, then watch from there"
+            behind = "" if self._quiet else lag
             self._stream.send(self.ident, 0, canceled=True, compact_revision=store.first_revision, cancel_reason=behind)
         self._stream.forget(self.ident)
         self._stream.stands()
@@ -97,7 +97,7 @@ class _Watch:
     def remind(self) -> None:
         """Send a progress notification if no event was sent for a while."""
         if self._quiet:
-            self._stream.send(self.ident, self.feed.told_up_to)
+            self._stream.send(self.ident, self.subscription.told_up_to)
         self._quiet = True
 
 
@@ -107,10 +107,9 @@ class WatchStream:
     def __init__(self, call: Call, messages: Messages) -> None:
         self._call = call
         self._messages = messages
-        self.door = call.door
-        self._link = call.request.link
-        self.is_grpc = call.request.message is not None
-        self.event = call.event
+        self.backend = call.backend
+        self.exchange = call.exchange
+        self._link = call.exchange.link
         self._watches: dict[int, _Watch] = {}
         self._next = 0
         self._creating = False
@@ -124,11 +123,11 @@ class WatchStream:
         for m in self._messages.given:
             if m["create_request"] is not None:
                 self._need(m["create_request"])
-        request = self._call.request
-        request.on_close, request.on_drain = self._close, self._drained
+        self.exchange.on_close(self._close)
+        self.exchange.on_drain(self._drained)
         self._messages.wake = self._next_request
-        if self._messages.given or not request.open:
-            self._call.begin()
+        if not self._messages.is_open:
+            self.exchange.begin()
         self._next_request()
 
     def _need(self, asked: Message) -> None:
@@ -137,7 +136,7 @@ class WatchStream:
     @property
     def full(self) -> bool:
         """Whether the reader is behind."""
-        return bool(self._call.request.full)
+        return self.exchange.full
 
     def _next_request(self) -> None:
         """Handle the requests of a stream in order."""
@@ -146,16 +145,16 @@ class WatchStream:
                 m = self._messages.next()
                 if m is None:
                     break
-                if not self._call.streaming:  # the first one of an open body
+                if not self.exchange.streaming:  # the first one of an open body
                     if m["create_request"] is not None:
                         self._need(m["create_request"])
-                    self._call.begin()
+                    self.exchange.begin()
             except V3Error as error:
                 self._close()
-                self._call.refuse(error)
+                self.exchange.refuse(error)
                 return
             self._serve(m)
-        self._call.request.hold(self._creating or self.full or self._messages.resting)
+        self.exchange.hold(self._creating or self.full or self._messages.resting)
 
     def _serve(self, m: Message) -> None:
         if m["create_request"] is not None:
@@ -168,17 +167,17 @@ class WatchStream:
     def _report(self) -> None:
         """The revision that every watch of this stream has reached."""
         if not self._reports:
-            self.door.after(0, self._send_reports)
+            self.backend.after(0, self._send_reports)
         self._reports += 1
 
     def _send_reports(self) -> None:
         reports, self._reports = self._reports, 0
         if self._closed:
             return
-        told = [watch.feed.told_up_to for watch in self._watches.values()]
-        revision = min(told, default=self.door.store().revision)
+        told = [watch.subscription.told_up_to for watch in self._watches.values()]
+        revision = min(told, default=self.backend.store().revision)
         for _ in range(reports):
-            self._call.send(header=self._call.header(revision), watch_id="-1")
+            self._call.send(revision, watch_id="-1")
 
     def stands(self) -> None:
         """The watch that was being created has an outcome."""
@@ -186,20 +185,16 @@ class WatchStream:
             self._creating = False
             self._next_request()
 
-    def send(self, ident: int, revision: int, events: list[bytes] | None = None, **fields: Any) -> None:
+    def send(self, ident: int, revision: int, events: list[bytes] | None = None, **fields: object) -> None:
         """One message."""
-        said = {"header": self._call.header(revision), **lean(watch_id=ident, **fields)}
-        if events:
-            self._call.send_events(events, **said)
-        else:
-            self._call.send(**said)
+        self.exchange.send({"header": self._call.header(revision), **lean(watch_id=ident, **fields)}, events)
 
-    def _create(self, asked: dict[str, Any]) -> None:
+    def _create(self, asked: Message) -> None:
         ident = asked["watch_id"]
         if ident in self._watches and ident:
             self.send(
                 ident,
-                self.door.store().revision,
+                self.backend.store().revision,
                 created=True,
                 canceled=True,
                 cancel_reason="mvcc: duplicate watch ID provided on the WatchStream",
@@ -209,20 +204,20 @@ class WatchStream:
             self._call.identify()  # a token may have ended while the stream was open
             self._need(asked)
         except V3Error as error:
-            self.send(-1, self.door.store().revision, created=True, canceled=True, cancel_reason=error.reason)
+            self.send(-1, self.backend.store().revision, created=True, canceled=True, cancel_reason=error.reason)
             return
         end = convert.end_of(asked["range_end"])
         if end and end <= asked["key"]:
             self.send(
                 -1,
-                self.door.store().revision,
+                self.backend.store().revision,
                 created=True,
                 canceled=True,
                 cancel_reason="mvcc: watcher range is empty",
             )
             return
         if refusal := self._refusal():
-            self.send(ident, self.door.store().revision, created=True, canceled=True, cancel_reason=refusal)
+            self.send(ident, self.backend.store().revision, created=True, canceled=True, cancel_reason=refusal)
             return
         if not ident:
             while self._next in self._watches:
@@ -230,31 +225,31 @@ class WatchStream:
             ident = self._next
             self._next += 1
         watch = self._watches[ident] = _Watch(self, ident, asked)
-        self.door.watches[self._link] += 1
+        self.backend.watches[self._link] += 1
         if watch.progress:
             self._stop()
-            self._stop = self.door.every(PROGRESS_S, self._remind).cancel
+            self._stop = self.backend.every(PROGRESS_S, self._remind).cancel
         self._creating = True
-        watch.feed.open()
+        watch.subscription.open()
 
     def _refusal(self) -> str:
         """Why there may not be another watch; empty if there may."""
-        if self.door.watches[self._link] >= CONNECTION_WATCHES_MAX:
+        if self.backend.watches[self._link] >= CONNECTION_WATCHES_MAX:
             return f"connection_watches_max: this connection has {CONNECTION_WATCHES_MAX} watches already"
-        if len(self.door.feeds) >= DOOR_WATCHES_MAX:
+        if len(self.backend.subscriptions) >= DOOR_WATCHES_MAX:
             return f"door_watches_max: this member serves {DOOR_WATCHES_MAX} watches already; ask another one"
         return ""
 
     def _left(self, count: int) -> None:
-        self.door.watches[self._link] -= count
-        if not self.door.watches[self._link]:
-            del self.door.watches[self._link]
+        self.backend.watches[self._link] -= count
+        if not self.backend.watches[self._link]:
+            del self.backend.watches[self._link]
 
     def _cancel(self, ident: int) -> None:
         watch = self._watches.get(ident)
         if watch is not None:
-            watch.feed.close()
-            self.send(ident, self.door.store().revision, canceled=True)
+            watch.subscription.close()
+            self.send(ident, self.backend.store().revision, canceled=True)
             self.forget(ident)
 
     def forget(self, ident: int) -> None:
@@ -266,7 +261,7 @@ class WatchStream:
 
     def _remind(self) -> None:
         self._reminding = [watch for watch in self._watches.values() if watch.progress]
-        self.door.turns.add(self)
+        self.backend.turns.add(self)
 
     def step(self) -> bool:
         """Send a progress notification to a watch."""
@@ -278,13 +273,13 @@ class WatchStream:
 
     def _drained(self) -> None:
         for watch in list(self._watches.values()):
-            watch.feed.resume()
+            watch.subscription.resume()
         self._next_request()
 
     def _close(self) -> None:
         self._closed = True
         self._stop()
         for watch in self._watches.values():
-            watch.feed.close()
+            watch.subscription.close()
         self._left(len(self._watches))
         self._watches.clear()

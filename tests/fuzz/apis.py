@@ -35,7 +35,8 @@ from gateway.http.caller import Caller
 from gateway.http.connection import Connection
 from gateway.http.frames import PREFACE
 from gateway.http.request import Request
-from gateway.server import FleetAccess, Gateway
+from gateway.policy import FleetAccess
+from gateway.server import Gateway
 from gateway.v3.request import PATHS
 from kernel.actor import Actor
 from kernel.address import Address
@@ -223,7 +224,7 @@ class Door(Gateway):
             asyncio._set_running_loop(outer)
         server = self.server
         left = [server.heads, server.bodies, server.unfinished, server.idle, server.paused, server.leaving]
-        left += [server.connections, self.feeds, +self.watches]
+        left += [server.connections, self.backend.subscriptions, +self.backend.watches]
         assert (server.bytes.kept, list(map(len, left))) == (0, [0] * len(left))
         assert not self.faults.found, self.faults.found[0]
 

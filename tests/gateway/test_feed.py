@@ -30,8 +30,8 @@ class Door:
         self.brain = Watches(self.replica, 0)
         self.mailbox: deque[tuple[Any, Callable[[Any, BaseException | None], None]]] = deque()
         self.asked = 0
-        self.feeds = WatchSubscriptions(self)
-        self.feeds.renew()
+        self.subscriptions = WatchSubscriptions(self)
+        self.subscriptions.renew()
 
     def store(self) -> Store:
         return self.replica.store
@@ -159,7 +159,7 @@ def test_a_restart_of_the_replica_costs_one_watch() -> None:
     door.settle()
     door.brain.clear()
     asked = door.asked
-    door.feeds.renew()
+    door.subscriptions.renew()
     door.write(b"7")
     door.settle()
     assert door.asked == asked + 1
@@ -182,7 +182,7 @@ def test_whoever_comes_too_late_for_history_is_told() -> None:
     door.settle()
     assert [getattr(reader.error, "code", "") for reader in (behind, late, other)] == ["compacted", "compacted", ""]
     assert other.heard == [2, 3, 4]
-    assert len(door.feeds) == 1
+    assert len(door.subscriptions) == 1
 
 
 def test_the_watches_of_a_door_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -230,7 +230,7 @@ def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
                 door.answer()
             elif step == "renew":
                 door.brain.clear()
-                door.feeds.renew()
+                door.subscriptions.renew()
             elif readers and step in ("pause", "resume", "close"):
                 one, reader, *_ = data.draw(st.sampled_from(readers))
                 reader.reads = step != "pause"
@@ -252,4 +252,4 @@ def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
             assert reader.error is None
             assert reader.heard == (wanted[: len(reader.heard)] if one.closed else wanted)
             assert one.closed or one.told_up_to >= max(changed, default=1)
-        assert door.feeds.waiting == 0
+        assert door.subscriptions.waiting == 0

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 from ipaddress import ip_address
 from itertools import pairwise
-from types import SimpleNamespace
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from gateway.http import budget
 from gateway.http.connection import HEADERS_MAX, READ_BYTES_PER_TURN
-from gateway.v3.stream import OpenMessages
+from gateway.v3.json_gateway import JsonExchange
+from gateway.v3.messages import BY_PATH
 
 from .door import PATIENCE_S, Door, read_nothing, until, with_door
 
@@ -172,12 +171,10 @@ async def test_an_unfinished_document_of_an_open_body_is_counted(door: Door) -> 
     piece = b'7a120\r\n{"' + bytes(499_998) + b"\r\n"
     writer.write(piece)
     await until(lambda: door.server.bytes.kept >= 500_000, "a piece that nobody has taken")
-    call: Any = SimpleNamespace(request=door.requests[0])
-    messages = OpenMessages(call, "WatchRequest")
+    JsonExchange(door.requests[0], BY_PATH["/watch"], {}, {}).on_message(lambda: None)
     writer.write(piece)
     await until(lambda: door.server.bytes.kept >= 1_000_000, "both pieces")
     assert door.requests[0].unread == b""
-    messages._splitter.data.clear()
     door.requests[0].answer(200)
     assert door.server.bytes.kept < 1000
 

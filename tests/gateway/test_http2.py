@@ -233,7 +233,7 @@ async def test_headers_of_requests_that_wait_are_counted(door: Door) -> None:
 @with_door
 async def test_messages_that_nobody_takes_are_counted(door: Door) -> None:
     """Of a gRPC stream of the client: whole ones, and one that has begun."""
-    door.server.streams_of_http2 = GrpcServer(door.server)
+    door.server.streams_of_http2 = GrpcServer(lambda call: None)
     client = Client(door)
     await client.connect()
     number = client.h2.get_next_available_stream_id()
@@ -243,7 +243,7 @@ async def test_messages_that_nobody_takes_are_counted(door: Door) -> None:
     client.h2.send_data(number, b"\0" + len(message).to_bytes(4) + message)
     client.h2.send_data(number, b"\0" + len(message).to_bytes(4) + message[:10_000])
     client.flush()
-    await until(lambda: door.server.bytes.kept >= 15_000 * 4 // 3 + 10_000, "both messages")  # one in base64
+    await until(lambda: door.server.bytes.kept >= 15_000 + 10_000, "both messages")
     client.writer.close()
     await until(lambda: not door.server.connections, "the end of the connection")
     assert door.server.bytes.kept == 0

@@ -12,11 +12,18 @@ from hypothesis import strategies as st
 
 from brain import kv, tree
 from brain.kv import SORT_TARGETS, Options
+from gateway.http.caller import Caller
+from gateway.http.request import Request
+from gateway.large_reads import LargeReads
+from gateway.v2 import large_listing
 from gateway.v2.convert import get_body
+from gateway.v2.large_listing import LargeListing
 from gateway.v3 import large_range
 from gateway.v3.convert import SENTENCES, range_answer
 from gateway.v3.encoding import body, lean
-from gateway.v3.large_range import LargeListing, LargeRange, LargeRanges
+from gateway.v3.json_gateway import JsonExchange
+from gateway.v3.large_range import LargeRange
+from gateway.v3.messages import BY_PATH
 
 from .test_feed import Door
 
@@ -24,15 +31,17 @@ from .test_feed import Door
 class Call:
     """A request whose answer the test reads."""
 
-    def __init__(self, door: Any) -> None:
-        self.door = door
-        self.answers: list[bytes] = []
-        self.refusals: list[Exception] = []
-        self.request = SimpleNamespace(on_close=None, message=None, answer=self._answer)
-        self.refuse = self.refusals.append
+    caller, client, link = Caller(), "", None
 
-    def _answer(self, status: int, data: bytes, headers: object) -> None:
-        self.answers.append(data)
+    def __init__(self, door: Any) -> None:
+        self.backend = door
+        self.answers: list[bytes] = []
+        self.request = Request(self)  # type: ignore[arg-type]
+        self.exchange = JsonExchange(self.request, BY_PATH["/kv/range"], {}, {})
+
+    def finish(self, request: Request, data: bytes) -> None:
+        """As the request's connection: keep the body of the answer."""
+        self.answers.append(data.partition(b"\r\n\r\n")[2])
 
     def header(self, revision: int) -> dict[str, Any]:
         return lean(revision=revision)
@@ -43,7 +52,7 @@ def filled(keys: int) -> Any:
     for number in range(keys):
         key = b"/_argosy/x" if number == 5 else b"/%d" % (number * 7 % keys)
         door.store().apply(0, ["put", key, b"%d" % (number % 3)])
-    door.v3_headers, door.large_ranges = {}, LargeRanges(door.turns)
+    door.large_reads = LargeReads(door.turns)
     return door
 
 
@@ -72,7 +81,7 @@ def test_a_range_in_steps_has_the_same_answer(options: Options, keys_only: bool)
         header = {"header": lean(revision=door.store().revision)}
         wanted = body({**header, **range_answer(found, keys_only)})
         call = Call(door)
-        door.large_ranges.add(LargeRange(call, b"/", b"0", options, keys_only))
+        door.large_reads.add(LargeRange(call, b"/", b"0", options, keys_only))
         while door.actions:
             door.turn()
             door.store().apply(0, ["put", b"/9", b"new"])
@@ -86,11 +95,11 @@ def test_who_hangs_up_or_asks_for_what_is_gone_holds_up_nobody() -> None:
     door.store().apply(0, ["compact", 900])
     gone, late, last = (Call(door) for _ in range(3))
     for call, revision in ((gone, 0), (late, 5), (last, 0)):
-        door.large_ranges.add(LargeRange(call, b"/", b"0", Options(revision), False))
+        door.large_reads.add(LargeRange(call, b"/", b"0", Options(revision), False))
     gone.request.on_close()
     door.settle()
-    assert (gone.answers, late.answers, len(last.answers)) == ([], [], 1)
-    assert [str(error) for error in late.refusals] == [SENTENCES["compacted"]]
+    assert (gone.answers, len(last.answers)) == ([], 1)
+    assert [json.loads(answer)["error"] for answer in late.answers] == [SENTENCES["compacted"]]
     assert not door.store().images
 
 
@@ -130,14 +139,15 @@ def test_a_large_listing_has_the_same_answer(writes: list[tuple[str, list[str]]]
         return
     wanted = get_body(tree.get(store, path, True, True), lambda: 100)
     door.log_time_ms = lambda: 100
-    door.keys = SimpleNamespace(head=lambda revision: revision)
-    door.list_elsewhere = lambda work, then: then(work())
+    door.run_listing = lambda work, then: then(work())
     answers: list[Any] = []
     request = SimpleNamespace(on_close=None, answer_with=lambda *answer: answers.append(answer))
     revision = store.revision
-    door.large_ranges.add(LargeListing(SimpleNamespace(door=door, request=request), path))
+    door.large_reads.add(
+        LargeListing(SimpleNamespace(backend=door, request=request, head=lambda revision: revision), path)
+    )
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(large_range, "KEYS_PER_STEP", 1)
+        patch.setattr(large_listing, "KEYS_PER_STEP", 1)
         patch.setattr("gateway.subscriptions.STEPS_PER_TURN", 1)
         while door.actions:
             door.turn()

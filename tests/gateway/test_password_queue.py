@@ -178,7 +178,7 @@ def test_one_password_too_many_is_refused_at_both_doors(passwords: list[bytes]) 
         identify(door, request, lambda known, _: None)
     assert refused == [429]
 
-    call = SimpleNamespace(door=door, request=SimpleNamespace(client="b", caller=Caller()), refuse=refused.append)
+    call = SimpleNamespace(backend=door, exchange=SimpleNamespace(client="b", refuse=refused.append))
     for number in range(CHECKS_PER_CLIENT_MAX + 1):
         authenticate(call, {"name": "root", "password": f"wrong {number}"})  # type: ignore[arg-type]
     assert [(error.grpc, STATUS[error.grpc]) for error in refused[1:]] == [(8, 429)]

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from gateway.v3.convert import V3Error
-from gateway.v3.services import Campaign, Leaders
+from gateway.v3.queues import Queues
+from gateway.v3.services import Campaign
 
 from .test_feed import Door
 
@@ -19,33 +20,33 @@ class Call:
     looks = 0
 
     def __init__(self, door: Any) -> None:
-        self.door = door
-        self.request = SimpleNamespace(done=False, on_close=None)
+        self.backend = door
+        self.exchange = SimpleNamespace(done=False, on_close=lambda action: None)
 
     def need(self, *_: object) -> None: ...
 
     def propose(self, command: list[Any], then: Callable[[Any], None], grows: bool = False) -> None:
-        result, events = self.door.store().apply(0, command)
-        self.door.brain.notify(events)
+        result, events = self.backend.store().apply(0, command)
+        self.backend.brain.notify(events)
         then(result)
 
     def query(self, function: Callable[[Any], Any], then: Callable[[Any], None]) -> None:
         Call.looks += 1
         with suppress(V3Error):  # the claim is gone: the real call answers so
-            then(function(self.door.store()))
+            then(function(self.backend.store()))
 
 
 def test_a_change_of_a_queue_concerns_one_waiter() -> None:
     """A new claim concerns nobody, the end of one in the middle its owner, the holder's end the next one."""
     door: Any = Door()
-    door.leaders, door.queues = Leaders(), {}
+    door.queues = Queues(door)
     turns: list[int] = []
     Call.looks = 0
     for lease in range(1, 101):
         door.store().apply(0, ["lease_grant", lease, 60_000])
         Campaign(Call(door), b"lock", lease, b"", lambda campaign: turns.append(campaign.lease)).start()
         door.settle()
-    assert (turns, Call.looks, len(door.feeds)) == ([1], 100, 1)
+    assert (turns, Call.looks, len(door.subscriptions)) == ([1], 100, 1)
     for claim, looks, now in ((b"lock/32", 101, [1]), (b"lock/1", 102, [1, 2]), (b"lock/2", 103, [1, 2, 3])):
         _, events = door.store().apply(0, ["delete", claim])
         door.brain.notify(events)

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from gateway.web import LOOK_S, PARTS, ROWS_MAX, Look, picture
+from gateway.web import LOOK_S, PARTS, ROWS_MAX, OverviewCache, picture
 
 from ...answers import Answer
 from ...waiting import wait_until
@@ -190,7 +190,7 @@ class Control:
 def test_concurrent_requests_share_one_snapshot() -> None:
     """Those who ask while a look is under way, or just after it, share it."""
     control, now, got = Control(), [100.0], []
-    look = Look(control, lambda: now[0])
+    look = OverviewCache(control, lambda: now[0])
     for _ in range(3):
         look.get(lambda body, tag: got.append(tag))
     assert len(control.asked) == len(PARTS) and not got

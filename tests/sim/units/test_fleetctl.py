@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Any
 from urllib.parse import quote
 
 import pytest
 
 from fleet.records import UNITS, key_of
-from gateway.fleet_api import FleetRequest, Stops
+from gateway.fleet_api import FleetApi, FleetRequest, Stops
 from gateway.http.caller import Caller
 from kernel.sim import Faults, World
 
@@ -74,12 +73,12 @@ class Fleetctl:
         #: between the answer to a request and the next one
         self.delay_s = 0.0
         control = stage.fleet.machines[0].host.control
-        self._door = SimpleNamespace(control=control, stops=Stops(lambda: self.world.now), way_in="")
+        self._api = FleetApi(control, Stops(lambda: self.world.now), "")
 
     def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         self.world.run(self.delay_s)
         sent = Sent(method, f"/fleet/v1/{path}", json.dumps(body).encode() if body is not None else b"")
-        FleetRequest(self._door, sent).run()  # type: ignore[arg-type]
+        FleetRequest(self._api, sent).run()  # type: ignore[arg-type]
         assert self.world.run_until(lambda: bool(sent.answers), 10.0), f"{method} {path}: no answer"
         [(status, text)] = sent.answers
         return status, json.loads(text) if text else None

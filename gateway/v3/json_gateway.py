@@ -1,0 +1,168 @@
+"""etcd's JSON gateway: the v3 API as POST requests of HTTP/1.1, with streams in chunks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from kernel.errors import Grpc
+
+from ..backend import Backend
+from ..http.request import REASONS, Request
+from ..v2.convert import dumps
+from . import convert
+from .convert import V3Error
+from .encoding import BadMessage, body, documents, lean, line, read
+from .exchange import Document, Exchange, Message
+from .messages import BY_PATH, STREAMS, Method
+from .request import ALIASES, V3Request
+from .splitter import Splitter
+
+
+class JsonGateway:
+    """Turns requests to ``/v3`` into calls."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._headers = {**backend.cors, "Grpc-Metadata-Content-Type": "application/grpc"}
+
+    def answer(self, request: Request, path: str) -> None:
+        """Answer a request; ``path`` is what follows ``/v3``."""
+        backend = self._backend
+        method = BY_PATH.get(ALIASES.get(path, path))
+        if method is None:
+            backend.plain(request, 404, "Not Found")
+        elif request.method == "OPTIONS":
+            request.answer(200, b"", "", backend.cors)
+        elif request.method != "POST":
+            backend.plain(request, 405, "Method Not Allowed", "")
+        else:
+            V3Request(backend, JsonExchange(request, method, self._headers, backend.cors)).run(method.path)
+
+
+class JsonExchange(Exchange):
+    """A call over HTTP/1.1.
+
+    A body of known length is read whole, and one invalid document refuses it all.  A chunked body may stay open; its
+    documents are delivered as they arrive.
+    """
+
+    def __init__(
+        self, request: Request, method: Method, headers: dict[str, str], error_headers: dict[str, str]
+    ) -> None:
+        super().__init__(request.caller, request.client, request.link, request.authorization, lean)
+        self._request = request
+        self._method = method
+        self._headers = headers
+        self._error_headers = error_headers
+        self._splitter: Splitter | None = None  # of an open body
+        self._ended = False  # the open body
+
+    @property
+    def path(self) -> str:
+        return self._request.path
+
+    def message(self) -> Message:
+        messages = self._read_body()
+        return messages[0] if messages else read(self._method.request, {})
+
+    def all_messages(self) -> list[Message] | None:
+        return None if self._request.open else self._read_body()
+
+    def _read_body(self) -> list[Message]:
+        if len(self._request.body) > convert.REQUEST_BYTES_MAX:
+            raise convert.refusal("too_large")
+        several = self._method.path in STREAMS
+        try:
+            return [read(self._method.request, document) for document in documents(self._request.body, several)]
+        except BadMessage as error:
+            raise V3Error(Grpc.UNKNOWN if several else Grpc.INVALID_ARGUMENT, str(error)) from None
+
+    def on_message(self, action: Callable[[], None]) -> None:
+        splitter = Splitter()
+
+        def received(data: bytes, more: bool) -> None:
+            splitter.feed(data)
+            self._ended = not more
+            action()
+
+        self._splitter = splitter
+        self._request.on_body = received
+        self._request.taken = splitter.data
+
+    def next_message(self) -> Message | None:
+        splitter = self._splitter
+        assert splitter is not None
+        try:
+            document = splitter.next()
+            if document is not None:
+                return read(self._method.request, documents(document, False)[0])
+        except BadMessage as error:
+            raise V3Error(Grpc.UNKNOWN, str(error)) from None
+        if self._ended and splitter.partial:
+            raise V3Error(Grpc.UNKNOWN, "the body ends within a document")
+        return None
+
+    @property
+    def exhausted(self) -> bool:
+        return self._ended and not (self._splitter is not None and self._splitter.partial)
+
+    def hold(self, waits: bool) -> None:
+        self._request.hold(waits)
+
+    def answer(self, fields: dict[str, Any]) -> None:
+        self.answer_document(fields)
+
+    def answer_document(self, document: Document) -> None:
+        self._request.answer(200, body(document), headers=self._headers)
+
+    def encode_items(self, field: str, items: list[Document]) -> bytes:
+        return dumps(items)[1 : -len(b"]\n")]
+
+    def answer_range(self, header: Document, kvs: list[bytes], rest: Document) -> None:
+        fields = [body({"header": header})[1:-1]]
+        if kvs:
+            fields.append(b'"kvs":[%b]' % b",".join(kvs))
+        if rest:
+            fields.append(body(rest)[1:-1])
+        self._request.answer(200, b"{%b}" % b",".join(fields), headers=self._headers)
+
+    def begin(self) -> None:
+        self._request.begin(self._headers)
+
+    @property
+    def streaming(self) -> bool:
+        return self._request.begun
+
+    def send(self, document: Document, events: list[bytes] | None = None) -> bool:
+        if not events:
+            return self._request.chunk(line(document))
+        return self._request.chunk(b'%b,"events":[%b]}}\n' % (line(document)[: -len(b"}}\n")], b",".join(events)))
+
+    @property
+    def full(self) -> bool:
+        return self._request.full
+
+    def on_drain(self, action: Callable[[], None] | None) -> None:
+        self._request.on_drain = action
+
+    def end(self) -> None:
+        self._request.end()
+
+    def refuse(self, error: V3Error) -> None:
+        text = str(error)
+        status = convert.STATUS.get(error.grpc, 500)
+        if self.streaming:
+            last = {"grpc_code": error.grpc, "http_code": status, "message": text, "http_status": REASONS[status]}
+            self._request.chunk(body({"error": last}) + b"\n")
+            self._request.end()
+        else:
+            answer = {"error": text, "message": text, "code": error.grpc}
+            self._request.answer(status, body(answer), headers=self._error_headers)
+
+    def on_close(self, action: Callable[[], None] | None) -> None:
+        self._request.on_close = action
+
+    @property
+    def done(self) -> bool:
+        return self._request.done
