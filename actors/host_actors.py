@@ -1,6 +1,6 @@
-"""The company of actors that makes one host: the same function boots it everywhere.
+"""Starts the actors of one host, in production and in the simulator alike.
 
-Production hands in the real ports, the simulator its own; nothing in here knows which.
+The caller passes real or simulated ports; this module must not know which.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from .secret_keys import SecretKeys
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
 
-#: Supervision of a host's own actors: a chaos test may kill one now and then, a bug loops.
+#: The restart limit of a host's own actors: it allows for occasional kills by chaos tests, and stops a crash loop.
 LIMIT = RestartLimit(restarts=10, within=10.0, backoff=0.05)
 
 
@@ -74,8 +74,8 @@ class HostActors:
     scheduler: Ref | None = None
     timers: Ref | None = None
     rollouts: Ref | None = None
-    desk: Ref | None = None
-    electorate: Ref | None = None
+    desk: Ref | None = None  # the AgentServer, by its path
+    electorate: Ref | None = None  # the VoterManager, by its path
     lock_manager: Ref | None = None
     updater: Ref | None = None
 
@@ -91,42 +91,42 @@ def founding_snapshot(members: dict[str, tuple[str, str, str]], voters: frozense
 
 def boot_agent(environment: Environment, identity: Identity, seeds: dict[str, str]) -> HostActors:
     """Start the actors of a machine without a vote; ``seeds``: transport addresses of voters, by id."""
-    company = _start(environment, identity.id, identity.name, identity.version, AgentControl, Agent, seeds)
-    company.router.may_say = partial(_may_speak_to_agent, company.raft)
-    _start_machine(company, environment.ports, identity)
-    return company
+    actors = _start(environment, identity.id, identity.name, identity.version, AgentControl, Agent, seeds)
+    actors.router.may_say = partial(_agent_accepts, actors.raft)
+    _start_machine(actors, environment.ports, identity)
+    return actors
 
 
 def boot_replica(
     environment: Environment, machine: str, name: str, version: str, settings: PeerSettings | None = None
 ) -> HostActors:
     """Start a voter's replica of the store alone, with the commands of operators."""
-    company = _start(environment, machine, name, version, Control, RaftPeer, settings)
-    company.router.may_say = partial(_may_speak, company.raft, machine)
+    actors = _start(environment, machine, name, version, Control, RaftPeer, settings)
+    actors.router.may_say = partial(_voter_accepts, actors.raft, machine)
     if environment.ports.etcd is not None:
         prefix = f"{environment.store_prefix}/{environment.cluster}"
-        ports, raft = environment.ports, company.raft
-        company.system.spawn(EtcdVoter, machine, prefix, ports.etcd, raft, company.router, name="etcd", limit=LIMIT)
-        company.system.spawn(EtcdKeys, prefix, ports.etcd, ports, raft, name="etcd-keys", limit=LIMIT)
-    return company
+        ports, raft = environment.ports, actors.raft
+        actors.system.spawn(EtcdVoter, machine, prefix, ports.etcd, raft, actors.router, name="etcd", limit=LIMIT)
+        actors.system.spawn(EtcdKeys, prefix, ports.etcd, ports, raft, name="etcd-keys", limit=LIMIT)
+    return actors
 
 
 def boot(environment: Environment, identity: Identity, settings: PeerSettings | None = None) -> HostActors:
     """Start every actor of a voter."""
-    company = boot_replica(environment, identity.id, identity.name, identity.version, settings)
-    system, raft, router, ports = company.system, company.raft, company.router, environment.ports
+    actors = boot_replica(environment, identity.id, identity.name, identity.version, settings)
+    system, raft, router, ports = actors.system, actors.raft, actors.router, environment.ports
     assert ports.keyring is not None, "a voter keeps the keys of the secrets"
-    company.secret_keys = system.spawn(
+    actors.secret_keys = system.spawn(
         SecretKeys, identity.id, ports.rng, ports.keyring, raft, router, name="secret-keys", limit=LIMIT
     )
-    company.desk = system.spawn(AgentServer, raft, company.secret_keys, name="desk", limit=LIMIT)
-    _start_machine(company, ports, identity)
-    company.scheduler = system.spawn(Scheduler, ports, raft, name="scheduler", limit=LIMIT)
-    company.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
-    company.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
-    company.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
+    actors.desk = system.spawn(AgentServer, raft, actors.secret_keys, name="desk", limit=LIMIT)
+    _start_machine(actors, ports, identity)
+    actors.scheduler = system.spawn(Scheduler, ports, raft, name="scheduler", limit=LIMIT)
+    actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
+    actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
+    actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
-    return company
+    return actors
 
 
 def _start(
@@ -159,27 +159,27 @@ def _start(
     return HostActors(system, router, raft, control)
 
 
-def _start_machine(company: HostActors, ports: Ports, identity: Identity) -> None:
+def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None:
     """Start the actors that run units and install updates, on a machine with a vote or without."""
-    system, raft = company.system, company.raft
-    company.machine = system.spawn(Machine, identity, ports, raft, company.secret_keys, name="machine", limit=LIMIT)
-    company.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
-    company.updater = system.spawn(Updater, identity, ports, raft, company.router, name="updater", limit=LIMIT)
+    system, raft = actors.system, actors.raft
+    actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
+    actors.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
+    actors.updater = system.spawn(Updater, identity, ports, raft, actors.router, name="updater", limit=LIMIT)
     if ports.volumes is not None:
-        system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, company.router, name=WORKER, limit=LIMIT)
+        system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, actors.router, name=WORKER, limit=LIMIT)
 
 
 #: Messages that are accepted from a machine which this one does not know as a member.
 _FROM_OUTSIDERS = (Message, SnapshotChunk, StillMember)
 
 
-def _may_speak_to_agent(raft: Any, machine: str, path: str, message: Any) -> bool:
-    """Whether a machine still is a member, as far as a voter has told this agent."""
+def _agent_accepts(raft: Any, machine: str, path: str, message: Any) -> bool:
+    """Whether an agent accepts a message: the sender must be a member, as far as the agent knows."""
     known: Voters = raft.view
     return known.status is None or machine in known.status.voters or machine in known.status.learners
 
 
-def _may_speak(raft: Any, here: str, machine: str, path: str, message: Any) -> bool:
+def _voter_accepts(raft: Any, here: str, machine: str, path: str, message: Any) -> bool:
     """Whether a voter accepts a message: a machine that was removed still has its certificate.
 
     Raft's own messages are accepted from anybody else: a peer that was away does not know its new members yet (4.2.3).

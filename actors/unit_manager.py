@@ -340,7 +340,7 @@ class UnitManager(Actor):
     # -- events of the shim or the engine ---------------------------------------------------------------
 
     def _on_event(self, event: workloads.Event) -> None:
-        if self._executor.sessions.hear(event):
+        if self._executor.sessions.on_event(event):
             return
         if self._spec is not None:
             event = driver_of(self._spec).translate(event)
@@ -371,10 +371,10 @@ class UnitManager(Actor):
     def _on_lost(self, event: workloads.Lost) -> None:
         runner = self.workload.runner
         assert runner is not None
-        self._executor.sessions.lost()
+        self._executor.sessions.on_lost()
         if self.placement is None and self.unit not in runner.existing():  # it never ran
             event = replace(event, gone=True)
-        self.workload.lost(event)
+        self.workload.on_lost(event)
         if event.gone and self.placement is None:
             runner.forget(self.unit)
             self._owner.offer(Gone(self.unit))

@@ -1,4 +1,4 @@
-"""How a supervisor continues what an earlier one began: a life of the actor, or a host process before an upgrade.
+"""How a supervisor resumes a run after a restart of its actor, or a restart or upgrade of the host process.
 
 The shim of a unit outlives its supervisor and keeps :class:`Notes` for the next one.  From these
 and from what the shim has seen, :func:`recover` brings a new :class:`~fleet.service.Service` to
@@ -33,7 +33,7 @@ class Stopping(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The notes of one run.  The version before this one reads and writes them by their stored names."""
+    """The notes of one run.  The previous release reads and writes them by their stored names."""
 
     hash: str = ""
     fence: int = 0
@@ -64,7 +64,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def load(cls, kept: Mapping[str, Any]) -> Self:
-        """What a shim kept; no notes if they cannot be read."""
+        """Parse the notes that a shim kept; returns empty notes if they are invalid."""
         try:
             return msgspec.convert(kept, cls)
         except msgspec.ValidationError:
@@ -93,7 +93,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
         """When a unit that is found in a sub-state entered it, in seconds since 1970; 0 if that is unknown."""
         if self.sub == sub.value:
             return self.since
-        if sub in (Sub.RUNNING, Sub.EXITED):  # it came up while nobody watched, or these are older notes
+        if sub in (Sub.RUNNING, Sub.EXITED):  # it came up without a supervisor, or these are older notes
             return self.since or self.began
         if self.finished:
             return self.ended_at
@@ -178,7 +178,7 @@ def _recover_stop(service: Service, stopping: Stopping, found: Found) -> list[Ac
     if not found.empty:
         return service.resume_stop(stopping.wanted, stopping.result, bool(found.main))
     if not stopping.wanted:
-        return []  # it was stopped, and is at rest
+        return []  # it was stopped on request, and stays so
     cleaned = stopping.cleaned or any(step.startswith("stop-post.") for step in found.ends)
     main_end = found.ends.get("main")
     how = _exit(stopping.exit) or (main_end.exit if main_end is not None else None)

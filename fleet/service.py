@@ -49,7 +49,7 @@ _COMMANDS = {
 
 @dataclass(slots=True)
 class Service:
-    """See the module docstring; every method returns the actions to take, in order."""
+    """The state of one service; every event method returns the actions to take, in order."""
 
     spec: UnitSpec
     sub: Sub = Sub.DEAD
@@ -57,7 +57,7 @@ class Service:
     main_running: bool = False
     main_known: bool = True  # False: the service runs as long as any of its processes does
     step_running: bool = False
-    status: str = ""  # the service's own words (STATUS=)
+    status: str = ""  # the service's own status text (STATUS=)
     watchdog_sec: float = 0.0
     last_exit: Exit | None = None
     restarts: int = 0
@@ -101,7 +101,7 @@ class Service:
         self.wanted = True
         self.main_running, self.main_known = main_running, known
         self._move(Sub.RUNNING if main_running else Sub.EXITED)
-        return [*self._guards(), Changed()]
+        return [*self._running_timers(), Changed()]
 
     def resume_main(self) -> list[Action]:
         """The main process runs, but is not ready yet."""
@@ -125,7 +125,7 @@ class Service:
         return self._terminate(Sub.STOP_SIGTERM)
 
     def resume_stopped(self, result: str, last_exit: Exit | None, cleaned: bool) -> list[Action]:
-        """It stopped by itself, and nothing of it is left; ``cleaned``: ExecStopPost= has been run."""
+        """It stopped by itself, and no process is left; ``cleaned``: ExecStopPost= has been run."""
         self._move_to_stop()
         self.wanted, self.result, self.last_exit = True, result, last_exit
         if not cleaned:
@@ -299,16 +299,16 @@ class Service:
         mode = self.spec.timeout_stop_failure_mode
         match self.sub:
             case Sub.CONDITION | Sub.START_PRE | Sub.START | Sub.START_POST:
-                return self._too_slow(self.spec.timeout_start_failure_mode)
+                return self._on_timeout(self.spec.timeout_start_failure_mode)
             case Sub.STOP | Sub.STOP_POST:
-                return self._too_slow(mode)
+                return self._on_timeout(mode)
             case Sub.STOP_SIGTERM | Sub.FINAL_SIGTERM if mode == "abort":
-                return self._too_slow(mode)
+                return self._on_timeout(mode)
             case Sub.STOP_SIGKILL | Sub.FINAL_SIGKILL:
                 return self._give_up()
-        return self._too_slow("kill")
+        return self._on_timeout("kill")
 
-    def _too_slow(self, mode: str) -> list[Action]:
+    def _on_timeout(self, mode: str) -> list[Action]:
         """End what did not start or stop in time, as TimeoutStartFailureMode= or TimeoutStopFailureMode= says."""
         is_final = self.sub is Sub.STOP_POST or self.sub in FINAL
         match mode:
@@ -321,7 +321,7 @@ class Service:
         return self._terminate(Sub.FINAL_SIGTERM) if is_final else self._kill()
 
     def _give_up(self) -> list[Action]:
-        """Go on without waiting for its processes any longer."""
+        """Continue without waiting for its processes any longer."""
         is_final = self.sub is Sub.STOP_POST or self.sub in FINAL
         return self._finish() if is_final else self._steps(Sub.STOP_POST)
 
@@ -413,13 +413,13 @@ class Service:
     def _started(self) -> list[Action]:
         if self.main_running:
             self._move(Sub.RUNNING)
-            return [Disarm(), *self._guards(), Changed()]
+            return [Disarm(), *self._running_timers(), Changed()]
         if self.spec.remain_after_exit:
             self._move(Sub.EXITED)
             return [Disarm(), Changed()]
         return [Disarm(), *self._steps(Sub.STOP)]
 
-    def _guards(self) -> list[Action]:
+    def _running_timers(self) -> list[Action]:
         """The timers of a service that is up."""
         longest = self.spec.runtime_max_sec
         actions: list[Action] = [Arm(longest, "runtime")] if math.isfinite(longest) else []
@@ -457,7 +457,7 @@ class Service:
         return self._steps(Sub.STOP) if clean else self._kill()
 
     def _after_all(self) -> list[Action]:
-        """The last process has ended of a service that runs as long as any does."""
+        """The last process has ended, and the service has no main process."""
         if self.sub is Sub.START:
             self._fail("protocol")
         if self.result != "success":

@@ -105,7 +105,7 @@ class Exit:
         return self.code == 0
 
     def matches(self, statuses: frozenset[int | str]) -> bool:
-        """Whether a list of exit statuses names this one."""
+        """Whether this exit is in a list of exit statuses."""
         return (str(self) if self.signal else self.code) in statuses
 
     @property
@@ -156,7 +156,7 @@ class Kill:
 
 @dataclass(frozen=True, slots=True)
 class Arm:
-    """Call ``timer(kind)`` in ``seconds``, and not when this was asked for before.
+    """Call ``timer(kind)`` in ``seconds``; replaces an earlier timer of this kind.
 
     Kinds: ``state`` (how long this state may last), ``watchdog``, ``runtime``.
     """
@@ -187,7 +187,7 @@ class FindMain:
 
 @dataclass(frozen=True, slots=True)
 class Changed:
-    """The state is worth reporting."""
+    """The state has changed, and must be reported."""
 
 
 Action: TypeAlias = Run | Kill | Arm | Extend | Disarm | FindMain | Changed

@@ -1,7 +1,7 @@
 """Interfaces to what runs on a machine for its units: processes, and containers.
 
 ``runners/processes/port.py`` and ``runners/containers/port.py`` implement them for real,
-``runners/sim/processes.py`` in the simulator; ``tests/ports/`` holds all of them to the same cases.
+``runners/sim/processes.py`` in the simulator; ``tests/ports/`` runs the same cases against all of them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .unitfile.native import Native
 from .unitfile.secrets import Secret
 from .unitfile.spec import Condition
 
-#: Exit status of a container that could not be created or started, as the engine's own clients have it.
+#: Exit status of a container that could not be created or started, as in ``docker run``.
 NOT_CREATED = 125
 
 
@@ -30,7 +30,7 @@ NOT_CREATED = 125
 class Event(msgspec.Struct, frozen=True, tag_field="ev"):
     """What a handle reports.  Tags and fields of :data:`ShimEvent` are the shim's JSON protocol.
 
-    ``step`` names the command that an event is about, as :meth:`Handle.run` was told.
+    ``step`` names the command that an event is about, as passed to :meth:`Handle.run`.
     """
 
 
@@ -119,20 +119,20 @@ class Hello(Event, frozen=True, tag="hello"):
 
 
 class Lost(Event, frozen=True):
-    """The last event of a handle.  ``gone``: nothing of the unit runs; otherwise its state is unknown."""
+    """The last event of a handle.  ``gone``: no process of the unit runs; otherwise its state is unknown."""
 
     error: str
     gone: bool = True
 
 
 class Pulling(Event, frozen=True):
-    """The engine fetches the image of a container that is being started."""
+    """The engine is pulling the image of a container that is being started."""
 
     image: str
 
 
 class Pulled(Event, frozen=True):
-    """The image is here."""
+    """The image has been pulled."""
 
 
 class EngineSilent(Event, frozen=True):
@@ -196,7 +196,7 @@ class Session(Protocol):
 
     @property
     def has_news(self) -> bool:
-        """Whether there is output, or the end."""
+        """Whether there is output to fetch, or the command has ended."""
 
     def fetch(self) -> list[tuple[str, bytes]]:
         """(stream, bytes) since the last call."""
@@ -224,7 +224,7 @@ class Session(Protocol):
 
 
 class Handle(Protocol):
-    """The connection to what runs of one unit.  It reports events and decides nothing."""
+    """The connection to the processes or the container of one unit.  It reports events and decides nothing."""
 
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
         """Start a command; ``Started`` or ``Failed`` follows, and later ``Ended``.
@@ -255,13 +255,13 @@ class Handle(Protocol):
         """Keep notes for the next host process; a new ``invocation`` among them begins a new run."""
 
     def find_main(self, pid_file: str, guess: bool) -> None:
-        """Look for the main process of a forking service; ``MainFound`` follows."""
+        """Search for the main process of a forking service; ``MainFound`` follows."""
 
     def tidy(self, directories: list[str], files: list[str]) -> None:
         """Remove runtime directories, a PID file and the control group after a run."""
 
     def quit(self) -> None:
-        """End everything that runs of the unit; ``Lost`` follows."""
+        """End all processes of the unit; ``Lost`` follows."""
 
     def close(self) -> None:
         """Disconnect.  The processes continue; no more events are reported."""
@@ -271,13 +271,13 @@ class Runner(Protocol):
     """What processes and containers have in common."""
 
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> Handle:
-        """Connect to what runs of a unit; ``Hello`` is reported first, or ``Lost``.
+        """Connect to the processes or the container of a unit; ``Hello`` is reported first, or ``Lost``.
 
         ``fenced``: it is ended when the machine's lease is not renewed.
         """
 
     def existing(self) -> list[str]:
-        """Units that have, or had, something here."""
+        """The units that have processes, a container or files on this machine."""
 
     def forget(self, unit: str) -> None:
         """Remove the files of a unit that left this machine; its log is kept."""
@@ -311,10 +311,10 @@ class Probe:
     target: str
     environment: dict[str, str]  # of a command; also where the name of a port is looked up
     timeout: float
-    #: whom a command runs as; empty: as the host process
+    #: the user and group of a command; empty for those of the host process
     user: str = ""
     group: str = ""
-    #: who must answer at a port of this machine, if that matters
+    #: the instance that must own the checked port; None if any listener may answer
     instance: Instance | None = None
 
 
@@ -338,7 +338,7 @@ class LogLine(NamedTuple):
 
 
 class LogPage(NamedTuple):
-    """Lines of a log, the position after them, and sentences about lines that are missing."""
+    """Lines of a log, the position after them, and notices about missing lines."""
 
     position: str
     lines: list[LogLine]
@@ -399,10 +399,10 @@ class Containers(Runner, Protocol):
     """The containers of units."""
 
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
-        """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty text."""
+        """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 
     def find_version(self, done: Callable[[str], None]) -> None:
-        """Ask the engine for its version; ``done`` gets an empty text if there is no answer."""
+        """Ask the engine for its version; ``done`` gets an empty string if there is no answer."""
 
     def sweep_soon(self, known: set[str]) -> None:
         """Remove containers of this machine that belong to no ``known`` unit."""

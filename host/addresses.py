@@ -1,6 +1,6 @@
 """Keeps a host and its cluster informed about each other's addresses.
 
-A voter publishes its own; every host remembers those of the voters, for a start after which it can ask nobody.
+A voter publishes its own; every host saves those of the voters, so that it finds them at its next start.
 """
 
 from __future__ import annotations
@@ -12,20 +12,21 @@ from typing import Any
 
 from actors.replica.messages import ChangeConfig, MemberInfo, Range, ReplicaStatus, Status
 from fleet.records import AGENTS, MACHINES, AgentRecord, MachineRecord, key_of
+from kernel.actor import Ref
 
 from .config import HostConfig
 from .membership import HostError, Membership
 
 logger = logging.getLogger("argosy.host")
 
-#: Seconds until a question is asked again that the store could not answer yet.
+#: Seconds before a request that the store could not answer is retried.
 RETRY_S = 0.1
-#: Seconds between two looks of an agent at who votes.
+#: Seconds between two polls of an agent for the list of voters.
 VOTERS_S = 30.0
 
 
-async def ask(actor: Any, message: Any) -> Any:
-    """An actor's answer, in the event loop; raises what it refuses with."""
+async def ask(actor: Ref, message: Any) -> Any:
+    """Ask an actor from the event loop; returns its answer, or raises its error."""
     answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
     def answered(done: Any) -> None:
@@ -40,23 +41,23 @@ async def ask(actor: Any, message: Any) -> Any:
     return await answer
 
 
-async def _ask_until_answered(actor: Any, message: Any) -> Any:
-    """Ask again for as long as the actor refuses, as a replica does that knows no leader."""
+async def _ask_until_answered(actor: Ref, message: Any) -> Any:
+    """Retry while the actor answers with an error, as a replica without a leader does."""
     while True:
         try:
             return await ask(actor, message)
         except Exception as error:
-            logger.debug("%s is asked again: %s", type(message).__name__, error)
+            logger.debug("retrying %s: %s", type(message).__name__, error)
         await asyncio.sleep(RETRY_S)
 
 
 async def publish_addresses(
-    raft: Any, folder: Path, membership: Membership, member: tuple[str, str, str], may_promote: bool
+    raft: Ref, folder: Path, membership: Membership, member: tuple[str, str, str], may_promote: bool
 ) -> None:
-    """Update this voter's name and addresses in the member list; returns when they are there.
+    """Update this voter's name and addresses in the member list; returns when they are committed.
 
-    A joined voter is a learner until the electorate promotes it.  Where only the store runs there is no
-    electorate, and the member asks for its vote itself (``may_promote``).
+    A joined voter is a learner until the voter manager promotes it.  Where only the store runs there is no
+    voter manager, and the member requests its own promotion (``may_promote``).
     """
     machine = membership.machine
     while True:
@@ -64,7 +65,7 @@ async def publish_addresses(
         info = status.info
         known = info.get(machine)
         if known is not None:
-            _remember(folder, membership, info)
+            _save_seeds(folder, membership, info)
             is_promotion = tuple(known) == member
             if is_promotion and not (may_promote and membership.wants_vote):
                 return
@@ -72,7 +73,7 @@ async def publish_addresses(
             try:
                 await ask(raft, change)
             except Exception as error:
-                logger.debug("the member list is changed later: %s", error)
+                logger.debug("retrying the change of the member list: %s", error)
             else:
                 if is_promotion:
                     membership.wants_vote = False
@@ -80,24 +81,24 @@ async def publish_addresses(
         await asyncio.sleep(RETRY_S)
 
 
-async def follow_voters(raft: Any, folder: Path, membership: Membership) -> None:
-    """Remember, on an agent, where the voters are: when it is started again they may be others."""
+async def follow_voters(raft: Ref, folder: Path, membership: Membership) -> None:
+    """Keep an agent's saved addresses of the voters current, for its next start."""
     while True:
         status: ReplicaStatus = await _ask_until_answered(raft, Status())
         voters = {machine: info for machine, info in status.info.items() if machine in status.voters}
-        _remember(folder, membership, voters)
+        _save_seeds(folder, membership, voters)
         await asyncio.sleep(VOTERS_S)
 
 
-def _remember(folder: Path, membership: Membership, info: dict[str, MemberInfo]) -> None:
-    """Keep where other members are."""
+def _save_seeds(folder: Path, membership: Membership, info: dict[str, MemberInfo]) -> None:
+    """Save the addresses of the other members, if they have changed."""
     others = {machine: about.address for machine, about in info.items() if machine != membership.machine}
     if others and others != membership.seeds:
         membership.seeds = others
         membership.save(folder)
 
 
-async def check_agent(raft: Any, machine: str, config: HostConfig) -> None:
+async def check_agent(raft: Ref, machine: str, config: HostConfig) -> None:
     """Compare an agent's configuration with its records: it keeps the name and the metadata that it joined with.
 
     Raises :class:`HostError` for another name, and warns of other metadata.
@@ -118,7 +119,7 @@ async def check_agent(raft: Any, machine: str, config: HostConfig) -> None:
         )
 
 
-async def _stored(raft: Any, key: bytes) -> bytes | None:
+async def _stored(raft: Ref, key: bytes) -> bytes | None:
     """The value of a key, as soon as a voter answers."""
     _, items = await _ask_until_answered(raft, Range(key))
     return items[0][1].value if items else None

@@ -23,17 +23,17 @@ from transport.identity import IdentityFolder
 
 logger = logging.getLogger("argosy.certificates")
 
-#: Seconds between two checks, and until one is repeated that failed.
+#: Seconds between two checks, and before a failed one is retried.
 CHECK_S, AGAIN_S = 3600.0, 5.0
-#: Seconds between two looks at whether this host has become a voter, and needs the authority's key.
+#: Seconds between two checks whether this host has become a voter, and needs the authority's key.
 VOTE_S = 1.0
 
-#: Ask the control actor of a machine; raises what it refuses with.
+#: Ask the control actor of a machine; raises the error that it answers with.
 Ask = Callable[[str, Command], Awaitable[Any]]
 
 
 class CertificateKeeper:
-    """See the module docstring."""
+    """Keeps the certificates in a host's identity folder and TLS contexts current."""
 
     def __init__(
         self,
@@ -53,11 +53,11 @@ class CertificateKeeper:
         self._status = status
         self._ask = ask
         self._on_change = on_change
-        self._said = ""
+        self._last_error = ""
         self.ends = identity.ends()
 
     def certificate_end(self) -> float:
-        """When this host's certificate ends, in seconds since 1970."""
+        """When this host's certificate expires, in seconds since 1970."""
         return self.ends["certificate"]
 
     def metrics(self) -> Iterator[Sample]:
@@ -67,7 +67,7 @@ class CertificateKeeper:
             yield Sample("argosy_certificate_remaining_seconds", end - time.time(), (label,))
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Check periodically until the task is cancelled."""
         loop = asyncio.get_running_loop()
         due = 0.0
         while True:
@@ -77,13 +77,13 @@ class CertificateKeeper:
                 if is_due and status.voters:  # a host that just joined knows none yet
                     await self.check(status)
                     due = loop.time() + CHECK_S
-                self._said = ""
+                self._last_error = ""
                 may_lack_key = self._role != AGENT and not self._identity.has_keys
                 await asyncio.sleep(VOTE_S if may_lack_key or not due else CHECK_S)
-            except Exception as error:  # it is repeated
-                if str(error) != self._said:
+            except Exception as error:  # the check is retried
+                if str(error) != self._last_error:
                     logger.warning("the certificates could not be checked: %s", error)
-                self._said = str(error)
+                self._last_error = str(error)
                 await asyncio.sleep(AGAIN_S)
 
     def _lacks_key(self, status: Any) -> bool:
@@ -93,7 +93,7 @@ class CertificateKeeper:
         """Fetch and renew what is due; raises the last failure."""
         others = [voter for voter in status.voters if voter != self._machine]
         votes = self._machine in status.voters
-        is_new = await self._learn_as_voter(others) if votes else await self._learn(others)
+        is_new = await self._fetch_keys(others) if votes else await self._fetch_authorities(others)
         if votes and status.leader == self._machine and self._identity.succeed():
             logger.info("the cluster's authority ends soon: a new one was created, which takes over in a year")
             is_new = True
@@ -106,15 +106,15 @@ class CertificateKeeper:
             self.ends = self._identity.ends()
             self._on_change()
 
-    async def _learn_as_voter(self, others: list[str]) -> bool:
-        """Fetch the authorities and their keys from the other voters; whether there was a new one."""
+    async def _fetch_keys(self, others: list[str]) -> bool:
+        """Fetch the authorities and their keys from the other voters; returns whether one was new."""
         proof = CertificateArguments(self._identity.certificate, self._identity.request())
         is_new = False
         failure: Exception | None = None
         for voter in others:
             try:
                 answer = await self._ask(voter, identity_verbs.AUTHORITY_KEYS.of(proof))
-            except Exception as error:  # it is off, or of an older version
+            except Exception as error:  # it is down, or runs an older version
                 failure = error
                 continue
             is_new |= self._identity.trust(answer["authorities"], answer["keys"])
@@ -122,19 +122,19 @@ class CertificateKeeper:
             raise failure
         return is_new
 
-    async def _learn(self, voters: list[str]) -> bool:
-        answer = await self._of_any(voters, identity_verbs.AUTHORITY())
+    async def _fetch_authorities(self, voters: list[str]) -> bool:
+        answer = await self._ask_any(voters, identity_verbs.AUTHORITY())
         return self._identity.trust(answer["certificate"])
 
     async def _renew(self, signers: list[str]) -> None:
         proof = CertificateArguments(self._identity.certificate, self._identity.request())
-        answer = await self._of_any(signers, identity_verbs.RENEW.of(proof))
+        answer = await self._ask_any(signers, identity_verbs.RENEW.of(proof))
         self._identity.trust(answer["authorities"])
         self._identity.renew(answer["certificate"])
         logger.info("this host's certificate was renewed")
 
-    async def _of_any(self, machines: list[str], command: Command) -> Any:
-        """The first answer that one of them gives."""
+    async def _ask_any(self, machines: list[str], command: Command) -> Any:
+        """Ask the machines in turn, and return the first answer."""
         failure: Exception = ConnectionError("no voter is known")
         for machine in machines:
             try:

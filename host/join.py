@@ -17,9 +17,9 @@ from transport.handshake import AGENT
 from .config import HostConfig
 from .membership import HostError, Membership
 
-#: Seconds during which voters that cannot admit this host yet are asked again, and between two rounds.
+#: Seconds for which the join is retried while no voter can admit this host, and between two rounds.
 JOIN_S, RETRY_S = 15.0, 0.5
-#: Seconds that a voter has to name its authority, and to admit a machine.
+#: Timeouts in seconds for fetching the cluster's authority, and for the admission.
 AUTHORITY_S, ADMIT_S = 10.0, 20.0
 
 
@@ -88,11 +88,13 @@ def _join_at(address: str, config: HostConfig, folder: Path, token: _Token, requ
     join = identity_verbs.JOIN(
         token=token.secret, name=name, address=transport, url=url, request=request, role=wanted_role
     )
-    welcome = guest.ask(join, ADMIT_S)
+    admission = guest.ask(join, ADMIT_S)
     guest.close()
-    tls.write_private(identity_dir / "host.crt", welcome["certificate"])
-    role = welcome["role"]
-    membership = Membership(welcome["machine"], welcome["cluster"], True, role == "voter", welcome["members"], role)
+    tls.write_private(identity_dir / "host.crt", admission["certificate"])
+    role = admission["role"]
+    membership = Membership(
+        admission["machine"], admission["cluster"], True, role == "voter", admission["members"], role
+    )
     membership.save(folder)
     (identity_dir / "host.csr").unlink()
     return membership
@@ -102,9 +104,9 @@ def _authority_at(address: str, token: _Token) -> bytes:
     """The certificate of a cluster's authority, fetched without TLS and compared with the token."""
     from transport import ca
 
-    stranger = Client([address], Credentials(), guest=True)
-    answer = stranger.ask(identity_verbs.AUTHORITY(), AUTHORITY_S)
-    stranger.close()
+    client = Client([address], Credentials(), guest=True)
+    answer = client.ask(identity_verbs.AUTHORITY(), AUTHORITY_S)
+    client.close()
     if "version" not in answer:
         raise UnreachableError(
             f"{address} runs Argosy {version.UNNAMED}, which cannot admit a machine with {version.VERSION}: "

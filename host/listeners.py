@@ -26,7 +26,7 @@ def resolve(text: str) -> tuple[str, int]:
 
 
 def published(transport: str) -> str:
-    """The transport address for other hosts, to which the name of an interface means nothing."""
+    """The transport address for other hosts: the name of an interface is replaced by its address."""
     host, port = resolve(transport)
     try:
         socket.getaddrinfo(host, port)
@@ -39,7 +39,7 @@ def published(transport: str) -> str:
 
 
 def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
-    """The addresses for HTTP, then gRPC's; refuses one that the network reaches without TLS, unless told otherwise."""
+    """The addresses for HTTP, then gRPC's; those that the network reaches without TLS need ``--insecure``."""
     listed = [("--client", text) for text in config.client]
     if config.grpc:
         listed.append(("--grpc", config.grpc))
@@ -65,7 +65,7 @@ def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
 
 
 def socket_paths(folder: Path) -> tuple[Path, ...]:
-    """Where administrators reach the host: in its directory, and for the machine's own host also below ``/run``."""
+    """The administrators' sockets: in the data directory, and for the machine's own host also below ``/run``."""
     own = folder / SOCKET_NAME
     if not folder.is_relative_to("/var/lib") or not os.access(MACHINE_SOCKET.parent, os.W_OK):
         return (own,)

@@ -22,7 +22,7 @@ from .config import HostConfig
 
 
 class HostError(Exception):
-    """The host cannot run; the text says what to do."""
+    """The host cannot run; the message says what to do."""
 
 
 @dataclass(slots=True)
@@ -43,7 +43,7 @@ class Membership:
 
     @classmethod
     def load(cls, folder: Path) -> Membership | None:
-        """None for a host that has never been in a cluster."""
+        """Read it from the data directory; None for a host that has never been in a cluster."""
         path = folder / "host.json"
         if not path.exists():
             return None

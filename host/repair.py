@@ -1,4 +1,4 @@
-"""Repairs of a host that is stopped: rebuild its store, or start a cluster over from it."""
+"""Repairs of a stopped host: rebuild its store, or create a new cluster from its state or from a snapshot."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Restored:
     locked: dict[str, list[str]]  # secrets whose keys are missing, each with the units that need it
 
 
-class _Files:
+class _ReadOnlyDisk:
     """The disk port over a folder, for reading only."""
 
     full = ""
@@ -104,10 +104,10 @@ def _as_machine(folder: Path, membership: Membership, endpoints: list[str]) -> C
 
 
 def resync(config: HostConfig, folder: Path, membership: Membership) -> Path:
-    """Give this host's vote back, set its damaged state aside, and let it join anew as a learner.
+    """Give up this host's vote, move its damaged state aside, and let it rejoin as a learner.
 
-    The others must take its vote first: a peer that has forgotten what it promised must not vote.
-    Returns where the old state lies.
+    The other members must demote it first: a peer that has forgotten what it promised must not vote.
+    Returns the new path of the old state.
     """
     endpoints = config.join or sorted(membership.seeds.values())
     if not endpoints:
@@ -120,7 +120,7 @@ def resync(config: HostConfig, folder: Path, membership: Membership) -> Path:
             break
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             if time.monotonic() > deadline:
-                raise HostError(f"--resync: the others did not take its vote: {error}") from None
+                raise HostError(f"--resync: the other members did not demote this host: {error}") from None
             time.sleep(0.2)
     client.close()
     aside = _set_aside(folder / "raft")
@@ -136,21 +136,21 @@ def recover(folder: Path, confirm: str) -> Recovered:
     if membership is None:
         raise HostError(f"{folder} belongs to no cluster; --data-dir is the directory of a host that is stopped")
     try:
-        store, config = replay(Journal(_Files(folder / "raft")).open())
+        store, config = replay(Journal(_ReadOnlyDisk(folder / "raft")).open())
     except (DamagedLogError, OSError) as error:
         raise HostError(f"the state cannot be read: {error}") from None
     info = dict(config.info).get(membership.machine)
     if info is None:
         raise HostError("this host is not a member in its own log")
     if confirm != info[0]:
-        raise HostError(f"--confirm: the name of this host, {info[0]}, shows that it is meant; not {confirm!r}")
+        raise HostError(f"--confirm must be the name of this host, {info[0]}, not {confirm!r}")
     _check_is_lost(folder, membership, config)
     last_revision = store.revision
     _forget_machines(store, membership.machine)
     name, data = refound(store, membership.machine, info)
     aside = _set_aside(folder / "raft")
     tls.write_private(folder / "raft" / name, data)
-    membership.cluster = secrets.token_hex(16)  # whoever comes back from the old cluster is a stranger
+    membership.cluster = secrets.token_hex(16)  # members of the old cluster that return are refused
     membership.seeds, membership.wants_vote = {}, False
     membership.save(folder)
     os.close(lock)
@@ -158,21 +158,23 @@ def recover(folder: Path, confirm: str) -> Recovered:
 
 
 def _check_is_lost(folder: Path, membership: Membership, config: Config) -> None:
-    """Raise :class:`HostError` if the cluster may be able to go on."""
+    """Raise :class:`HostError` if the cluster may still be able to operate."""
     info = dict(config.info)
     others = sorted(config.hosts - {membership.machine})
-    alive = [host for host in others if _answers(folder, membership, info[host][1])]
+    alive = [host for host in others if _is_reachable(folder, membership, info[host][1])]
     names = ", ".join(info[host][0] for host in alive)
     if EXTERNAL in config.voters:
         if alive:
-            raise HostError(f"{names} can be reached, and with etcd one host is enough to go on; stop all hosts first")
+            raise HostError(
+                f"{names} can be reached, and with etcd one host is enough to continue; stop all hosts first"
+            )
     elif len(alive) + 1 > len(config.voters) // 2:
         raise HostError(
             f"{names} can be reached: with this host that is a majority, so nothing is lost; start the host"
         )
 
 
-def _answers(folder: Path, membership: Membership, address: str) -> bool:
+def _is_reachable(folder: Path, membership: Membership, address: str) -> bool:
     client = _as_machine(folder, membership, [address])
     try:
         client.ask(ForwardedChange("none", membership.machine, ["", "", ""]), STEP_S, "raft")
@@ -204,8 +206,8 @@ def restore(file: Path, config: HostConfig, recovery_key: Path | None = None) ->
     lock = lock_directory(folder)
     membership = found_cluster(config, folder)
     tls.PrivateFile(folder / "identity" / "keyring").write(keyring.text().encode())
-    store.apply(store.log_time_ms, commands.delete_range(TOKENS, prefix_end(TOKENS)))  # who knows one could join again
-    store.apply(store.log_time_ms, commands.delete_range(ACCESS, prefix_end(ACCESS)))  # it has another authority
+    for prefix in (TOKENS, ACCESS):  # old tokens must not admit anybody, and roles belong to the old authority
+        store.apply(store.log_time_ms, commands.delete_range(prefix, prefix_end(prefix)))
     _forget_machines(store, membership.machine)
     name, data = refound(store, membership.machine, config.member)
     tls.write_private(folder / "raft" / name, data)
@@ -213,8 +215,8 @@ def restore(file: Path, config: HostConfig, recovery_key: Path | None = None) ->
     return Restored(store.revision, len(store.live), str(folder / "context.toml"), _locked(store, keyring))
 
 
-def _forget_machines(store: Store, but: str) -> None:
-    """Take every machine out of the state of a cluster that begins anew with one host.
+def _forget_machines(store: Store, kept: str) -> None:
+    """Remove all machines except ``kept`` from the state of a cluster that starts over with one host.
 
     The others belong to no cluster now, and join as new machines.  Were they still known, they would count as
     lost at once, and the scheduler would move nothing.
@@ -225,14 +227,14 @@ def _forget_machines(store: Store, but: str) -> None:
         names[name_in(MACHINES, key)] = json.loads(item.value)["name"]
     groups = [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))]
     for machine, name in names.items():
-        if machine != but:
+        if machine != kept:
             for group in groups:
                 store.apply(now_ms, commands.lock_forget(group, name))
-    leases = {item.lease for key, item in store.range(ALIVE, prefix_end(ALIVE)) if key != key_of(ALIVE, but)}
+    leases = {item.lease for key, item in store.range(ALIVE, prefix_end(ALIVE)) if key != key_of(ALIVE, kept)}
     store.apply(now_ms, commands.lease_revoke(sorted(leases - {0})))  # with states, and announcements of services
     for prefix in (MACHINES, ALIVE, AGENTS, ORDERS, UPDATES, PLACES, STATES):
         for key, _ in store.range(prefix, prefix_end(prefix)):
-            if key[len(prefix) :].decode().partition("/")[0] != but:
+            if key[len(prefix) :].decode().partition("/")[0] != kept:
                 store.apply(now_ms, commands.delete(key))
     store.apply(now_ms, commands.delete(REBALANCE))
 

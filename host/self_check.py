@@ -18,12 +18,12 @@ CHECK_S = 2.0
 STALL_S = 30.0
 #: Free bytes that the data directory needs for the states and logs of units.
 UNITS_BYTES = MIB
-#: Seconds before its end from which a certificate is a problem; it is due for renewal months earlier.
+#: Seconds before its expiry from which a certificate is a problem; it is due for renewal months earlier.
 CERTIFICATE_S = 60 * 86400
 
 
 def certificate_problem(end: float, now: float) -> str:
-    """What is wrong with a certificate that ends then; ``end`` is 0 without TLS."""
+    """The problem of a certificate that expires at ``end``, or an empty string; ``end`` is 0 without TLS."""
     if not end or end - now > CERTIFICATE_S:
         return ""
     day = time.strftime("%Y-%m-%d", time.gmtime(end))
@@ -31,7 +31,7 @@ def certificate_problem(end: float, now: float) -> str:
 
 
 class SelfCheck:
-    """See the module docstring."""
+    """The periodic checks of one host."""
 
     def __init__(self, problems: Problems, folder: Path, has_log: bool, certificate_end: Callable[[], float]) -> None:
         """``folder``: the data directory.  ``has_log``: it contains the log, which may be on a disk of its own."""
@@ -42,7 +42,7 @@ class SelfCheck:
             self._disks = {"log": DiskCheck(folder / "raft", SEGMENT_BYTES), **self._disks}
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Check and report until the task is cancelled."""
         while True:
             self._problems.report("certificate", certificate_problem(self._certificate_end(), time.time()))
             found = [await self._check(disk) for disk in self._disks.values()]
@@ -50,7 +50,7 @@ class SelfCheck:
             await asyncio.sleep(CHECK_S)
 
     async def _check(self, disk: DiskCheck) -> str:
-        """A check that hangs is waited for, so that it occupies only one thread."""
+        """Check one disk.  A check that hangs is not repeated, so that it occupies only one thread."""
         check = asyncio.get_running_loop().run_in_executor(None, disk.run)
         await asyncio.wait([check], timeout=STALL_S)
         if not check.done():

@@ -1,40 +1,40 @@
-"""The end of a host process: a planned restart keeps its units, and another voter takes the lead."""
+"""The shutdown of a host process: a planned restart keeps its units, and leadership passes to another voter."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import shlex
-from typing import Any
 
 from actors.machine import PrepareRestart
 from actors.replica.messages import ReplicaStatus, Status, TransferLeadership
+from kernel.actor import Ref
 
 from .addresses import ask
 
 logger = logging.getLogger("argosy.host")
 
-#: Seconds after which a reboot that did not happen is ordered again.
+#: Seconds after which the reboot command is run again if the machine is still up.
 REBOOT_AGAIN_S = 30.0
 #: Seconds that preparing a restart may take, and the transfer of leadership.
 PREPARE_S, TRANSFER_S = 3.0, 1.0
-#: Seconds between two looks at who leads, during the transfer.
+#: Seconds between two polls for the leader during the transfer.
 TRANSFER_CHECK_S = 0.01
 #: Seconds that systemd's answer may take.
 SYSTEMCTL_S = 1.0
 
 
 async def reboot(command: str) -> None:
-    """Run the configured command until it is obeyed.
+    """Run the configured command repeatedly until the machine reboots.
 
     Meanwhile the machine holds the reboot lock, which shows as overdue to operators.
     """
-    words = shlex.split(command)
+    argv = shlex.split(command)
     while True:
         logger.warning("rebooting this machine: %s", command)
         try:
             process = await asyncio.create_subprocess_exec(
-                *words, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+                *argv, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
             )
             status = await process.wait()
             if status:
@@ -56,7 +56,7 @@ async def is_machine_stopping() -> bool:
     return state.strip() == b"stopping"
 
 
-async def prepare_restart(machine: Any) -> None:
+async def prepare_restart(machine: Ref) -> None:
     """Let the machine keep its lease, and with it its units, until the next host process has started."""
     try:
         is_kept = await asyncio.wait_for(ask(machine, PrepareRestart()), PREPARE_S)
@@ -66,8 +66,8 @@ async def prepare_restart(machine: Any) -> None:
         logger.info("the machine's lease is %s", "kept for the restart" if is_kept else "not held")
 
 
-async def transfer_leadership(raft: Any) -> None:
-    """Let another voter lead, if this one does and there is another."""
+async def transfer_leadership(raft: Ref) -> None:
+    """Transfer leadership, if this voter is the leader and there is another one."""
     raft.offer(TransferLeadership())
     try:
         async with asyncio.timeout(TRANSFER_S):

@@ -77,9 +77,9 @@ class Executor:
         """Adopt what runs, or kill it if it is not of this placement.  Called for reconnections too."""
         workload, service = self._workload, self.service
         is_reconnection = workload.link is not Link.OPENING
-        found = workload.greeted(event)
+        found = workload.on_hello(event)
         self.hooks.adopt(workload.notes)
-        self.sessions.linked(event)
+        self.sessions.on_hello(event)
         stopping = None
         if is_reconnection:
             self.status.problem = ""
@@ -143,7 +143,7 @@ class Executor:
                 self._timers.apply(Arm(service.spec.timeout_start_sec))
                 service.status = ""
             case workloads.HealthChanged():
-                self._health.engine_found(event.status, event.detail)
+                self._health.on_engine_check(event.status, event.detail)
                 self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())

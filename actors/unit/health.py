@@ -16,7 +16,7 @@ STARTING_PROBE_S = 0.1
 
 
 class Health:
-    """See the module docstring; ``status`` is none, passing or failing."""
+    """The health of one unit; ``status`` is none, passing or failing."""
 
     def __init__(self, turns: Turns, ports: Ports, commands: Commands, on_result: Callable[[], None]) -> None:
         self.status = "none"
@@ -44,12 +44,12 @@ class Health:
         if is_up and self.status == "none" and spec.health is not None:
             self.status, self.detail, self.starting = "failing", "not checked yet", True
             self._failures = spec.health.retries  # until the first check that passes
-            self._environment = {}  # read once for a run, as that of its processes
+            self._environment = {}  # read once for each run, like that of its processes
             self._round += 1
             self._turns.start_task(self._check(spec, spec.health, self._round))
 
-    def engine_found(self, status: str, detail: str) -> None:
-        """The engine's own check of a container: healthy, unhealthy or starting."""
+    def on_engine_check(self, status: str, detail: str) -> None:
+        """Take the result of the engine's own health check: healthy, unhealthy or starting."""
         self.status, self.detail = "passing" if status == "healthy" else "failing", detail or status
         self.starting = status == "starting"
 
@@ -74,7 +74,7 @@ class Health:
                 return
 
     async def _probe(self, spec: UnitSpec, check: HealthCheck) -> tuple[bool, str]:
-        """Whether one check passed, and what it saw."""
+        """Run one check; returns whether it passed, and a description of the result."""
         try:
             self._environment = self._environment or self._commands.environment(spec)
         except OSError as error:
@@ -84,7 +84,7 @@ class Health:
             check.target,
             self._environment,
             check.timeout,
-            # as the unit's user: the environment is the unit's, and could make root run whatever it likes
+            # as the unit's user: the environment is the unit's, and could make root run arbitrary code
             spec.user,
             spec.group,
             self._commands.instance(spec),

@@ -27,14 +27,14 @@ class Placement:
 
 @dataclass(frozen=True, slots=True)
 class Here:
-    """The machine, as its units need to know it."""
+    """What units need to know about their machine."""
 
     id: str
     name: str
     host: str  # the address it is announced with
     boot_id: str
-    endpoint: str  # the machine's HTTP door
-    container_endpoint: str = ""  # the one that containers reach, if there is another
+    endpoint: str  # the URL of the machine's HTTP API
+    container_endpoint: str = ""  # the URL for containers, if it differs
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """Tell the machine: nothing of the unit is left here."""
+    """Tell the machine: the unit has been removed from this machine."""
 
     unit: str
 

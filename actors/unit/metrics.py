@@ -10,7 +10,7 @@ from metrics.sample import Sample
 
 
 def unit_metrics(state: StateRecord, mailbox: Mailbox) -> Iterator[Sample]:
-    """``mailbox``: the actor's."""
+    """The samples of one unit; ``mailbox`` is that of its manager."""
     unit = (state.unit,)
     is_active = state.active == "active"
     yield Sample("argosy_units", 1, (state.sub,))

@@ -1,23 +1,22 @@
-"""The permission to start a unit: given once the store, under the lease that is held, says that it runs here."""
+"""The permission to start a unit: granted once the store records, under the current lease, that it runs here."""
 
 from __future__ import annotations
 
-from typing import Any
-
+from kernel.actor import Ref
 from kernel.turns import Turns
 
 from .messages import MayStart, Placement
 
-#: Seconds until the machine's answer is no longer awaited.
+#: Seconds to wait for the machine's answer.
 ANSWER_S = 6.0
 #: Seconds between two requests for permission to start.
 ASK_AGAIN_S = 0.5
 
 
 class Permission:
-    """See the module docstring.  It is for one placement, and for every start under the same lease."""
+    """A permission covers one placement, and all its starts under the same lease."""
 
-    def __init__(self, turns: Turns, machine: Any) -> None:
+    def __init__(self, turns: Turns, machine: Ref) -> None:
         self.lease_held = False
         self.is_asked = False  # the machine was asked, and has not answered yet
         self._fence = 0  # of the placement that has the permission; 0 for none
@@ -25,7 +24,7 @@ class Permission:
         self._machine = machine
 
     def follow_lease(self, is_held: bool) -> None:
-        """The machine got its lease, or lost it."""
+        """Record whether the machine holds its lease; losing it revokes the permission."""
         self.lease_held = is_held
         if not is_held:
             self._fence = 0
@@ -37,10 +36,10 @@ class Permission:
     async def ask(self, placement: Placement, token_hash: str) -> None:
         """Have the machine store that the unit runs here."""
         self.is_asked = True
-        question = MayStart(placement.unit, placement.fence, token_hash)
+        request = MayStart(placement.unit, placement.fence, token_hash)
         try:
-            is_allowed = await self._turns.ask(self._machine, question, ANSWER_S)
+            is_allowed = await self._turns.ask(self._machine, request, ANSWER_S)
         except Exception:
-            is_allowed = False  # there may be no quorum; it is asked again
+            is_allowed = False  # there may be no quorum; the caller retries
         self.is_asked = False
         self._fence = placement.fence if is_allowed and self.lease_held else 0

@@ -1,4 +1,4 @@
-"""Sessions of operators in a unit: opens them, hands over input and output, and ends those that are abandoned."""
+"""Sessions of operators in a unit: opens them, relays input and output, and ends those that are abandoned."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SESSIONS_MAX = 16
 ABANDONED_S = 30.0
 #: Longest wait of one exchange, in seconds.
 WAIT_S_MAX = 10.0
-#: Exit status of a command whose end nobody saw.
+#: Exit status of a command whose real status is unknown.
 LOST = 255
 #: The steps of sessions begin with this (see ``runners/shim``).
 PREFIX = "exec."
@@ -37,12 +37,12 @@ class SessionError(ArgosyError):
 
 @dataclass(slots=True)
 class _Open:
-    """A session, and who waits for its output."""
+    """A session, and the request that waits for its output."""
 
     session: Session
     used: float
-    asker: Promise | None = None
-    patience: Timer | None = None
+    request: Promise | None = None
+    timeout: Timer | None = None
 
 
 class Sessions:
@@ -57,7 +57,7 @@ class Sessions:
         self._number = 0
 
     def enter(self, message: Enter, commands: Commands, spec: UnitSpec) -> str:
-        """Open a session; answers its name."""
+        """Open a session, and return its name."""
         if len(self._open) >= SESSIONS_MAX:
             raise SessionError(f"sessions_max: {SESSIONS_MAX} sessions in one unit")
         if not self._number:
@@ -65,15 +65,15 @@ class Sessions:
         self._number += 1
         name = f"{PREFIX}{self._rng.token()[:8]}{self._number}"
         try:
-            on_news = self._turns.in_turn(lambda: self._news(name))
+            on_news = self._turns.in_turn(lambda: self._on_output(name))
             session = commands.enter(spec, name, message.argv, message.size, on_news)
         except (OSError, ValueError) as error:
             raise SessionError(str(error)) from None
         self._open[name] = _Open(session, self._turns.now())
         return name
 
-    def hear(self, event: Event) -> bool:
-        """Whether an event of the shim is about a session."""
+    def on_event(self, event: Event) -> bool:
+        """Handle an event of the shim if it concerns a session; returns whether it does."""
         if not isinstance(event, (Started, Failed, Ended)) or not event.step.startswith(PREFIX):
             return False
         opened = self._open.get(event.step)
@@ -87,20 +87,20 @@ class Sessions:
             opened.session.ended(128 + event.signal if event.signal else event.code)
         return True
 
-    def linked(self, hello: Hello) -> None:
-        """The shim was reached again: catch up, and end sessions that only one side knows."""
+    def on_hello(self, hello: Hello) -> None:
+        """Catch up after connecting to the shim, and end sessions that only one side knows."""
         for event in hello.pending:
-            self.hear(event)
+            self.on_event(event)
         running = {known.step for known in hello.processes.values()}
         for name, opened in list(self._open.items()):
             if opened.session.needs_shim and name not in running:
-                opened.session.ended(LOST, "the link to it was lost")
+                opened.session.ended(LOST, "the connection to its shim was lost")
         for name in sorted(running - set(self._open)):
-            if name.startswith(PREFIX):  # of an earlier life: nobody can fetch from it any more
+            if name.startswith(PREFIX):  # of an earlier incarnation: nobody can read its output any more
                 self._end_session(name)
 
-    def lost(self) -> None:
-        """The shim is gone, with everything that ran in it."""
+    def on_lost(self) -> None:
+        """End the sessions that ran in the shim, which is gone."""
         for opened in list(self._open.values()):
             if opened.session.needs_shim:
                 opened.session.ended(LOST, "its shim ended")
@@ -109,7 +109,7 @@ class Sessions:
         """Send input and fetch output: at once, or as soon as there is some."""
         opened = self._open.get(message.session)
         if opened is None:
-            raise SessionError("this session is over")
+            raise SessionError("this session has ended")
         opened.used = self._turns.now()
         if message.size is not None:
             opened.session.resize(*message.size)
@@ -123,40 +123,40 @@ class Sessions:
         if message.wait is None:
             return True
         self._answer(opened)
-        promise = opened.asker = Promise()
+        promise = opened.request = Promise()
         if opened.session.has_news:
-            self._news(message.session)
+            self._on_output(message.session)
         else:
             wait = min(max(message.wait, 0.0), WAIT_S_MAX)
-            opened.patience = self._turns.after(wait, lambda: self._answer(opened))
+            opened.timeout = self._turns.after(wait, lambda: self._answer(opened))
         return promise
 
-    def _news(self, name: str) -> None:
+    def _on_output(self, name: str) -> None:
         opened = self._open.get(name)
-        if opened is not None and opened.asker is not None and opened.session.has_news:
+        if opened is not None and opened.request is not None and opened.session.has_news:
             self._answer(opened)
             if opened.session.code is not None:
                 del self._open[name]
 
     def _answer(self, opened: _Open) -> None:
-        asker, opened.asker = opened.asker, None
-        if opened.patience is not None:
-            opened.patience.cancel()
-            opened.patience = None
-        if asker is not None:
+        request, opened.request = opened.request, None
+        if opened.timeout is not None:
+            opened.timeout.cancel()
+            opened.timeout = None
+        if request is not None:
             opened.used = self._turns.now()
             session = opened.session
             output = [list(piece) for piece in session.fetch()]
-            asker.reply({"output": output, "code": session.code, "error": session.error})
+            request.reply({"output": output, "code": session.code, "error": session.error})
 
     def _end_abandoned(self) -> None:
         for name, opened in list(self._open.items()):
-            if opened.asker is None and self._turns.now() - opened.used > ABANDONED_S:
+            if opened.request is None and self._turns.now() - opened.used > ABANDONED_S:
                 opened.session.close()
                 del self._open[name]
 
     def hang_up(self) -> None:
-        """The unit is being stopped: a shell that ignores SIGTERM must not delay that."""
+        """Hang up all sessions, so that a shell that ignores SIGTERM does not delay the unit's stop."""
         for opened in self._open.values():
             opened.session.hang_up()
 

@@ -10,7 +10,7 @@ from kernel.turns import Turns
 
 
 class ServiceTimers:
-    """``on_due(kind)`` is called when a timer is due."""
+    """The timers of one service; calls ``on_due(kind)`` when one expires."""
 
     def __init__(self, turns: Turns, on_due: Callable[[str], None]) -> None:
         self._turns = turns
@@ -35,7 +35,7 @@ class ServiceTimers:
         self._on_due(kind)
 
     def clear(self) -> None:
-        """Stop all of them."""
+        """Stop all timers."""
         for timer, _ in self._timers.values():
             timer.cancel()
         self._timers.clear()

@@ -22,7 +22,7 @@ class Link(Enum):
 
 
 class Workload:
-    """See the module docstring."""
+    """The manager's view of what runs of its unit."""
 
     def __init__(self, unit: str) -> None:
         self.link = Link.UNOPENED
@@ -46,8 +46,8 @@ class Workload:
         self.runner, self.fenced = runner, fenced
         self._handle = runner.open(self._unit, fenced, on_event)
 
-    def greeted(self, event: Hello) -> Found:
-        """The connection is established, for the first time or again."""
+    def on_hello(self, event: Hello) -> Found:
+        """Record a new connection, and return what the shim has seen of the current run."""
         self.link = Link.UP
         self.fenced = self.fenced if event.fenced is None else event.fenced
         self.empty = event.empty
@@ -64,8 +64,8 @@ class Workload:
             said=event.said,
         )
 
-    def lost(self, event: Lost) -> None:
-        """The connection ended."""
+    def on_lost(self, event: Lost) -> None:
+        """Record the end of the connection."""
         if event.gone:
             self.link, self.empty, self.main_pid = Link.OPENING, True, 0
         elif self.link is not Link.OPENING:

@@ -37,7 +37,7 @@ def found(**changes: Any) -> Found:
     return Found(**{"main": 0, "steps": (), "empty": True, "ends": {}, "said": {}, **changes})
 
 
-def test_notes_of_the_version_before_are_read_and_readable() -> None:
+def test_notes_of_the_previous_release_are_read_and_written() -> None:
     notes = Notes.load(FORMER)
     assert (notes.start, notes.restarts, notes.runs[0].result) == (("h", 7, 2), 3, "exit-code")
     assert notes.stopping is not None and notes.stopping.cleaned
@@ -45,7 +45,7 @@ def test_notes_of_the_version_before_are_read_and_readable() -> None:
     assert {key: FORMER[key] for key in kept} == kept
 
 
-def test_notes_that_cannot_be_read_are_none() -> None:
+def test_notes_that_are_invalid_count_as_empty() -> None:
     assert Notes.load({"fence": "x"}) == Notes.load({}) == Notes()
 
 
@@ -71,7 +71,7 @@ def test_notes_that_cannot_be_read_are_none() -> None:
         ("", {}, {"ends": {"main": End(Exit(0, 9), True)}}, Sub.DEAD),
     ],
 )
-def test_a_service_is_brought_to_where_it_was(keys: str, notes: dict[str, Any], seen: dict[str, Any], sub: Sub) -> None:
+def test_a_service_resumes_its_sub_state(keys: str, notes: dict[str, Any], seen: dict[str, Any], sub: Sub) -> None:
     found_again = service(keys)
     recover(found_again, Notes.load({"invocation": "i", **notes}), found(**seen))
     assert found_again.sub is sub
@@ -84,7 +84,7 @@ def test_a_command_that_ended_meanwhile_is_followed_by_the_next() -> None:
     assert [action.step for action in actions if isinstance(action, Run)] == ["start.0"]
 
 
-def test_processes_that_nobody_can_explain_are_killed() -> None:
+def test_unexpected_processes_are_killed() -> None:
     assert recover(service(), Notes(invocation="i"), found(empty=False)) == [Kill(9, True)]
 
 
@@ -117,7 +117,7 @@ def test_the_time_of_a_state_is_found_in_notes_of_an_earlier_version(
     assert Notes.load(FORMER | kept).entered(sub) == since
 
 
-def test_a_restart_on_request_is_continued_and_is_no_completion() -> None:
+def test_a_restart_on_request_is_continued_and_is_not_a_completion() -> None:
     old = Service(parser.load("u.service", "[Service]\nExecStart=/bin/a")[0])
     old.start(0.0)
     old.restart()

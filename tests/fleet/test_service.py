@@ -65,7 +65,7 @@ def test_a_dash_ignores_the_failure_of_a_step() -> None:
     assert runs(service.ended("start-pre.0", False, Exit(code=1))) == ["start.0"]
 
 
-def test_stop_asks_then_kills_the_whole_group() -> None:
+def test_stop_terminates_then_kills_the_whole_group() -> None:
     """SIGTERM to all, SIGKILL after TimeoutStopSec."""
     service = started("ExecStart=/bin/a\nTimeoutStopSec=3s\n")
     actions = service.stop()
@@ -77,7 +77,7 @@ def test_stop_asks_then_kills_the_whole_group() -> None:
 
 
 def test_exec_stop_runs_before_anything_is_killed() -> None:
-    """And what is left afterwards is asked to end."""
+    """The remaining processes get SIGTERM afterwards."""
     service = started("ExecStart=/bin/a\nExecStop=/bin/s\n")
     assert runs(service.stop()) == ["stop.0"]
     assert Kill(signal.SIGTERM, True) in service.ended("stop.0", False, Exit())
@@ -156,7 +156,7 @@ def test_a_timeout_restarts(setting: str) -> None:
     assert (service.sub, service.result) == (Sub.AUTO_RESTART, "timeout")
 
 
-def test_a_stop_by_hand_is_never_followed_by_a_restart() -> None:
+def test_a_requested_stop_is_never_followed_by_a_restart() -> None:
     """Whatever Restart= says."""
     service = started("ExecStart=/bin/a\nRestart=always\n")
     service.stop()
@@ -165,8 +165,8 @@ def test_a_stop_by_hand_is_never_followed_by_a_restart() -> None:
     assert service.sub is Sub.DEAD
 
 
-def test_prevent_and_force_go_before_restart() -> None:
-    """RestartPreventExitStatus= and RestartForceExitStatus= look at the main process."""
+def test_prevent_and_force_override_restart() -> None:
+    """RestartPreventExitStatus= and RestartForceExitStatus= apply to the main process."""
     service = started("ExecStart=/bin/a\nRestart=always\nRestartPreventExitStatus=3 SIGKILL\n")
     service.ended("start.0", True, Exit(code=3))
     service.group_empty()
@@ -221,10 +221,10 @@ def test_no_sequence_of_events_breaks_the_table(events: list[str]) -> None:
             assert armed, f"{service.sub} waits for ever"
 
 
-# -- what a service says of itself, and services that fork -------------------------------------------
+# -- notifications of services, and services that fork ----------------------------------------------
 
 
-def test_a_service_that_notifies_is_started_when_it_says_so() -> None:
+def test_a_service_that_notifies_is_started_when_it_is_ready() -> None:
     """READY=1, and not before; ExecStartPost comes then."""
     service = make("Type=notify\nExecStart=/bin/a\nExecStartPost=/bin/z\n")
     assert runs(service.start(0.0)) == ["start.0"]
@@ -238,7 +238,7 @@ def test_a_service_that_notifies_is_started_when_it_says_so() -> None:
 
 @pytest.mark.parametrize(("how", "result"), [(Exit(), "protocol"), (Exit(code=2), "exit-code")])
 def test_a_service_that_ends_before_it_is_ready_has_failed(how: Exit, result: str) -> None:
-    """Cleanly or not; ExecStop is not for it."""
+    """Whether its exit is clean or not; ExecStop= is not run."""
     service = make("Type=notify\nExecStart=/bin/a\nExecStop=/bin/s\n")
     service.start(0.0)
     assert runs(service.ended("start.0", True, how)) == []
@@ -256,7 +256,7 @@ def test_an_exec_service_is_started_when_its_program_runs() -> None:
 
 
 def test_a_service_may_ask_for_more_time() -> None:
-    """EXTEND_TIMEOUT_USEC= while it starts, stops or reloads, or for its longest life."""
+    """EXTEND_TIMEOUT_USEC= while it starts, stops or reloads, or to extend RuntimeMaxSec=."""
     service = make("Type=notify\nExecStart=/bin/a\nRuntimeMaxSec=5\n")
     service.start(0.0)
     assert service.notified({"EXTEND_TIMEOUT_USEC": "7000000"}) == [Extend(7.0)]
@@ -269,8 +269,8 @@ def test_a_service_may_ask_for_more_time() -> None:
     assert (service.sub, service.result) == (Sub.FAILED, "timeout")
 
 
-def test_a_service_that_stops_saying_that_it_is_well_is_ended() -> None:
-    """WATCHDOG=1 puts it off; a miss sends WatchdogSignal= and the result is watchdog."""
+def test_a_service_that_misses_its_watchdog_is_aborted() -> None:
+    """WATCHDOG=1 resets the timer; a miss sends WatchdogSignal= and the result is watchdog."""
     service = make("Type=notify\nExecStart=/bin/a\nWatchdogSec=2\nRestart=on-watchdog\n")
     service.start(0.0)
     assert Arm(2.0, "watchdog") in service.notified({"READY": "1"})
@@ -292,7 +292,7 @@ def test_a_service_that_stops_saying_that_it_is_well_is_ended() -> None:
         ("kill", [Sub.STOP_SIGKILL, Sub.STOP_POST], [9]),
     ],
 )
-def test_what_is_too_slow_ends_as_its_file_says(mode: str, subs: list[Sub], signals: list[int]) -> None:
+def test_a_timeout_follows_the_failure_mode(mode: str, subs: list[Sub], signals: list[int]) -> None:
     """TimeoutStartFailureMode= and TimeoutStopFailureMode=; the latter holds after ExecStopPost=, too."""
     for key in ("Start", "Stop"):
         steps = "ExecStart=/bin/a\nExecStop=/bin/b\nExecStopPost=/bin/c"
@@ -311,7 +311,7 @@ def test_what_is_too_slow_ends_as_its_file_says(mode: str, subs: list[Sub], sign
     assert service.sub is final[mode]
 
 
-def test_a_deaf_service_is_aborted_before_it_is_killed() -> None:
+def test_a_service_that_ignores_sigterm_is_aborted_before_it_is_killed() -> None:
     service = make("ExecStart=/bin/a\nTimeoutStopFailureMode=abort\nWatchdogSignal=SIGUSR1\n")
     service.start(0.0)
     service.stop()
@@ -320,7 +320,7 @@ def test_a_deaf_service_is_aborted_before_it_is_killed() -> None:
     assert Kill(signal.SIGKILL, True) in service.timer(2.0) and service.sub is Sub.STOP_SIGKILL
 
 
-def test_a_service_may_reload_and_stop_of_itself() -> None:
+def test_a_service_may_reload_and_stop_by_itself() -> None:
     """RELOADING=1 until READY=1; STOPPING=1 gives it TimeoutStopSec=, without a signal."""
     service = make("Type=notify\nExecStart=/bin/a\nTimeoutStopSec=3\n")
     service.start(0.0)
@@ -347,7 +347,7 @@ def test_a_reload_by_signal() -> None:
     assert service.sub is Sub.RUNNING
 
 
-def test_a_forking_service_lives_as_what_it_left_behind() -> None:
+def test_the_child_of_a_forking_service_becomes_its_main_process() -> None:
     """Its first process ends cleanly, and the other one is the main process from then on."""
     service = make("Type=forking\nExecStart=/bin/a\n")
     assert [run.main for run in service.start(0.0) if isinstance(run, Run)] == [False]
@@ -360,7 +360,7 @@ def test_a_forking_service_lives_as_what_it_left_behind() -> None:
 
 
 @pytest.mark.parametrize(("code", "end"), [(0, (Sub.DEAD, "success")), (1, (Sub.FAILED, "exit-code"))])
-def test_a_service_may_live_as_long_as_any_of_its_processes(code: int, end: tuple[Sub, str]) -> None:
+def test_a_service_may_run_as_long_as_any_of_its_processes(code: int, end: tuple[Sub, str]) -> None:
     """ExitType=cgroup: the exit of its main process counts, but only once nothing is left."""
     service = make("ExitType=cgroup\nExecStart=/bin/a\n")
     service.start(0.0)
@@ -370,8 +370,8 @@ def test_a_service_may_live_as_long_as_any_of_its_processes(code: int, end: tupl
     assert (service.sub, service.result) == end
 
 
-def test_a_forking_service_whose_main_process_cannot_be_told() -> None:
-    """It runs as long as anything of it does; with nothing at all it did not start."""
+def test_a_forking_service_whose_main_process_is_unknown() -> None:
+    """It runs as long as any of its processes does; without a process it has not started."""
     service = make("Type=forking\nExecStart=/bin/a\n")
     service.start(0.0)
     service.ended("start.0", False, Exit())
@@ -404,7 +404,7 @@ def test_a_forking_service_whose_main_process_cannot_be_told() -> None:
     ],
 )
 def test_exec_condition(how: Exit, sub: Sub, result: str) -> None:
-    """1 to 254 passes the unit over, and nothing starts it again; all else fails it."""
+    """An exit status from 1 to 254 skips the unit without a restart; other failures fail it."""
     service = make("ExecCondition=/bin/c\nExecStart=/bin/a\nRestart=on-failure\nRestartPreventExitStatus=255 KILL\n")
     assert runs(service.start(0.0)) == ["condition.0"]
     assert runs(service.ended("condition.0", False, how)) == []
@@ -414,7 +414,7 @@ def test_exec_condition(how: Exit, sub: Sub, result: str) -> None:
     assert service.sub is (Sub.AUTO_RESTART if restarts else sub)
 
 
-def test_a_process_killed_for_want_of_memory() -> None:
+def test_a_process_killed_by_the_oom_killer() -> None:
     """The result says so, whatever signal or code its main process ended with."""
     service = started("ExecStart=/bin/a\nRestart=on-abnormal\n")
     service.ended("start.0", True, Exit(signal=9, oom=True))
@@ -422,7 +422,7 @@ def test_a_process_killed_for_want_of_memory() -> None:
     assert (service.sub, service.result) == (Sub.AUTO_RESTART, "oom-kill")
 
 
-def test_what_exec_stop_post_is_told() -> None:
+def test_the_variables_of_exec_stop_post() -> None:
     """EXIT_CODE and EXIT_STATUS of systemd.exec(5)."""
     assert Exit(code=3).variables == {"EXIT_CODE": "exited", "EXIT_STATUS": "3"}
     assert Exit(signal=9).variables == {"EXIT_CODE": "killed", "EXIT_STATUS": "KILL"}
@@ -436,7 +436,7 @@ def test_a_stop_for_a_restart_may_have_its_own_signal() -> None:
     assert actions[:2] == [Kill(signal.SIGUSR1, True), Kill(signal.SIGHUP, True)]
 
 
-def test_a_unit_whose_shim_is_lost_is_over_in_every_state() -> None:
+def test_a_unit_whose_shim_is_lost_ends_in_every_state() -> None:
     """Nothing waits for ever for a process that is gone."""
     for text in (
         "ExecStartPre=/bin/p\nExecStart=/bin/a\n",
@@ -450,7 +450,7 @@ def test_a_unit_whose_shim_is_lost_is_over_in_every_state() -> None:
         assert (service.sub, service.result) == (Sub.FAILED, "signal")
 
 
-def test_the_rest_of_a_service_that_stops_by_itself_is_asked_to_end() -> None:
+def test_the_other_processes_of_a_service_that_stops_by_itself_are_terminated() -> None:
     """Its main process has ended; what it had started would be waited for until the timeout."""
     service = make("Type=notify\nNotifyAccess=all\nExecStart=/bin/a\n")
     service.start(0.0)
@@ -472,8 +472,8 @@ def test_the_rest_of_a_service_that_stops_by_itself_is_asked_to_end() -> None:
         ("process", False, []),
     ],
 )
-def test_a_stop_that_a_new_life_finds_goes_on(mode: str, main: bool, kills: list[Kill]) -> None:
-    """With what was wanted and known before; what has ended by itself may be restarted, what was stopped not."""
+def test_a_new_incarnation_resumes_a_stop(mode: str, main: bool, kills: list[Kill]) -> None:
+    """The result is kept; a service that ended by itself may be restarted, but not one that was stopped."""
     for wanted, result, sub in ((True, "exit-code", Sub.AUTO_RESTART), (False, "success", Sub.DEAD)):
         service = make(f"KillMode={mode}\nRestart=on-failure\nTimeoutStopSec=infinity\nExecStart=/bin/a\n")
         actions = service.resume_stop(wanted, result, main)
@@ -507,7 +507,7 @@ def test_a_shim_that_is_lost_at_the_very_end() -> None:
         ("none", [Sub.DEAD], []),
     ],
 )
-def test_what_the_last_step_leaves_behind_is_ended(
+def test_processes_left_by_the_last_step_are_killed(
     mode: str, after: list[Sub], signals: list[tuple[int, bool]]
 ) -> None:
     """By KillMode=, in time."""
@@ -525,14 +525,14 @@ def test_what_the_last_step_leaves_behind_is_ended(
     assert service.active in ("inactive", "failed")
 
 
-def test_a_service_that_was_skipped_is_found_so() -> None:
-    """An ExecCondition= that held it back is no failure, also for a new life."""
+def test_a_service_that_was_skipped_is_adopted_as_skipped() -> None:
+    """A skip by ExecCondition= is not a failure, also for a new incarnation."""
     service = make("ExecStart=/bin/a\n")
     service.settled("exec-condition", Exit(1))
     assert (service.sub, service.last_exit) == (Sub.DEAD, Exit(1))
 
 
-def test_a_stop_for_its_health_leaves_the_rest_to_restart() -> None:
+def test_restart_decides_after_a_stop_for_bad_health() -> None:
     """As if it had ended by itself."""
     for setting, sub in (("always", Sub.AUTO_RESTART), ("no", Sub.DEAD)):
         service = make(f"Restart={setting}\nExecStart=/bin/a\n")

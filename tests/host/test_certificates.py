@@ -1,4 +1,4 @@
-"""Eleven years of a cluster whose hosts are never restarted: no certificate ends, and the authority changes."""
+"""Eleven years of a cluster whose hosts are never restarted: no certificate expires, and the authority changes."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Years:
         return self.answer(machine, command)
 
     def answer(self, machine: str, command: Command) -> Any:
-        """As ``actors/verbs/identity.py`` does, for members that nobody removes."""
+        """Answer as the control actor does for members that have not been removed."""
         host = self.hosts[machine]
         if command.verb == "authority":
             return {"certificate": host.certificates}
@@ -67,8 +67,8 @@ class Years:
             return {"authorities": host.certificates, "keys": host.keys}
         return {"certificate": host.sign(command.args["request"], name, role), "authorities": host.certificates}
 
-    def live(self, days: int) -> None:
-        """Some days later, everybody does what is due."""
+    def advance(self, days: int) -> None:
+        """Advance the clock, and run every host's check."""
         self.now += days * DAY
         for keeper in self.keepers.values():
             asyncio.run(keeper.check(self.status()))
@@ -87,7 +87,7 @@ def test_links_are_opened_for_eleven_years(tmp_path: Path, years: float) -> None
     first = cluster.hosts["v2"].certificates
     for step in range(steps):
         cluster.leader = cluster.voters[step // 40 % 3]
-        cluster.live(15)
+        cluster.advance(15)
         cluster.assert_linked()
     for one, other in permutations(cluster.contexts.values(), 2):
         _handshake(one[0], other[1])
@@ -103,15 +103,15 @@ def test_a_host_that_was_off_for_ten_months_finds_its_cluster(tmp_path: Path) ->
     sleeper = cluster.keepers.pop("agent")
     for _ in range(11):
         for _ in range(10):
-            cluster.live(30)
+            cluster.advance(30)
         cluster.assert_linked()
         asyncio.run(sleeper.check(cluster.status()))
-        cluster.live(1)
+        cluster.advance(1)
         asyncio.run(sleeper.check(cluster.status()))
 
 
 class _Voter:
-    """What the command line's link is to the renewal."""
+    """Stands in for the command line's client."""
 
     def __init__(self, cluster: Years) -> None:
         self.cluster = cluster
@@ -133,7 +133,7 @@ def test_the_command_line_renews_an_administrators_certificate(tmp_path: Path) -
         context = Context(tmp_path / "context.toml", ("a:1",), tls.Identity(signer[0], old, key))
         context.save()
         refresh(_Voter(cluster), context)  # type: ignore[arg-type]
-        assert Context.load(context.path) == context, "it was looked at today"
+        assert Context.load(context.path) == context, "it was checked today"
         os.utime(context.path, (0, 0))
         refresh(_Voter(cluster), context)  # type: ignore[arg-type]
         identity = Context.load(context.path).identity

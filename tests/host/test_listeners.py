@@ -27,11 +27,11 @@ def test_a_machines_own_host_has_a_socket_below_run(tmp_path: Path, monkeypatch:
 
 
 def test_names_of_a_host() -> None:
-    """All that its configuration calls it."""
+    """Every name in its configuration, in lower case."""
     config = HostConfig(name="Node1", client=["Web.example:4001"], grpc="rpc.example:2379", advertise="node1.example")
     assert listeners.host_names(config) == {"node1", "web.example", "rpc.example", "node1.example"}
 
 
-def test_a_door_at_an_interface_that_is_not_there() -> None:
+def test_a_listener_on_a_missing_interface_is_refused() -> None:
     with pytest.raises(HostError, match=r"--client docker9:4061: this machine has no network interface docker9"):
         listen_addresses(HostConfig(client=["docker9:4061"], insecure=True))

@@ -1,4 +1,4 @@
-"""What a host process finds out before it stops."""
+"""The steps of a host process before it stops."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from host.shutdown import is_machine_stopping
 
 
 @pytest.mark.parametrize(("state", "expected"), [("stopping", True), ("running", False), ("degraded", False)])
-def test_a_shutdown_of_the_machine_is_no_planned_restart(
+def test_a_shutdown_of_the_machine_is_not_a_planned_restart(
     state: str, expected: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """systemd says so."""
+    """The state comes from ``systemctl is-system-running``."""
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(f"#!/bin/sh\necho {state}\nexit 1\n")
     systemctl.chmod(0o755)
@@ -34,7 +34,7 @@ def test_without_systemd_the_machine_is_not_shutting_down(tmp_path: Path, monkey
 def test_a_leader_stops_when_another_voter_leads(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It asks its replica until that follows."""
+    """It polls its replica until that has become a follower."""
     fields = msgspec.structs.fields(ReplicaStatus)
     empty = {field.name: {"str": "", "int": 0}.get(getattr(field.type, "__name__", ""), []) for field in fields}
     answers = [ReplicaStatus(**{**empty, "role": role, "active": ["b"]}) for role in ("leader", "leader", "follower")]
