@@ -1,8 +1,8 @@
 """Clients of the store, and the history of what they saw.
 
-A client asks one machine for one thing, waits for the answer (or gives up waiting), and
-goes on.  It records the call, the answer and what it knows when there is none; it never
-looks inside a peer.  All values are unique, so a value tells which write made it.
+A client sends one request to one machine, and waits for the answer or a timeout before the next. It records the
+call, the answer, and what it knows if there is none; it never inspects a peer. All values are unique, so a value
+identifies the write that made it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 #: Outcomes of a call.
 OPEN, DONE, REFUSED, NEVER, LOST = "open", "done", "refused", "never", "lost"
-#: Error codes that promise that a write was not and will not be done.
+#: Error codes that guarantee that a write was not and will not be applied.
 _CERTAINLY_NOT = (NO_LEADER, TOO_LARGE, OVERLOADED)
 
 
@@ -87,10 +87,10 @@ class History:
         return [call for call in self.calls if call.outcome == DONE]
 
     def operations(self) -> list[Operation]:
-        """The register's part of the history: what the checker judges.
+        """The register operations of the history, for the linearizability checker.
 
-        Writes that were refused, or failed with the promise that they never happen, are
-        left out: that nothing of them is in the log is checked elsewhere.
+        Writes that were refused, or failed with the guarantee that they never happen, are left out. Another check
+        verifies that they are not in the log.
         """
         out = []
         for call in self.calls:
@@ -134,7 +134,7 @@ class Client:
         self._world.call_later(self._rng.random() * self._options.think_s, self._next)
 
     def stop(self) -> None:
-        """Call nothing new; answers are still taken."""
+        """Make no new calls; pending answers are still recorded."""
         self._stopped = True
 
     # -- choosing -------------------------------------------------------------------------
@@ -166,14 +166,14 @@ class Client:
     def _timeout(self) -> float:
         return self._rng.choice([0.5, 2.0, 5.0, 9.0])
 
-    # -- the kinds of work ------------------------------------------------------------------
+    # -- operations -------------------------------------------------------------------------
 
     def _work_put(self) -> None:
         key, value = self._key(), self._new_value()
         self._write("put", key, (value,), ["put", key, value, 0])
 
     def _work_fenced(self) -> None:
-        """A write that is only meant while this machine leads in this term."""
+        """A write that is valid only while this machine leads in this term."""
         term = self._cluster.leading.get(self._machine, 0)
         if not term:
             self._work_put()
@@ -202,7 +202,7 @@ class Client:
         self._read(self._key(), linearizable=False)
 
     def _work_lease(self) -> None:
-        """Take a lease; write below it, keep it alive, now and then give it back."""
+        """Grant a lease, write keys with it, keep it alive, and occasionally revoke it."""
         draw = self._rng.random()
         if not self._lease:
             self._lease_number += 1
@@ -221,7 +221,7 @@ class Client:
             self._write("lease_revoke", b"", (lease,), ["lease_revoke", [lease]])
 
     def _work_lock(self) -> None:
-        """Take the lock, or give back what is held."""
+        """Acquire the lock, or release it if it is held."""
         group = self._rng.choice(["reboot", "pair"])
         token = self._tokens.get(group, 0)
         if self._rng.random() < 0.03:
@@ -240,7 +240,7 @@ class Client:
             del self._tokens[group]
             self._write("release", b"", (group, token), ["lock", group, "release", back])
 
-    # -- asking -----------------------------------------------------------------------------
+    # -- requests ---------------------------------------------------------------------------
 
     def _call(self, kind: str, key: bytes, arguments: tuple[Any, ...]) -> Call:
         calls = self._history.calls

@@ -1,9 +1,8 @@
-"""A whole brain in one thread: machines with Raft peers, clients, faults, and what must hold.
+"""The replicated store in one thread: machines with Raft peers, clients, faults and invariants.
 
-One seed is one run, in two phases.  Safety: clients work while faults happen, and the
-watchtower looks at every step.  Liveness: the faults end (at first perhaps only for a
-majority), and within a bound of virtual time the machines must take writes and agree.
-Then the history that the clients saw is judged.
+One seed is one run, in two phases. Safety: clients work while faults happen, and the invariants are checked at
+every step. Liveness: the faults end (at first perhaps only for a majority), and within a bound of virtual time the
+machines must accept writes and agree. Finally the clients' history is checked.
 """
 
 from __future__ import annotations
@@ -54,12 +53,12 @@ _FRAME_TELL = b"\x83\x00"
 
 
 class SimFailure(AssertionError):
-    """A run that broke a promise; the text is the report, with the command to replay it."""
+    """A run that violated an invariant; the message is the report, with the command to replay it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a good run was like; two runs of one seed give equal ones."""
+    """The statistics of a successful run; two runs of one seed give equal ones."""
 
     seed: int
     size: int
@@ -77,14 +76,14 @@ class Outcome:
 
 
 class SimWorld(World):
-    """The world with the network's contract: what it may do to which frame.
+    """The simulated world with the network's contract, which says what may happen to each frame.
 
-    A link delivers at most once and in order, so an ask and its answer may be lost or late
-    but are never doubled or overtaken.  Raft's own messages must survive more than that.
+    A link delivers at most once and in order, so a request and its answer may be lost or late but are never
+    duplicated or reordered. Raft's own messages must survive more than that.
     """
 
     def carry(self, source: SimMachine, target: str, lane: int, frame: bytes) -> None:
-        """Take a frame across a link; doubling and reordering are for Raft messages only."""
+        """Carry a frame across a link; only Raft messages are duplicated and reordered."""
         if frame.startswith(_FRAME_TELL):
             super().carry(source, target, lane, frame)
             return
@@ -122,7 +121,7 @@ class ObservedRouter(Router):
 
 @dataclass(slots=True)
 class Host:
-    """What runs on one machine during one of its lives."""
+    """What runs on one machine during one incarnation."""
 
     system: System
     router: Router
@@ -130,7 +129,7 @@ class Host:
 
 
 class _LeaderListener:
-    """Hears on one machine whether its peer leads, as a scheduler would."""
+    """Follows whether a machine's peer leads, as a scheduler would."""
 
     def __init__(self, cluster: SimCluster, machine: str) -> None:
         self.path = f"scheduler-{machine}"
@@ -193,7 +192,7 @@ class _Probe:
 
 
 class SimCluster:
-    """One run; see the module docstring."""
+    """One run of the store under faults: a safety phase, a liveness phase, and a check of the history."""
 
     def __init__(
         self,
@@ -272,7 +271,7 @@ class SimCluster:
             machine.start()
 
     def change_member(self, change: str, name: str, through: str) -> None:
-        """Ask for a step of a membership change; whether it comes to pass is left open."""
+        """Request one step of a membership change, which may or may not succeed."""
         ref = self.peer_ref(through)
         if ref is not None:
             self.world.note(f"through {through}: {change} {name}")
@@ -415,7 +414,7 @@ class SimCluster:
         )
 
     def _watched(self) -> bool:
-        """Whether every watch has seen the last revision: one on a peer that got a snapshot begins anew."""
+        """Whether every watch has seen the last revision; a watch restarts when its peer gets a snapshot."""
         return {watcher.last for watcher in self._watchers.values()} == {self.watchtower.chronicle.store.revision}
 
     def _leases_gone(self) -> bool:
@@ -436,10 +435,10 @@ class SimCluster:
             )
         return "; ".join(parts)
 
-    # -- judging --------------------------------------------------------------------------------
+    # -- final checks ---------------------------------------------------------------------------
 
     def _judge(self) -> None:
-        """Everything that can only be known at the end."""
+        """Check everything that can only be known at the end."""
         chronicle = self.watchtower.chronicle
         truth = list(chronicle.store.dump())
         for name in self.names:

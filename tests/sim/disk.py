@@ -1,9 +1,8 @@
 """A simulated disk that does one operation at a time, and that can fail.
 
-``SimDisk`` does a batch at two instants, its writes and then the rest.  Most orders of
-files that a power cut can leave are only reached when the operations of a batch take their
-time one after another.  A batch that fails stops somewhere, and everything after it fails,
-until another process opens the disk.
+``SimDisk`` applies a batch at two instants: its writes, and then the rest. Most states that a power cut can leave
+are only reached when the operations of a batch take effect one after another. A failing batch stops at some
+operation, and all later ones fail until another process opens the disk.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ from kernel.sim import SimDisk, SimMachine
 
 
 class StepwiseDisk(SimDisk):
-    """The same files and the same fate of what was not synced."""
+    """Files and the loss of unsynced data behave as in ``SimDisk``."""
 
     def __init__(self, machine: SimMachine, rng: random.Random, error_rate: float) -> None:
         super().__init__(machine)
         self._rng = rng
         self._error_rate = error_rate
-        self._broken_life = 0  # the life of the machine in which an operation failed
+        self._broken_life = 0  # the incarnation of the machine in which an operation failed
 
     def _start(self) -> None:
         if not self._queue:
@@ -61,7 +60,7 @@ class StepwiseDisk(SimDisk):
         world.call_later(pace, lambda: step(0))
 
     def _draw_failure(self, operations: int) -> int:
-        """The place at which this batch fails; -1 for not at all."""
+        """The position at which this batch fails; -1 if it does not."""
         if self._broken_life == self._machine.life:
             return 0
         if self._machine.world.healed or not operations or not self._error_rate:

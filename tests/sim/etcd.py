@@ -1,4 +1,4 @@
-"""etcd in the simulator: one store that fails only when a test says so, and machines that reach it well or badly."""
+"""A simulated etcd: one store that fails only on a test's request, reached over unreliable connections."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class EtcdCluster:
         return Backup(self.revision, dict(self.pairs), leases, dict(self._held))
 
     def restore(self, backup: Backup, outage_s: float) -> None:
-        """Go back to a backup, and answer again after an outage; its leases begin anew."""
+        """Restore a backup and end an outage; the backup's leases get their full TTL again."""
         self.down_until = self.world.now + outage_s
         self.revision, self.pairs, self._held = backup.revision, dict(backup.pairs), dict(backup.held)
         self._leases = {lease: (seconds, self.down_until + seconds) for lease, seconds in backup.leases.items()}

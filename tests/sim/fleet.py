@@ -1,8 +1,8 @@
 """Whole hosts in the simulator: every actor of a machine, units, and the loss of machines.
 
-The law that is checked at every step: an exclusive unit never has two copies.  At the end,
-when everything is healed, every wanted unit runs where the store says it runs, and only there:
-extra copies of units that are not exclusive end within :data:`EXTRA_COPIES_S`.
+The invariant that is checked at every step: an exclusive unit never has two copies. At the end, when everything is
+healed, every wanted unit runs where the store says it runs, and only there: extra copies of units that are not
+exclusive end within :data:`EXTRA_COPIES_S`.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ SETTLE_S = 60.0
 
 
 class FleetFailure(AssertionError):
-    """A law was broken; the text has the seed and the last events."""
+    """An invariant was violated; the message has the seed and the last events."""
 
 
 @dataclass
@@ -124,7 +124,7 @@ class Fleet:
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.wanted: set[str] = set()
-        #: whether some of its units run on without a lease
+        #: whether some of its units keep running without a lease
         self.keep = False
         for name in (*self.members, *self.agents):
             is_agent = name in self.agents
@@ -203,7 +203,7 @@ class Fleet:
             raise FleetFailure(self.report(self.books.violations[0]))
 
     def report(self, what: str) -> str:
-        """The failure with everything needed to see it again."""
+        """The failure, with everything needed to reproduce it."""
         lines = "\n".join(list(self.world.log)[-120:])
         return (
             f"{what}\nseed {self.seed}, {len(self.machines)} machines; replay: "
@@ -230,7 +230,7 @@ class Fleet:
         return bool(prepared.error is None and prepared.value)
 
     def do(self, verb: str, seconds: float = 30.0, **args: Any) -> Any:
-        """Ask until somebody has done it (the cluster is healthy)."""
+        """Repeat a command until a host has executed it; the cluster must be healthy."""
         return self._until(
             lambda machine: machine.host.control.ask(Command(verb, args), block=False), seconds, f"{verb} {args}"
         )
@@ -267,7 +267,7 @@ class Fleet:
 
 
 def faults_of(world_seed: int) -> Faults:
-    """The swarm: which faults this seed has, and how much of each."""
+    """Swarm testing: which faults this seed has, and at which rates."""
     import random
 
     draw = random.Random(world_seed * 7919 + 1)
@@ -291,9 +291,9 @@ def faults_of(world_seed: int) -> Faults:
 def play(
     seed: int, size: int = 3, rounds: int = 14, agents: int = 0, keep: bool = False, external: bool = False
 ) -> Outcome:
-    """One run of a seed; raises :class:`FleetFailure` when a law is broken.
+    """One run of a seed; raises :class:`FleetFailure` when an invariant is violated.
 
-    ``keep``: web@ and calm@ run on without a lease, as units do that do not say otherwise.  ``external``: etcd keeps the log.
+    ``keep``: web@ and calm@ keep running without a lease, as units do by default. ``external``: etcd keeps the log.
     """
     own = "OnPartition=stop\n" if keep else ""
     with World(seed, faults_of(seed)) as world:

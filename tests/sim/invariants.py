@@ -1,8 +1,8 @@
-"""What must hold at every step of a run, whatever fails: the watchtower looks at all peers.
+"""The invariants that must hold at every step of a run, whatever fails, checked on all peers.
 
-It keeps the one true log (every entry that any peer ever called committed) and applies it
-to a store of its own, so each peer is compared with what it must be, not with another
-peer.  It only looks; it draws nothing and changes nothing, so a run is the same with it.
+The checker keeps a reference log (every entry that any peer ever considered committed) and applies it to its own
+store, so each peer is compared with the correct state, not with another peer. It draws no random numbers and
+changes nothing, so it does not affect a run.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from .clients import Call
     from .cluster import SimCluster
 
-#: Of the acknowledged appends, and of the commits, every so many are looked up on the disks.
+#: The sampling intervals at which acknowledged appends and commits are verified on the disks.
 ACKS_SAMPLED = 4
 COMMITS_SAMPLED = 8
 #: Bytes of log time before the command of an entry.
@@ -65,7 +65,7 @@ class DurableLog:
 
 
 def durable_files(disk: SimDisk) -> dict[str, bytes]:
-    """The files as they were at the last sync: every change after it lost, also of names."""
+    """The files as of the last sync: all later changes are lost, including those of names."""
     files = dict(disk._files)
     for _, name, before in reversed(disk._directory):
         if before is None:
@@ -76,7 +76,7 @@ def durable_files(disk: SimDisk) -> dict[str, bytes]:
 
 
 def durable_log(files: dict[str, bytes]) -> DurableLog:
-    """Read the files as a starting peer would; a snapshot's state is not looked at."""
+    """Read the files as a starting peer would, without decoding a snapshot's state."""
     base = base_term = 0
     snapshots = sorted(i for name in files if (i := snapshot.file_index(name)) is not None)
     if snapshots:
@@ -96,11 +96,11 @@ def durable_log(files: dict[str, bytes]) -> DurableLog:
     return DurableLog(found.hard_state, base, base_term, entries)
 
 
-# -- the one true log -------------------------------------------------------------------------------
+# -- the reference log ------------------------------------------------------------------------------
 
 
 class Chronicle:
-    """Every committed entry, in order, and the store they make."""
+    """Every committed entry, in order, and the store that results from them."""
 
     def __init__(self, config: Config, clock: Callable[[], float], tick: Callable[[], int]) -> None:
         self.config = config
@@ -166,7 +166,7 @@ class Chronicle:
                     self.revoked_at[lease] = self._clock()
 
     def _check_locks(self, event: Event) -> None:
-        """No group has more holders than it allows, in any state there ever is."""
+        """No group ever has more holders than it allows."""
         for change in event.changes:
             key, item = change.key, change.item
             if key.startswith(LOCKS_PREFIX) and item is not None:
@@ -182,7 +182,7 @@ class Chronicle:
 
 
 class _View:
-    """What was last seen of one life of one peer."""
+    """The last observed state of one incarnation of a peer."""
 
     __slots__ = ("applied", "commit", "machine", "mark", "raft", "revision")
 
@@ -203,7 +203,7 @@ class Watchtower:
         self._white_box = white_box
         self._views = [_View(name) for name in cluster.names]
         self.chronicle = Chronicle(cluster.config, lambda: cluster.world.now, cluster.history.tick)
-        self.leaders: dict[int, tuple[str, int]] = {}  # term -> (machine, life)
+        self.leaders: dict[int, tuple[str, int]] = {}  # term -> (machine, incarnation)
         self._votes: dict[tuple[str, int], str] = {}
         self._terms_spoken: dict[str, int] = dict.fromkeys(cluster.names, 0)
         self._accusation: str | None = None
@@ -215,21 +215,21 @@ class Watchtower:
         self.checked = dict.fromkeys(("steps", "votes", "acks", "commits", "installed", "watched"), 0)
 
     def removed(self, name: str, index: int) -> None:
-        """A machine ends because it was told that it is no member as of an index: it must be so."""
+        """Check that a machine which exits as removed at an index really was removed there."""
         configs = self.chronicle.configs
         decided = index <= len(self.chronicle.entries)
         if not decided or name in next(c for at, c in reversed(configs) if at <= index).everyone:
             self.accuse(f"{name} was told that it is no member as of {index}, which is not so")
 
     def accuse(self, what: str) -> None:
-        """Something is wrong, found where raising would be swallowed; raised at the next step."""
+        """Record a violation where an exception would be swallowed; it is raised at the next step."""
         if self._accusation is None:
             self._accusation = what
 
     # -- every step -------------------------------------------------------------------------
 
     def look(self) -> None:
-        """Called after every step; looks closely only at what changed."""
+        """Called after every step; examines only what changed."""
         if self._accusation is not None:
             raise Violation(self._accusation)
         self.checked["steps"] += 1
@@ -250,7 +250,7 @@ class Watchtower:
             self._check_watched()
 
     def _check_watched(self) -> None:
-        """What a watch shows is what the true log did at that revision."""
+        """The events of a watch must match the reference log at their revision."""
         watched, self.watched = self.watched, []
         for machine, event in watched:
             at = event.revision - 2
@@ -305,7 +305,7 @@ class Watchtower:
         log, chronicle = raft.log, self.chronicle
         for index in range(max(log.snapshot_index, 1), chronicle.last + 1):
             if chronicle.commit_terms[index - 1] >= raft.term:
-                break  # a late winner of a term that is over need not know what came after
+                break  # the late winner of a past term need not know later entries
             if log.term(index) != chronicle.entries[index - 1][0]:
                 raise Violation(f"{name} leads in term {raft.term} without the committed entry {index}")
 
@@ -337,7 +337,7 @@ class Watchtower:
                 self._check_majority(name, raft, chronicle.last)
 
     def _check_majority(self, name: str, raft: Raft, index: int) -> None:
-        """What one peer calls committed is on the disks of a majority, also after a power cut."""
+        """An entry that a peer considers committed is on the disks of a majority, even after a power cut."""
         self.checked["commits"] += 1
         term = self.chronicle.entries[index - 1][0]
         holders = [
@@ -351,7 +351,7 @@ class Watchtower:
             raise Violation(f"{name} commits {index}, but it is only on the disks of {holders}")
 
     def _check_state(self, name: str, applied: int, store: Store, revision: int) -> None:
-        """At an equal index the state is equal, on every peer and in the true store."""
+        """At an equal index the state is equal, on every peer and in the reference store."""
         chronicle = self.chronicle
         if applied > chronicle.last:
             if self._white_box:
@@ -432,13 +432,13 @@ class Watchtower:
     # -- leases -------------------------------------------------------------------------------------
 
     def lease_kept(self, call: Call, ttl_ms: int) -> None:
-        """A client was told that its lease lives ``ttl_ms`` from its call on, at least."""
+        """Record that a client's lease lasts at least ``ttl_ms`` from its call on."""
         if ttl_ms:
             promise = (call.called_s, ttl_ms)
             self._kept[call.arguments[0]] = max(self._kept.get(call.arguments[0], promise), promise)
 
     def check_leases(self) -> None:
-        """No lease ended before its time, unless its owner gave it back."""
+        """No lease ended early, unless its owner revoked it."""
         rate = 1.0 + self._cluster.options.faults.clock_rate_spread
         for lease, ended in self.chronicle.revoked_at.items():
             if lease in self.given_back:
@@ -464,7 +464,7 @@ class Watcher:
         self._asked = 0
 
     def offer(self, message: ReplicaUp) -> bool:
-        """The peer is up, or its state is another: watches end and must be made again."""
+        """The peer has started or replaced its state, so watches end and must be created again."""
         ref = self._cluster.peer_ref(self.machine)
         assert ref is not None
         self._asked += 1
@@ -508,9 +508,9 @@ class _Subscription:
 
 
 def check_answers(calls: list[Call], chronicle: Chronicle) -> None:
-    """Every answer is what the true store held at the revision that the answer names.
+    """Every answer matches the reference store at the revision that the answer names.
 
-    Nothing that was acknowledged is lost, and no read shows what was never there.
+    No acknowledged write is lost, and no read returns a value that never existed.
     """
     store = chronicle.store
     events = {event.revision: event for event in store.events}
@@ -554,7 +554,7 @@ def _check_change(call: Call, events: dict[int, Event], value: bytes | None) -> 
 
 
 def check_never(calls: list[Call], chronicle: Chronicle) -> None:
-    """What failed with the promise that it never happens is not in the log."""
+    """A write that failed with the guarantee that it never happens is not in the log."""
     for call in calls:
         if call.outcome != "never" or call.command is None:
             continue
@@ -601,9 +601,9 @@ def check_revisions(calls: list[Call]) -> None:
 
 
 def check_holders(calls: list[Call]) -> None:
-    """No more clients surely hold a lock at once than it allows, as the clients saw it.
+    """In the clients' view, no more of them certainly hold a lock at once than it allows.
 
-    Surely: from the answer that grants it to the first call that gives this token back.
+    A client certainly holds it from the answer that grants it to the first call that releases this token.
     """
     marks: dict[str, list[tuple[float, int, str]]] = {}
     since: dict[tuple[str, str, int], float] = {}
@@ -633,7 +633,7 @@ def check_holders(calls: list[Call]) -> None:
 
 
 def lease_ends(calls: list[Call], chronicle: Chronicle) -> Iterator[Operation]:
-    """The ends of leases as operations of the register: each deletes what hung on it."""
+    """The ends of leases as operations of the register: each deletes the values attached to it."""
     for lease, event in sorted(chronicle.revoked.items()):
         writes = [c for c in calls if c.kind == "put" and c.arguments[1:] == (lease,)]
         for key in sorted({c.key for c in writes}):

@@ -1,7 +1,6 @@
-"""Planted bugs, each a broken Raft: the suite is only worth something if it catches them.
+"""Mutants of Raft with planted bugs, which the suite must catch.
 
-Used by tests alone.  Each is a mistake that somebody could make, and that no test of a
-single peer would show.
+Only tests use them. Each is a plausible mistake that no test of a single peer would reveal.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ class VoteWithoutSync(Raft):
     """Votes and acknowledged appends leave before they are on disk."""
 
     def ready(self) -> Ready:
-        """Nothing waits for the sync, but what the peer says to itself."""
+        """Only the peer's messages to itself wait for the sync."""
         out = super().ready()
         out.messages = out.messages + [m for m in out.after_sync if m.to != self.id]
         out.after_sync = [m for m in out.after_sync if m.to == self.id]

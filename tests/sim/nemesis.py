@@ -40,7 +40,7 @@ class Nemesis:
             self._take_down(name, power)
 
     def ends(self, name: str) -> None:
-        """The host process on this machine says that it cannot go on; it is started again."""
+        """Restart a host process that has reported a fatal error."""
         self._world.note(f"{name} cannot go on")
         self._strikes.insert(0, (self._world.steps, name, False))
 
@@ -62,7 +62,7 @@ class Nemesis:
     def _outage(self) -> float:
         return self._rng.choice([0.02, 0.3, 1.0, 3.0]) * self._rng.uniform(0.5, 1.5)
 
-    # -- the kinds ----------------------------------------------------------------------------
+    # -- faults -------------------------------------------------------------------------------
 
     def _do_crash(self) -> None:
         """One machine loses power, or its process dies; now, or in the middle of what comes next."""
@@ -94,11 +94,11 @@ class Nemesis:
             ref.kill()
 
     def _do_pause(self) -> None:
-        """A machine stands still for a while."""
+        """A machine freezes for a while."""
         self._world.machines[self._one()].pause(self._rng.choice([0.05, 0.4, 1.5, 3.0]))
 
     def _do_transfer(self) -> None:
-        """Whoever leads is told to hand leadership over."""
+        """The leader is asked to transfer its leadership."""
         for name in self._cluster.names:
             ref = self._cluster.peer_ref(name)
             if ref is not None:

@@ -1,7 +1,7 @@
 """Run seeds from the command line: ``python -m tests.sim.run --size 3 --seeds 0:500``.
 
-Exits with 1, and a report for each failing seed, if a run breaks a promise.  One seed
-(``--seed N``) is run with its whole report, which is how a failure is replayed.
+Exits with 1, and a report for each failing seed, if a run violates an invariant. ``--seed N`` replays one seed and
+prints its whole report.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What became of it; ``report`` is empty when all is well."""
+    """The result of a job; ``report`` is empty on success."""
 
     seed: int
     report: str

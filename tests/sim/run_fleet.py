@@ -1,6 +1,6 @@
 """Run seeds of whole hosts: ``python -m tests.sim.run_fleet --size 3 --seeds 0:500``.
 
-Exits with 1 and the failing seeds if a law is broken; ``--seed N`` prints the whole report.
+Exits with 1 and the failing seeds if an invariant is violated; ``--seed N`` prints the whole report.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .run import PLAIN_EVERY, _seeds
 
 
 def judge(job: tuple[int, int, int, bool, bool]) -> tuple[int, str]:
-    """(seed, report) of one run; the report is empty when all is well."""
+    """Run one seed; returns it with its report, which is empty on success."""
     seed, size, agents, keep, external = job
     try:
         play(seed, size, agents=agents, keep=keep, external=external)

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class SimSlots(Slots):
-    """The slots port of one life of a host."""
+    """The slots port of one incarnation of a host."""
 
     def __init__(self, machine: SimMachine, home: Path, publisher: Publisher) -> None:
         super().__init__(home)
@@ -40,7 +40,7 @@ class SimSlots(Slots):
         self.machine.later(0.002, lambda: done(value, error))
 
     def reboot(self) -> None:
-        """All that runs there ends, and the machine is back a moment later."""
+        """Stop everything on the machine, and start it again a moment later."""
         self.machine.world.call_later(0.01, self._off)
 
     def _off(self) -> None:
@@ -78,7 +78,7 @@ class Publisher:
             machine.world.call_later(0.5, lambda: machine.alive or machine.start())
 
     def publish(self, version: str, sequence: int, floor: int = 0, channel: str = "stable") -> None:
-        """Sign it, put its pieces on the first machine, and offer it."""
+        """Sign a release, put its chunks on the first machine, and offer it."""
         tree = self.folder / f"tree-{version}"
         tree.mkdir()
         (tree / "version").write_text(version)

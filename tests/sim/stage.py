@@ -1,4 +1,4 @@
-"""Machines in the simulator on which a test puts units and plays the operator."""
+"""Simulated machines on which a test submits units and acts as the operator."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ RestartSec=100ms
 {fleet}
 """
 
-#: Virtual seconds between two looks at a condition.
+#: Virtual seconds between two polls of a condition.
 LOOK_S = 0.05
 
 
 class Stage:
-    """Machines, three unless it is said, on which units are put."""
+    """A simulated cluster, of three machines by default."""
 
     def __init__(
         self, world: World, seed: int, size: int = 3, before: Any = None, agents: int = 0, **about: dict[str, Any]
@@ -63,7 +63,7 @@ class Stage:
         return self.fleet.do(verb, units=[f"{unit}.service" for unit in units], **more)
 
     def refusal(self, verb: str, *units: str, **more: Any) -> str:
-        """What is said to a command that is not carried out."""
+        """The error message of a command that is refused."""
         args = {**more, "units": [f"{unit}.service" for unit in units]}
         future = self.fleet.machines[0].host.control.ask(Command(verb, args), block=False)
         self.world.run(2)
@@ -93,9 +93,9 @@ class Stage:
         return next(row["state"] for row in self.fleet.do("machine.list") if row["name"] == name)
 
     def wait(self, condition: Any, seconds: float = 30.0, note: Callable[[], object] = lambda: None) -> None:
-        """Run until it holds.  A look may cost a round of messages, so there is one every :data:`LOOK_S`.
+        """Run until a condition holds. It is polled every :data:`POLL_S`, because that may cost a round of messages.
 
-        ``note`` is called after every step, for what may last shorter than that.
+        ``note`` is called after every step, to observe states that last less than that.
         """
 
         def noted() -> bool:

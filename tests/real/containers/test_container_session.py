@@ -1,4 +1,4 @@
-"""A session inside a container, at the engine's stream, without an engine."""
+"""A session inside a container, against a fake of the engine's stream."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Stream:
 
 
 class Engine:
-    """It answers when it may, and its command does not read."""
+    """A fake engine that answers on demand, and whose command reads no input."""
 
     def __init__(self) -> None:
         self.ours, self.theirs = socket.socketpair()
@@ -41,7 +41,7 @@ def _threads() -> int:
 
 
 def test_input_that_is_not_read_costs_one_timer() -> None:
-    """However many small pieces of it come."""
+    """This holds however many small pieces of input arrive."""
 
     async def play() -> int:
         loop, engine = asyncio.new_event_loop(), Engine()

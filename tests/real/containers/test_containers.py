@@ -1,4 +1,4 @@
-"""Containers in a real engine: started once, found again, ended honestly, fenced."""
+"""Containers in a real engine: single start, adoption, exit reporting and fencing."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ pytestmark = [
     pytest.mark.skipif(bool(missing()), reason=missing() or "everything is there"),
     pytest.mark.filterwarnings(_LEAK),
 ]
-#: A shell that ends at once when it is told to.
+#: A shell that exits at once on SIGTERM.
 WAITING = "Exec=/bin/sh -c 'trap \"exit 0\" TERM; echo up; while :; do sleep 0.1; done'"
 
 
@@ -67,7 +67,7 @@ def engine(shared_engine: EngineHere) -> Iterator[EngineHere]:
 
 
 class Unit:
-    """A handle, and what it said."""
+    """A handle, and the events that it reported."""
 
     def __init__(self, host: Host, name: str, fenced: bool = False) -> None:
         self.host = host
@@ -148,7 +148,7 @@ class Host:
         return asyncio.run_coroutine_threadsafe(self.containers.sweep(known, dry_run), self.loop).result(60)
 
     def end(self) -> None:
-        """As when the host process ends: containers stay."""
+        """Stop as a host process does: containers keep running."""
         if not self.open:
             return
         self.open = False
@@ -197,7 +197,7 @@ def all_containers(engine: EngineHere) -> list[dict[str, Any]]:
 
 
 def test_a_container_runs_prints_and_ends(host: Host, engine: EngineHere) -> None:
-    """started, its lines in the log with their times, the exit code, and nothing left behind."""
+    """The start, timestamped log lines and the exit code are reported, and nothing is left behind."""
     unit = host.unit()
     hello = unit.seen(Hello)[0]
     assert (hello.processes, hello.ends, hello.empty, hello.notes) == ({}, {}, True, {})
@@ -217,7 +217,7 @@ def test_a_container_runs_prints_and_ends(host: Host, engine: EngineHere) -> Non
 
 
 def test_labels_name_and_environment(host: Host, engine: EngineHere) -> None:
-    """What identifies a container, for us and for whoever looks at the engine."""
+    """What identifies a container, for Argosy and for users of the engine."""
     unit = host.unit("web@1.service")
     unit.start(WAITING, "Label=tier=front", "Environment=A=1")
     (found,) = all_containers(engine)
@@ -237,7 +237,7 @@ def test_labels_name_and_environment(host: Host, engine: EngineHere) -> None:
 
 
 def test_signals(host: Host) -> None:
-    """SIGKILL is told as a signal; SIGTERM arrives as the container's own stop signal."""
+    """SIGKILL is reported as a signal; SIGTERM arrives as the container's own stop signal."""
     unit = host.unit()
     unit.start("Exec=/bin/sleep 1000")
     unit.kill(signal.SIGKILL)
@@ -284,7 +284,7 @@ def _out_of_memory(engine: EngineHere, since: int) -> list[str]:
 
 
 def test_health_is_reported(host: Host) -> None:
-    """As the engine finds it; what to do about it is the supervisor's."""
+    """The engine's verdict is passed on; the supervisor decides what to do about it."""
     unit = host.unit()
     unit.start(
         "Exec=/bin/sh -c 'touch /tmp/well; sleep 1000'",
@@ -327,7 +327,7 @@ def test_a_published_port_is_the_units_own(host: Host, engine: EngineHere) -> No
     client.close()
 
 
-# -- what cannot be started -------------------------------------------------------------------------------
+# -- failures to start ------------------------------------------------------------------------------------
 
 
 def test_an_image_that_must_not_be_pulled(host: Host) -> None:
@@ -340,7 +340,7 @@ def test_an_image_that_must_not_be_pulled(host: Host) -> None:
 
 
 def test_a_missing_program(host: Host, engine: EngineHere) -> None:
-    """The engine's reason, and no container left."""
+    """The engine's reason is reported, and no container remains."""
     unit = host.unit()
     unit.run("Exec=/bin/nothing")
     error = unit.await_(Failed).error
@@ -350,7 +350,7 @@ def test_a_missing_program(host: Host, engine: EngineHere) -> None:
 
 
 def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
-    """A stranger's container is not touched."""
+    """A foreign container is not touched."""
     client = engine.client()
     stranger = client.create_container(IMAGE, ["/bin/true"], name="argosy-web")["Id"]
     unit = host.unit()
@@ -361,7 +361,7 @@ def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
 
 
 def test_a_stop_while_the_image_is_pulled(host: Host) -> None:
-    """The start is called off at once; nothing was started."""
+    """The start is canceled at once, and nothing was started."""
     with socket.create_server(("127.0.0.1", 0)) as registry:  # takes the call and never answers
         unit = host.unit()
         unit.run(f"Image=127.0.0.1:{registry.getsockname()[1]}/box:1", "Pull=missing")
@@ -374,17 +374,17 @@ def test_a_stop_while_the_image_is_pulled(host: Host) -> None:
 
 
 def test_an_image_that_cannot_be_pulled(host: Host) -> None:
-    """After the retries, the reason."""
+    """The reason is reported after the retries."""
     unit = host.unit()
     unit.run("Image=127.0.0.1:1/box:1", "Pull=always", "Retry=1", "RetryDelay=10ms")
     assert unit.await_(Failed).error.startswith("image 127.0.0.1:1/box:1 could not be pulled: ")
 
 
-# -- found again ---------------------------------------------------------------------------------------
+# -- adoption ------------------------------------------------------------------------------------------
 
 
 def test_a_new_host_process_adopts_the_container(make_host: Callable[..., Host], engine: EngineHere) -> None:
-    """Same process, no second container, and no line of the log lost or doubled."""
+    """The process is the same, there is no second container, and no log line is lost or duplicated."""
     old = make_host()
     unit = old.unit()
     counting = "Exec=/bin/sh -c 'n=0; while test $n -lt 3000; do n=$((n+1)); echo line $n; test $((n%50)) = 0 && sleep 0.1; done; sleep 1000'"
@@ -404,7 +404,7 @@ def test_a_new_host_process_adopts_the_container(make_host: Callable[..., Host],
 
 
 def test_a_container_exits_while_the_host_is_down(make_host: Callable[..., Host], engine: EngineHere) -> None:
-    """Its code, its last words, and then it is tidied up."""
+    """Its exit code and last output are reported, and then it is removed."""
     old = make_host()
     unit = old.unit()
     unit.start("Exec=/bin/sh -c 'echo first; while ! test -e /tmp/go; do sleep 0.05; done; echo last; exit 5'")
@@ -425,7 +425,7 @@ def test_a_container_exits_while_the_host_is_down(make_host: Callable[..., Host]
 
 
 def test_a_container_that_was_removed_meanwhile(make_host: Callable[..., Host], engine: EngineHere) -> None:
-    """By an operator at the engine, seen or unseen: it was killed."""
+    """A container that an operator removes in the engine counts as killed, whether the host saw it or not."""
     old = make_host()
     unit = old.unit()
     unit.start(WAITING)
@@ -440,12 +440,12 @@ def test_a_container_that_was_removed_meanwhile(make_host: Callable[..., Host], 
 
 
 def test_a_container_of_an_older_run_is_not_adopted(make_host: Callable[..., Host], engine: EngineHere) -> None:
-    """It is said to be there, goes when it is told to, and a new run takes its place."""
+    """It is reported as present, is removed on request, and a new run replaces it."""
     old = make_host()
     unit = old.unit()
     unit.start(WAITING)
     old.end()
-    (old.containers.folder("web.service") / "container.json").unlink()  # what the disk knew is lost
+    (old.containers.folder("web.service") / "container.json").unlink()  # the record on disk is lost
     again = make_host().unit()
     hello = again.seen(Hello)[0]
     assert not hello.empty and not hello.processes
@@ -482,7 +482,7 @@ def test_a_repeated_start_request(host: Host, engine: EngineHere) -> None:
 
 
 def test_quit_removes_a_running_container(host: Host, engine: EngineHere) -> None:
-    """ended, empty, lost; the unit's note is gone."""
+    """The events are ended, empty and lost, and the unit's record is removed."""
     unit = host.unit()
     unit.start(WAITING)
     host.on_loop(unit.handle.quit)
@@ -492,7 +492,7 @@ def test_quit_removes_a_running_container(host: Host, engine: EngineHere) -> Non
     assert host.containers.existing() == []
 
 
-# -- an engine in trouble ---------------------------------------------------------------------------------
+# -- engine failures --------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -505,7 +505,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("impatient")
 def test_a_hanging_engine_duplicates_no_container(host: Host, engine: EngineHere) -> None:
-    """Asked to start while it hangs, and asked again and again, it makes and starts one container."""
+    """Repeated start requests while the engine hangs create and start only one container."""
     other = host.unit("other.service")
     before = other.start(WAITING)
     unit = host.unit()
@@ -524,7 +524,7 @@ def test_a_hanging_engine_duplicates_no_container(host: Host, engine: EngineHere
 
 @pytest.mark.usefixtures("impatient")
 def test_a_signal_reaches_a_container_although_the_engine_hangs(host: Host, engine: EngineHere) -> None:
-    """The process is known; how it ended is told once the engine answers."""
+    """The process is signalled directly; its exit is reported once the engine answers."""
     unit = host.unit()
     pid = unit.start("Exec=/bin/sleep 1000").pid
     engine.signal(signal.SIGSTOP)
@@ -576,7 +576,7 @@ def test_exits_are_reported_after_a_restart_of_the_engine(
 
 
 def test_an_engine_that_stays_down(host: Host, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With the process gone too, the unit is lost, and says so; later its end is found."""
+    """If the process is gone too, the unit is reported lost; its exit status is found later."""
     monkeypatch.setattr(EngineCalls, "patience_s", 0.5)
     unit = host.unit()
     unit.start(WAITING)
@@ -595,7 +595,7 @@ def test_an_engine_that_stays_down(host: Host, engine: EngineHere, monkeypatch: 
 def test_a_sweep_removes_orphaned_containers(
     make_host: Callable[..., Host], tmp_path: Path, engine: EngineHere
 ) -> None:
-    """Seen twice, of this machine, and of no unit that is known; at first it only says so."""
+    """A container of this machine without a known unit is reported first, and removed when it is seen again."""
     old = make_host(base=tmp_path / "old")
     old.unit("orphan.service").start(WAITING)
     old.end()
@@ -627,7 +627,7 @@ def guard_pid(base: Path) -> int:
 def test_the_guard_stops_fenced_containers_when_the_lease_expires(
     make_host: Callable[..., Host], tmp_path: Path, engine: EngineHere
 ) -> None:
-    """With nobody else there: the obedient by SIGTERM, the deaf by SIGKILL, the unfenced not at all."""
+    """Without a host process: SIGTERM first, SIGKILL for those that ignore it, and nothing for unfenced ones."""
     write_lease(tmp_path, 1000, 1000)
     old = make_host()
     polite = old.unit("polite.service", fenced=True)
@@ -653,7 +653,7 @@ def test_the_guard_stops_fenced_containers_when_the_lease_expires(
 
 
 def test_a_stop_by_the_guard_is_reported_as_fenced(host: Host, tmp_path: Path) -> None:
-    """Also to a host process that is there, and the log says it."""
+    """A running host process learns of it too, and the log records it."""
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
     unit.start(WAITING)
@@ -663,7 +663,7 @@ def test_a_stop_by_the_guard_is_reported_as_fenced(host: Host, tmp_path: Path) -
 
 
 def test_the_guard_needs_no_engine(host: Host, tmp_path: Path, engine: EngineHere) -> None:
-    """What the host process wrote down, or itself has seen, it also ends while the engine hangs."""
+    """While the engine hangs, the guard ends the processes that the host recorded or that it has seen itself."""
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
     pid = unit.start("Exec=/bin/sleep 1000").pid
@@ -708,7 +708,7 @@ def test_stop_signals_are_read_as_the_engine_reads_them(name: str, number: int) 
 
 
 def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """And there is never a second one."""
+    """There is never more than one guard."""
     monkeypatch.setattr(containers, "GUARD_LOOK_S", 0.1)
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
@@ -725,7 +725,7 @@ def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: 
 
 
 def test_an_idle_guard_exits(tmp_path: Path, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a while without a fenced container."""
+    """It exits after some time without a fenced container."""
     monkeypatch.setattr(container_guard, "IDLE_S", 0.3)
     write_lease(tmp_path, 1000, 1000)
     (tmp_path / container_guard.LOCK_FILE).touch()
@@ -737,7 +737,7 @@ def test_an_idle_guard_exits(tmp_path: Path, engine: EngineHere, monkeypatch: py
 
 
 def test_a_signalled_container_counts_as_fenced_after_the_lease_is_renewed(host: Host, tmp_path: Path) -> None:
-    """Between SIGTERM and SIGKILL the lease may come back: the end that follows is no failure."""
+    """The lease may be renewed between SIGTERM and SIGKILL; the exit that follows is not a failure."""
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
     unit.start("Exec=/bin/sh -c 'trap \"echo heard\" TERM; echo up; while :; do sleep 0.1; done'")
@@ -750,7 +750,7 @@ def test_a_signalled_container_counts_as_fenced_after_the_lease_is_renewed(host:
 
 
 def test_an_exit_long_after_the_guards_signal_does_not_count_as_fenced(tmp_path: Path) -> None:
-    """A container that does not care about SIGTERM is an ordinary one when the lease is long renewed."""
+    """A container that ignored SIGTERM is treated normally once the lease has long been renewed."""
     guard = container_guard.Guard("unused", str(tmp_path / "lease"), "m")
     guard.running = {"old": (1, ""), "young": (2, "")}
     guard.write_ended(["old", "young", "gone"])

@@ -45,7 +45,7 @@ from ..cluster import alive
 T = TypeVar("T", bound=Event)
 ROOT = Path(shim.__file__).parents[2]
 SLEEP = ["/bin/sleep", "1000"]
-#: A main process that hears SIGTERM, says so, and goes on.
+#: A main process that logs SIGTERM and keeps running.
 DEAF = ["/bin/sh", "-c", "trap 'echo heard' TERM; echo up; while :; do sleep 0.05; done"]
 
 
@@ -53,7 +53,7 @@ _open: list[Unit] = []
 
 
 class Unit:
-    """One unit's handle on a loop of its own, and what it said."""
+    """One unit's handle on its own event loop, and the events that it reported."""
 
     def __init__(self, base: Path, name: str = "u.service", fenced: bool = False) -> None:
         self.loop = asyncio.new_event_loop()
@@ -95,7 +95,7 @@ class Unit:
         return int(self.hello.keeper.pid)
 
     def end(self) -> None:
-        """As when the host process ends: the shim stays."""
+        """Stop as a host process does: the shim keeps running."""
 
         async def rest() -> None:
             self.handle.close()
@@ -117,13 +117,13 @@ def base(tmp_path: Path) -> Iterator[Path]:
 
 
 def begin_shim(code: str, folder: Path) -> None:
-    """A shim that is not quite the usual one."""
+    """Start a modified shim."""
     marked = {**os.environ, DIRECTORY_VARIABLE: str(folder.parent.parent)}
     subprocess.run([sys.executable, "-c", code, str(folder), "-"], check=True, env=marked)
 
 
 def write_lease(base: Path, stop_in: float, kill_in: float) -> None:
-    new = base / "lease.new"  # a file that is empty for a moment is a lease that is over
+    new = base / "lease.new"  # a file that is empty for a moment reads as an expired lease
     new.write_bytes(LEASE.pack(boottime() + stop_in, boottime() + kill_in))
     new.replace(base / "lease")
 
@@ -133,7 +133,7 @@ def test_a_disconnected_shim_is_not_considered_dead(base: Path) -> None:
     unit = Unit(base)
     unit.run(SLEEP)
     pid = unit.await_(Started).pid
-    with socket.socket(socket.AF_UNIX) as other:  # the shim talks to whoever came last
+    with socket.socket(socket.AF_UNIX) as other:  # the shim talks to its latest client
         other.connect(str(unit.folder / "shim.sock"))
         other.recv(1)
     again = unit.await_(Hello, 2)
@@ -144,12 +144,12 @@ def test_a_disconnected_shim_is_not_considered_dead(base: Path) -> None:
 
 
 def guard_of(unit: Unit) -> int:
-    """The process that goes on when the shim dies."""
+    """The process that takes over when the shim dies."""
     return parent_of(unit.shim)
 
 
 def test_a_dead_shim_is_reported_lost_once_its_processes_are_gone(base: Path) -> None:
-    """With its guard; also what its main process had started, in a session of its own, and nothing of other units."""
+    """Its guard dies too. Descendants of its main process in other sessions are ended, but no other units."""
     others = Unit(base, "other.service")
     others.run(SLEEP)
     bystander = others.await_(Started).pid
@@ -165,7 +165,7 @@ def test_a_dead_shim_is_reported_lost_once_its_processes_are_gone(base: Path) ->
 
 
 def test_the_death_of_a_shim_restarts_nothing_and_loses_no_line(base: Path) -> None:
-    """Its guard goes on: the same processes, every line, their exit status, what they say, and what was remembered."""
+    """The guard takes over with the same processes, output, exit statuses, notifications and saved state."""
     unit = Unit(base)
     unit.say("remember", {"invocation": "one", "hash": "h"})
     script = (
@@ -202,7 +202,7 @@ def test_the_death_of_a_shim_restarts_nothing_and_loses_no_line(base: Path) -> N
 
 
 def test_the_guard_of_a_shim_holds_its_fence(base: Path) -> None:
-    """And what it starts itself dies with it: nobody else would end that in time."""
+    """The processes that it starts itself die with it, because nothing else would stop them in time."""
     write_lease(base, 1000, 1000)
     unit = Unit(base, fenced=True)
     unit.run(SLEEP)
@@ -222,7 +222,7 @@ def test_the_guard_of_a_shim_holds_its_fence(base: Path) -> None:
 
 
 def test_notifications_arrive_after_the_death_of_the_shim(base: Path) -> None:
-    """At the same socket; also one that daemonised, and a guard that is killed is of no consequence."""
+    """They arrive at the same socket, also from a daemon; killing the guard has no effect."""
     notify = "import os, socket, time; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"
     code = f"{notify}; os.fork() and os._exit(0)\nwhile True: s.send(b'STATUS=here'); time.sleep(0.05)"
     unit = Unit(base)
@@ -264,7 +264,7 @@ def test_a_hanging_setup_blocks_neither_a_stop_nor_the_fence(base: Path) -> None
 
 
 def test_a_signal_right_after_the_start_is_delivered(base: Path) -> None:
-    """However far its set-up is."""
+    """This holds at every stage of its setup."""
     unit = Unit(base)
     for number in range(1, 41):
         unit.run(SLEEP)
@@ -273,7 +273,7 @@ def test_a_signal_right_after_the_start_is_delivered(base: Path) -> None:
 
 
 def test_a_shim_that_cannot_write_keeps_running(base: Path) -> None:
-    """As on a full disk: what it writes down is lost, and the unit is not."""
+    """As on a full disk, its records are lost but the unit keeps running."""
     unit = Unit(base)
     (unit.folder / "state.json.new").mkdir()
     (unit.folder / "runs").mkdir()
@@ -286,7 +286,7 @@ def test_a_shim_that_cannot_write_keeps_running(base: Path) -> None:
 
 
 def test_every_process_that_the_fence_ends_is_reported_as_fenced(base: Path) -> None:
-    """Steps too, and what was sent SIGTERM and ended only when the lease was good again."""
+    """This includes control processes, and processes that exit from SIGTERM after the lease was renewed."""
     write_lease(base, 1000, 1000)
     unit = Unit(base, fenced=True)
     unit.run(DEAF)
@@ -323,7 +323,7 @@ def test_the_fence_sends_the_kill_signal_of_the_unit(base: Path) -> None:
 def test_the_exit_of_a_main_process_with_another_parent_is_detected(
     base: Path, monkeypatch: pytest.MonkeyPatch, has_pidfd: bool
 ) -> None:
-    """MAINPID= names a grandchild, whose parent hears how it ended, and lives."""
+    """MAINPID= names a grandchild, whose parent reaps it and keeps running."""
     if not has_pidfd:
         program = base / "without_pidfd.py"
         real = f"runpy.run_path({str(shims._SHIM / '__main__.py')!r}, run_name='__main__')"
@@ -342,7 +342,7 @@ def test_the_exit_of_a_main_process_with_another_parent_is_detected(
 
 
 def test_an_operators_session_is_not_taken_for_a_daemon(base: Path) -> None:
-    """A forking service that left nothing has left nothing, whoever looks into it."""
+    """A forking service that left no process has none, even while a session runs in it."""
     unit = Unit(base)
     unit.say("enter", "exec.1", Process(SLEEP, {"PATH": "/bin"}), None, lambda: None)
     unit.await_(Started)
@@ -376,7 +376,7 @@ def test_only_plain_directories_and_files_are_removed(base: Path, tmp_path: Path
 
 @pytest.mark.thorough
 def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
-    """How its unit ended is known to the next, so that what is over is not begun again.  The unit's secrets go."""
+    """The next host learns how the unit ended, and does not start it again. The unit's secrets are removed."""
     secrets = base / "secrets"
     secrets.mkdir()
     (secrets / "db").write_text("s3cret")
@@ -390,7 +390,7 @@ def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     unit.await_(Empty)
     unit.end()
     since = boottime()
-    with socket.socket(socket.AF_UNIX) as waker:  # it looks every half a minute when nothing happens
+    with socket.socket(socket.AF_UNIX) as waker:  # it polls every 30 s when idle
         wait_until("it was alone for long enough", lambda: boottime() > since + 1.2)
         waker.connect(str(folder / "shim.sock"))
     wait_until("the shim is gone", lambda: not alive(unit.shim))
@@ -410,7 +410,7 @@ def test_an_environment_file_that_is_no_plain_file_is_refused_at_once(base: Path
 
 
 def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> None:
-    """Else what is over would be begun again."""
+    """Otherwise a finished unit would be started again."""
     folder = base / "units" / "u.service"
     (folder / "left.json.new").mkdir(parents=True)
     code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.LONELY_S_MAX = 0.5; guard.main()"
@@ -426,7 +426,7 @@ def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> No
 
 @pytest.mark.thorough
 def test_repeated_notifications_are_coalesced(base: Path) -> None:
-    """A main process of another parent that names itself a thousand times takes one descriptor."""
+    """A main process of another parent that sends MAINPID= a thousand times takes one descriptor."""
     notify = "import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:])"
     code = f"{notify}; p = os.fork() or os.execv('/bin/sleep', ['sleep', '1000']); [s.send(f'MAINPID={{p}}'.encode()) for _ in range(1000)]; s.send(b'STATUS=said'); os.waitpid(p, 0)"
     unit = Unit(base)
@@ -436,7 +436,7 @@ def test_repeated_notifications_are_coalesced(base: Path) -> None:
 
 
 def test_a_failure_to_spawn_is_reported(base: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As when there are too many: the shim, and what runs in it, stay."""
+    """When there are too many processes, the shim and its processes keep running."""
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
     code = (
@@ -461,7 +461,7 @@ def test_a_failure_to_spawn_is_reported(base: Path, monkeypatch: pytest.MonkeyPa
 
 
 def test_a_log_that_cannot_rotate_keeps_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each attempt to begin a new one would push out an older one."""
+    """Otherwise each attempt to rotate would delete an older file."""
     monkeypatch.setattr("runners.shim.log.LOG_BYTES_MAX", 1000)
     log = Log(str(tmp_path / "log"))
     for number in range(30):
@@ -481,7 +481,7 @@ def test_a_log_that_cannot_rotate_keeps_its_lines(tmp_path: Path, monkeypatch: p
 
 
 def test_nothing_starts_after_the_lease_has_expired(base: Path) -> None:
-    """A host process that stood still asks for what another machine may run by now."""
+    """A host process that was frozen may request a unit that another machine runs by now."""
     write_lease(base, -1, -1)
     unit = Unit(base, fenced=True)
     unit.run(["/bin/sh", "-c", f"touch {base}/ran"])

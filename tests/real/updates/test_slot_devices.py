@@ -182,7 +182,7 @@ def test_the_launcher_starts_a_version_from_a_file_system(
 
 
 def test_a_trial_version_that_cannot_be_mounted_is_abandoned_at_once(tmp_path: Path, devices: dict[str, str]) -> None:
-    """As damaged; what was installed first is started."""
+    """It counts as damaged, and the originally installed version is started."""
     home = tmp_path / "home"
     place = Slots(home, devices)
     (tmp_path / "noise").write_bytes(os.urandom(100_000))

@@ -1,4 +1,4 @@
-"""Slots on a real disk: an end at any write, sync or rename leaves a whole version to start (U2), and nothing is fetched twice (U3)."""
+"""Slots on a real disk: a crash at any write, sync or rename leaves a complete version; no chunk is fetched twice."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from runners.slots.store import Slots
 
 
 class PowerCut(BaseException):
-    """Nothing after this is done."""
+    """A simulated power cut: no later operation happens."""
 
 
 def image(folder: Path, version: str, big: bytes = b"x" * 200_000) -> Path:
@@ -45,7 +45,7 @@ def offer(place: Slots, tree: Path, version: str, sequence: int) -> Statement:
 
 
 def started(place: Slots) -> str:
-    """The version that the launcher would start now, found whole in its slot."""
+    """The version that the launcher would start now, after checking that its slot is complete."""
     slot, record = boot.choose(place.folder)
     if not slot:
         return "factory"
@@ -98,7 +98,7 @@ def cut_at(monkeypatch: pytest.MonkeyPatch, number: int) -> list[int]:
 def check_every_cut(
     monkeypatch: pytest.MonkeyPatch, restored: Callable[[], Slots], second: Statement, good: bool
 ) -> None:
-    """Update from version 1 to 2, cut off at every change of the disk: a whole version starts, and can be updated."""
+    """Cut the power at each disk change of an update from 1 to 2: a complete version starts, and can be updated."""
     number = 0
     while True:
         number += 1
@@ -115,7 +115,7 @@ def check_every_cut(
             assert started(place) == ("2" if good else "1")
             break
         for _ in range(boot.TRIES + 1):
-            started(place)  # what was on trial, and never found good, is given up
+            started(place)  # a trial version that was never confirmed is abandoned
         if place.record().active != "B":
             assert started(place) == "1"
             update(place, second, True)
@@ -127,7 +127,7 @@ def check_every_cut(
 def test_a_crash_at_any_point_leaves_a_complete_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, good: bool
 ) -> None:
-    """The one before, or the new one; and the update can be done again afterwards."""
+    """It is the old or the new version, and the update can be repeated afterwards."""
     place = Slots(tmp_path / "base")
     update(place, offer(place, image(tmp_path, "1"), "1", 1), True)
     second = offer(place, image(tmp_path, "2", b"y" * 150_000), "2", 2)
@@ -142,7 +142,7 @@ def test_a_crash_at_any_point_leaves_a_complete_version(
 
 
 def test_only_changed_or_damaged_chunks_are_fetched(tmp_path: Path) -> None:
-    """Pieces of both slots are used; one that is damaged is found."""
+    """Chunks of both slots are reused, and a damaged one is detected."""
     place = Slots(tmp_path / "home")
     big = os.urandom(40 * release.CHUNK_BYTES)
     first = offer(place, image(tmp_path, "1", big), "1", 1)
@@ -191,7 +191,7 @@ def test_a_slot_that_fails_verification_is_not_started(tmp_path: Path, monkeypat
 
 
 def test_the_record_survives_the_loss_of_either_copy(tmp_path: Path) -> None:
-    """Damaged, empty or gone: the other one counts."""
+    """If one copy is damaged, empty or missing, the other one is used."""
     folder = tmp_path / "slots"
     folder.mkdir()
     for number in range(1, 4):
@@ -206,7 +206,7 @@ def test_the_record_survives_the_loss_of_either_copy(tmp_path: Path) -> None:
 
 
 def launch(home: Path, script: str, trial_s: float = 600.0) -> Path:
-    """A slot with a program of its own, on trial; beside the one that was installed first."""
+    """Install a program in a trial slot, beside the originally installed version."""
     place = Slots(home)
     tree = home.parent / f"tree-{len(list(home.parent.glob('tree-*')))}"
     (tree / "cli").mkdir(parents=True)
@@ -219,7 +219,7 @@ def launch(home: Path, script: str, trial_s: float = 600.0) -> Path:
 
 
 def launched(home: Path) -> list[str]:
-    """The slots that a launcher starts, one after another, until one ends well; what was installed first ends at once."""
+    """The slots that a launcher starts until one exits successfully; the original version exits at once."""
     seen: list[str] = []
     launcher = boot.Launcher(home, ["start"])
     real = launcher._run_host
@@ -238,7 +238,7 @@ def launched(home: Path) -> list[str]:
     [("raise SystemExit(3)", "ended 3 times"), ("import time; time.sleep(600)", "not found good in 2 s")],
 )
 def test_the_launcher_falls_back_from_a_version_that_crashes_or_hangs(tmp_path: Path, script: str, told: str) -> None:
-    """By itself; what was installed first is started then."""
+    """Without an operator, it starts the originally installed version."""
     home = tmp_path / "home"
     folder = launch(home, script, 2.0 if "sleep" in script else 600.0)
     seen = launched(home)
@@ -248,7 +248,7 @@ def test_the_launcher_falls_back_from_a_version_that_crashes_or_hangs(tmp_path: 
 
 
 def test_an_intended_reboot_in_the_trial_costs_no_try(tmp_path: Path) -> None:
-    """Up to a number that no version needs; one that wants it for ever is given up."""
+    """This holds up to a limit that no working version reaches; a version that always reboots is abandoned."""
     home = tmp_path / "home"
     marker = tmp_path / "count"
     folder = launch(
@@ -268,7 +268,7 @@ def test_a_version_in_a_restart_loop_is_abandoned(tmp_path: Path) -> None:
 
 
 def test_the_known_good_version_is_started_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The try of a new version cannot be written down: it is not started, and the machine runs."""
+    """The attempt to start a new version cannot be recorded, so it is not made, and the machine runs."""
     folder = launch(tmp_path / "home", "import sys; sys.exit(3)")
     started: list[str] = []
 

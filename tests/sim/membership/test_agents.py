@@ -29,7 +29,7 @@ from ..seeds import few_of
 from ..slots import Publisher
 
 
-#: Seed 14: the claim of an earlier life was carried out after the next one's states.
+#: Seed 14: the claim of an earlier incarnation was applied after the states of the next one.
 @pytest.mark.parametrize("seed", few_of([14, *range(12)], 5))
 def test_the_invariants_hold_with_agents(seed: int) -> None:
     """Three voters and three agents under crashes, pauses, partitions and operators; see ``fleet.play``."""
@@ -54,7 +54,7 @@ def _asked(fleet: Fleet, name: str = "a1") -> Any:
 
 @pytest.mark.parametrize("how", ["pause", "crash", "cut"])
 def test_a_voter_falls_silent_and_no_unit_of_its_agents_is_touched(how: str) -> None:
-    """Another voter answers before the lease can run out, whatever befell the first."""
+    """Another voter answers before the lease can expire, however the first one failed."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -80,9 +80,9 @@ def test_a_voter_falls_silent_and_no_unit_of_its_agents_is_touched(how: str) -> 
 
 @pytest.mark.parametrize("what", ["the claim", "the end"])
 def test_an_abandoned_write_changes_nothing(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A voter carries out what an earlier life of a machine asked for only when the next one has spoken already.
+    """A voter applies a write of a machine's earlier incarnation only after the next one has reported.
 
-    Late, the claim would hide that the unit runs; the end would let another machine start it.
+    Applied late, a claim would hide that the unit runs, and a stop would let another machine start it.
     """
     from actors.agent import server
 
@@ -126,7 +126,7 @@ def test_an_abandoned_write_changes_nothing(what: str, monkeypatch: pytest.Monke
 
 
 def test_an_agent_that_never_asks_another_voter_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The story above fails when the choice of another voter is taken out."""
+    """The scenario above fails if the agent never switches to another voter."""
 
     def _stay(actor: Any) -> None:
         actor._voters.asked = actor._voters.asked or min(actor._voters.addresses)
@@ -137,7 +137,7 @@ def test_an_agent_that_never_asks_another_voter_is_noticed(monkeypatch: pytest.M
 
 
 def test_an_agent_reads_more_than_one_answer_holds(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A range comes in pieces of one revision; a watch goes on over many answers."""
+    """A range arrives in pages of one revision, and a watch continues over many answers."""
     from actors.agent import server
 
     monkeypatch.setattr(server, "ANSWER_KEYS_MAX", 7)
@@ -177,7 +177,7 @@ def test_requests_beyond_an_agents_rights_are_refused() -> None:
 
 
 def test_an_agent_neither_sees_nor_ends_the_lease_of_another_machine() -> None:
-    """Its own it knows; another's is not told, and what it does with a number that it learned elsewhere is refused."""
+    """It sees only its own lease; requests with another lease's id, learned elsewhere, are refused."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=2)
@@ -228,7 +228,7 @@ def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monk
 
 
 def test_voters_that_are_slow_get_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that always went to another voter after a second would never get an answer, and ask for ever."""
+    """An agent that always switched voters after a second would never get an answer."""
     took = 1.5
     serves = dict(server._SERVES)
 
@@ -325,7 +325,7 @@ RECORD = {"name": "me", "address": "a:1", "endpoint": "", "metadata": {"zone": "
 
 
 def test_an_agent_chooses_neither_its_role_nor_its_orders() -> None:
-    """One that says it votes could not be removed; one that is drained would use itself again."""
+    """One that claims to vote could not be removed, and a drained one could undrain itself."""
     store, key = _store(), ME.encode()
     registers = ["put", MACHINES + key, to_json({**RECORD, "role": "voter"})]
     _, guards, [written], _ = permitted(store, ME, ["txn", [], [registers], []], 0)
@@ -353,7 +353,7 @@ def test_an_agent_ends_a_drain_of_its_own_updater() -> None:
 
 
 def test_an_agent_announces_the_units_that_are_placed_on_it() -> None:
-    """With its lease; what it says late of other keys is left out, and its states are written all the same."""
+    """Announcements use its lease. Late ones for other keys are dropped, and its states are still written."""
     state = ["put", STATES + f"{ME}/web@7.service".encode(), b"{}", 1]
     mine = ["put", b"/services/m/7", b"host:1", 1]
     for step in (["put", b"/config", b"y", 1], ["delete", b"/services/other/1"], ["put", b"/services/m/8", b"", 1]):
@@ -526,7 +526,7 @@ def test_an_agent_reads_only_its_own_and_public_keys() -> None:
 
 
 def test_agents_of_a_partitioned_voter_still_get_changes() -> None:
-    """The agent reaches it still; what it waits for there is asked of another voter at once."""
+    """The agent can still reach that voter, but repeats its pending requests at another one at once."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -542,7 +542,7 @@ def test_agents_of_a_partitioned_voter_still_get_changes() -> None:
 
 
 def test_watches_of_one_range_from_different_revisions_are_independent() -> None:
-    """As when an actor of the agent was started again: each has its own questions, and no voter is given up for it."""
+    """This happens when an actor of the agent restarts: each watch has its own requests, and keeps its voter."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -603,7 +603,7 @@ def test_a_watch_that_the_peer_dropped_is_restarted() -> None:
 
 
 def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its replica lacks the placement that allows it; the agent would take it for written."""
+    """Its replica lacks the placement that permits the write; the agent would consider it written."""
     real = server.AgentServer.ask
 
     def lagging(self: server.AgentServer, ref: Any, message: Any, timeout: float) -> Any:

@@ -21,7 +21,7 @@ from ..fleet import Fleet
 
 
 class Signer:
-    """An authority that signs by writing down what it was asked."""
+    """A fake certificate authority that records the requests."""
 
     certificates = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
     keys = b""
@@ -50,7 +50,7 @@ class Admission:
         return str(self.fleet.do("cluster.token", role=role)["token"]).rpartition(".")[0]
 
     def join(self, token: str, *names: str) -> list[Any]:
-        """All ask at the same time, each another voter; their answers, or why there is none."""
+        """All join at the same time, each at another voter; returns their answers or errors."""
         told: dict[str, Any] = {}
         for number, name in enumerate(names):
             wanted = {"token": token, "name": name, "address": "a:1", "url": "", "request": name.encode()}
@@ -94,7 +94,7 @@ def test_a_machine_may_retry_with_its_used_token(admission: Admission, role: str
 
 @pytest.mark.parametrize("role", ["agent", "voter"])
 def test_an_invalid_signing_request_changes_nothing(admission: Admission, role: str) -> None:
-    """It used the token up, and left a member that never came."""
+    """It must not use up the token, or add a member that never starts."""
     token = admission.token(role)
     [refused] = admission.join(token, "garbage")
     assert "not a signing request" in str(refused)
@@ -115,7 +115,7 @@ def test_a_token_is_stored_as_a_digest(admission: Admission) -> None:
 
 
 def test_a_removed_machine_is_refused_by_every_peer(admission: Admission) -> None:
-    """Its certificate is good still: not even as a leader of Raft can it speak; it may ask whether it is a member."""
+    """Despite its valid certificate even its Raft messages are refused; it may only ask whether it is a member."""
     fleet, world = admission.fleet, admission.world
     lost, *others = fleet.machines
     world.run(3)

@@ -1,4 +1,4 @@
-"""Votes that are given and taken by themselves, in the simulator."""
+"""The automatic promotion and demotion of voters, in the simulator."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def _until(fleet: Fleet, condition: Any, seconds: float) -> None:
 
 
 def test_machines_that_join_get_votes_up_to_an_odd_number(fleet: Fleet) -> None:
-    """One, two, three, three, five."""
+    """The number of voters goes through one, two, three, three and five."""
     for name, expected in (("m2", 2), ("m3", 3), ("m4", 3), ("m5", 5)):
         fleet.join(name)
         fleet.world.run(5)
@@ -51,7 +51,7 @@ def test_machines_that_join_get_votes_up_to_an_odd_number(fleet: Fleet) -> None:
 
 
 def test_a_standby_replaces_a_lost_voter_which_returns_without_a_vote(fleet: Fleet) -> None:
-    """With three voters and one that stands by two losses, one after the other, cost nothing."""
+    """Three voters and a standby survive two consecutive losses."""
     for name in ("m2", "m3", "m4"):
         fleet.join(name)
         fleet.world.run(4)
@@ -62,7 +62,7 @@ def test_a_standby_replaces_a_lost_voter_which_returns_without_a_vote(fleet: Fle
     assert victim.name in _config(fleet).voters, "it was replaced too early"
     _until(fleet, lambda: victim.name not in _config(fleet).voters and not _config(fleet).outgoing, REPLACE_S)
     assert len(_config(fleet).voters) == 3
-    _leader(fleet).crash()  # the quorum bears another loss
+    _leader(fleet).crash()  # the quorum tolerates another loss
     fleet.do("unit.submit", files=[{"name": "u.service", "content": "[Service]\nExecStart=/bin/serve\n"}])
     victim.start()
     _until(fleet, lambda: victim.host.raft.view.store.revision == _leader(fleet).host.raft.view.store.revision, 30)
@@ -70,7 +70,7 @@ def test_a_standby_replaces_a_lost_voter_which_returns_without_a_vote(fleet: Fle
 
 
 def test_an_operator_changes_the_number_of_voters(fleet: Fleet) -> None:
-    """Fewer: votes are taken; a number that is even or absurd changes nothing."""
+    """A lower number demotes voters; an even or absurd number changes nothing."""
     for name in ("m2", "m3", "m4", "m5"):
         fleet.join(name)
         fleet.world.run(3)
@@ -84,7 +84,7 @@ def test_an_operator_changes_the_number_of_voters(fleet: Fleet) -> None:
 
 
 def test_a_removed_machine_is_refused_despite_its_valid_certificate() -> None:
-    """Neither what it asks nor what it tells; it is told that it is no member, and ends."""
+    """Its requests and messages are refused; it is told that it is no member, and exits."""
     with World(3, Faults()) as world:
         fleet = Fleet(3, 3, world)
         fleet.start()

@@ -32,7 +32,7 @@ def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
 
 
 def _kill(stage: Stage, *names: str) -> set[str]:
-    """Power off machines at the same moment; the units that run on."""
+    """Power off machines at the same moment; returns the units that keep running."""
     for name in names:
         stage.machine(name).crash()
     return stage.running()

@@ -1,4 +1,4 @@
-"""Fixed seeds of the whole fleet, and the proof that the law is really watched."""
+"""Fixed seeds of the whole fleet, and proof that violations of the invariant are detected."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_a_planted_bug_is_caught(
 
 
 def test_reports_of_a_stopping_supervisor_are_ignored() -> None:
-    """A report that comes behind the word that the unit is gone would keep it there for ever."""
+    """A report that arrives after the unit's removal would otherwise keep it listed forever."""
     world = World(1, Faults())
     fleet = Fleet(1, 3, world)
     with world:
@@ -130,7 +130,7 @@ def test_more_units_than_one_transaction_holds_are_placed_and_moved() -> None:
 
 
 def test_reads_that_wait_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without a quorum: those beyond it are refused at once, the others in their time; both say why."""
+    """Without a quorum, reads beyond the limit are refused at once and the others time out; both say why."""
     monkeypatch.setattr("actors.replica.reads.READS_MAX", 10)
     with World(1, Faults()) as world:
         fleet = Fleet(1, 3, world)

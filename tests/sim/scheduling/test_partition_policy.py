@@ -1,4 +1,4 @@
-"""What becomes of units while the cluster has no quorum, and what is said of them."""
+"""What happens to units while the cluster has no quorum, and how they are listed."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def _rows(stage: Stage, verb: str) -> dict[str, dict[str, Any]]:
 
 
 def test_services_keep_running_and_restart_without_a_quorum(stage: Stage) -> None:
-    """The exclusive one ends with its lease; nothing that ran is started anew when the quorum is back."""
+    """The exclusive one stops when its lease expires; no running unit is restarted when the quorum returns."""
     stage.put(web=f"Restart=always\n{HERE}", db=f"StateDirectory=db\n{HERE}", own=f"{HERE}[X-Argosy]\nOnPartition=stop")
     stage.do("unit.start", "web", "db", "own")
     _lose_quorum(stage)
@@ -58,7 +58,7 @@ def test_services_keep_running_and_restart_without_a_quorum(stage: Stage) -> Non
 
 
 def test_listings_do_not_show_unknown_units_as_healthy(stage: Stage) -> None:
-    """They say how old their knowledge is."""
+    """They show the age of their data."""
     stage.put(web=HERE, idle="")
     stage.do("unit.start", "web")
     row = _rows(stage, "unit.list")["web.service"]

@@ -52,7 +52,7 @@ def test_a_drained_machine_is_emptied_an_instance_at_a_time_and_used_again(world
 
 
 def test_a_drain_that_cannot_end_says_why_at_once(world: World) -> None:
-    """Which units stay, what the other machines say to them, and how to go on; global units wait for them."""
+    """It names the remaining units, why other machines refuse them, and what to do; global units wait for them."""
     stage = Stage(world, 1)
     stage.put(hello_="[X-Fleet]\nConflicts=hello@*.service", agent="[X-Fleet]\nGlobal=yes", free="")
     stage.fleet.do("unit.start", units=["hello@{1..3}", "agent", "free"])
@@ -84,7 +84,7 @@ def test_a_unit_that_can_run_nowhere_else_stays_until_the_deadline(world: World)
 
 
 def test_metadata_that_an_operator_sets_moves_units(world: World) -> None:
-    """Over what the machine says of itself, and after its host was restarted."""
+    """It overrides the machine's own metadata, and survives a restart of the host."""
     stage = Stage(world, 1, m1={"metadata": {"disk": "hdd"}})
     stage.put(db='[X-Fleet]\nMachineMetadata="disk in ssd|nvme" rack!=r9')
     stage.fleet.do("unit.start", units=["db"], no_block=True)
@@ -106,7 +106,7 @@ def test_metadata_that_an_operator_sets_moves_units(world: World) -> None:
 
 
 def test_reservations_are_honoured_and_higher_priority_preempts(world: World) -> None:
-    """No overcommitment at any time: who makes room has ended before the other begins."""
+    """There is never overcommitment: a preempted unit has stopped before the other one starts."""
     small = {"cpus": 2.0, "memory": 4 * GIB}
     stage = Stage(world, 1, m1=small, m2=small, m3=small)
     stage.put(
@@ -136,7 +136,7 @@ def test_reservations_are_honoured_and_higher_priority_preempts(world: World) ->
 
 
 def test_replaces_works_as_in_fleet(world: World) -> None:
-    """fleet's functional tests 25 and 26: the one moves away, and a circle is no loop."""
+    """As in fleet's functional tests, the replaced unit moves away, and a cycle causes no endless loop."""
     stage = Stage(world, 1, 2)
     stage.put(
         old="[X-Fleet]\nMachineMetadata=a=1",
@@ -180,7 +180,7 @@ def test_lost_after_is_waited_for_and_a_machine_that_returns_keeps_its_unit(worl
 
 
 def test_a_failing_unit_is_rescheduled_up_to_its_limit(world: World) -> None:
-    """With a pause that grows, counted by what is stored, so that a new leader goes on."""
+    """The backoff grows, and the count is stored, so that a new leader continues it."""
     stage = Stage(world, 1)
     stage.put(picky="[X-Argosy]\nReschedule=2")
     stage.fleet.do("unit.start", units=["picky"])
@@ -234,7 +234,7 @@ def test_a_removed_machine_holds_no_lock_of_any_group(world: World) -> None:
 
 
 def test_a_pair_that_is_bound_moves_together_when_its_machine_is_lost(world: World) -> None:
-    """What is decided of both in one pass is written, though it is about the same keys."""
+    """Both decisions of one pass are written, although they concern the same keys."""
     stage = Stage(world, 1)
     stage.fleet.do(
         "unit.submit",
@@ -265,7 +265,7 @@ def test_a_global_unit_that_becomes_a_plain_one_runs_once(world: World) -> None:
 
 
 def test_a_rebalance_continues_when_its_machine_is_lost(world: World) -> None:
-    """The scheduler does not stumble over a move from a machine that is not there."""
+    """The scheduler tolerates a move from a machine that no longer exists."""
     stage = Stage(world, 1)
     stage.put(web_="Restart=always\n[X-Argosy]\nLostAfter=1h")
     stage.fleet.do("machine.drain", machine="m1", no_block=True)
@@ -281,7 +281,7 @@ def test_a_rebalance_continues_when_its_machine_is_lost(world: World) -> None:
 
 
 def test_followers_raise_the_priority_of_the_unit_that_they_follow(world: World) -> None:
-    """One that makes room for a follower does not come back before it."""
+    """A unit that was preempted for a follower does not return ahead of it."""
     small = {"cpus": 2.0, "memory": 4 * GIB}
     stage = Stage(world, 1, m1=small, m2=small, m3=small)
     stage.put(

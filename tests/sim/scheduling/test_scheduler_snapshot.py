@@ -1,4 +1,4 @@
-"""The scheduler's picture is kept up to date key by key: it must be what one made anew would be."""
+"""The scheduler's snapshot is updated key by key, and must equal one that is built from scratch."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def _filled(sets: dict[str, set[str]]) -> dict[str, set[str]]:
 
 
 def told(view: View) -> dict[str, Any]:
-    """Everything in a picture that decisions are made from."""
+    """The parts of a snapshot on which decisions depend."""
     state = view.placements
     return {
         "units": view.units,
@@ -58,11 +58,11 @@ def _binds(state: Any, unit: str) -> bool:
 
 
 class Compared:
-    """How often pictures that were not new were compared, and how they differed."""
+    """How often updated snapshots were compared, and how they differed."""
 
     def __init__(self) -> None:
         self.count = 0
-        self.differences: list[str] = []  # an error raised in an actor would only start it again
+        self.differences: list[str] = []  # an error raised in an actor would only restart it
 
 
 @pytest.fixture
@@ -137,7 +137,7 @@ def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monke
 
 
 def test_a_snapshot_that_misses_a_state_is_detected(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The comparison fails when one kind of change is passed over."""
+    """The comparison fails when one kind of change is ignored."""
     original = Scheduler.on_change
 
     def forgetful(self: Scheduler, key: bytes, *items: Any) -> None:

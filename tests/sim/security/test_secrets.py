@@ -61,7 +61,7 @@ def test_every_voter_reads_what_the_store_holds_encrypted() -> None:
 
 
 def test_first_secrets_set_at_two_voters_at_once_are_read_by_all() -> None:
-    """Each makes a key; the one that comes second uses the key of the first."""
+    """Each creates a key; the second one then uses the key of the first."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)
@@ -107,7 +107,7 @@ def test_a_voter_that_was_away_during_a_rotation_gets_the_new_key() -> None:
 
 
 def test_a_new_key_is_used_only_when_most_voters_hold_it() -> None:
-    """Else the loss of one machine could be the loss of all secrets."""
+    """Otherwise the loss of one machine could lose all secrets."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)

@@ -1,4 +1,4 @@
-"""The checker itself: right histories pass, planted violations are found, brute force agrees."""
+"""The checker itself: legal histories pass, planted violations are found, and brute force agrees."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def op(kind: str, *arguments: Any, at: tuple[float, float], out: Any = UNKNOWN, 
 
 
 def verdict(*operations: Operation) -> Verdict:
-    """Of a history on one key."""
+    """The verdict for a history on one key."""
     return check_key(operations).verdict
 
 
 def test_an_empty_history_is_legal() -> None:
-    """Nothing was promised, nothing was broken."""
+    """No operation means no violation."""
     assert check([]) == []
     assert verdict() is Verdict.LEGAL
 
@@ -133,7 +133,7 @@ def test_an_unknown_swap_depends_on_the_state() -> None:
 
 
 def test_the_end_of_a_lease_takes_only_its_own_values() -> None:
-    """``fall`` deletes the values that hung on the lease and leaves others alone."""
+    """``fall`` deletes the values that were attached to the lease, and no others."""
     end = op("fall", frozenset({b"a"}), at=(3, 4))
     own, other = op("put", b"a", at=(1, 2)), op("put", b"b", at=(1, 2))
     assert verdict(own, end, op("get", at=(5, 6), out=None)) is Verdict.LEGAL

@@ -1,4 +1,4 @@
-"""The log's time goes on at the pace of real time, whatever restarts: what has a TTL ends when it is over."""
+"""The log's time advances at the pace of real time despite restarts, so TTLs expire on time."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _leader(cluster: SimCluster) -> Any:
 
 
 def _run_until(cluster: SimCluster, condition: Callable[[], bool], seconds: float) -> bool:
-    """Look every 50 virtual milliseconds."""
+    """Poll every 50 virtual milliseconds."""
     end = cluster.world.now + seconds
     while not condition() and cluster.world.now < end:
         cluster.world.run(0.05)
@@ -36,7 +36,7 @@ def _run_until(cluster: SimCluster, condition: Callable[[], bool], seconds: floa
 
 
 def _put(cluster: SimCluster, path: str) -> float:
-    """Write a key with a TTL through whoever leads; the moment at which it was written."""
+    """Write a key with a TTL through the leader; returns the time of the write."""
     written: list[float] = []
 
     def attempt() -> None:

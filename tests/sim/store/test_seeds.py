@@ -1,4 +1,4 @@
-"""A fixed set of seeds of the store, and the proof that a seed is one run."""
+"""A fixed set of seeds of the store, and proof that a seed determines its run."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ..seeds import few_of
 
 @pytest.mark.parametrize("seed", few_of(range(40), 10))
 def test_three_peers(seed: int) -> None:
-    """Crashes, partitions, slow and torn disks: every promise is kept, and the cluster heals."""
+    """Under crashes, partitions, and slow and torn disks, every invariant holds and the cluster heals."""
     run_seed(seed, 3)
 
 

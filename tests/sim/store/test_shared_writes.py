@@ -41,7 +41,7 @@ def test_units_of_many_agents_share_entries_of_the_log() -> None:
 
 
 def _ask_all(world: World, fleet: Fleet, questions: dict[str, Any]) -> dict[str, Any]:
-    """What one desk answers agents that ask at the same moment; an exception stands for a refusal."""
+    """The answers of one agent server to simultaneous requests; an exception stands for a refusal."""
     desk = fleet.machines[0].host.desk
     futures = {agent: desk.ask(FromAgent(agent, message), block=False) for agent, message in questions.items()}
     world.run(3)
@@ -55,7 +55,7 @@ def _ask_all(world: World, fleet: Fleet, questions: dict[str, Any]) -> dict[str,
 
 
 def test_a_refused_write_harms_no_other_agent() -> None:
-    """A lease that has ended, a condition that does not hold, a value that is too large: the others' writes are done."""
+    """After an expired lease, a failed condition or an oversized value, the other agents' writes succeed."""
     world = World(1, Faults())
     with world:
         fleet = _fleet(world)

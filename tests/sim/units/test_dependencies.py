@@ -36,7 +36,7 @@ def test_dependencies_start_in_order_and_stop_in_reverse(stage: Stage) -> None:
 
 
 def test_a_placed_unit_reports_the_dependency_that_it_waits_for(stage: Stage) -> None:
-    """Nobody need wait for what will not be."""
+    """No unit waits for a dependency that will never start."""
     nowhere = "\n[X-Fleet]\nMachineMetadata=disk=ssd"
     stage.submit(
         web="Requires=db.service\nAfter=db.service",
@@ -58,7 +58,7 @@ def test_a_placed_unit_reports_the_dependency_that_it_waits_for(stage: Stage) ->
 
 
 def test_bound_units_follow_their_target(stage: Stage) -> None:
-    """Down when the other fails, and up when that is started again, wherever that is."""
+    """It stops when its target fails, and starts when the target does, on whichever machine."""
     stage.submit(web="BindsTo=db.service", db="")
     stage.do("unit.start", "web")
     stage.end("db")
@@ -74,7 +74,7 @@ def test_bound_units_follow_their_target(stage: Stage) -> None:
 
 
 def test_a_failure_is_acted_on_once(stage: Stage) -> None:
-    """Also when the leader changes right then; the next failure is another."""
+    """This holds if the leader changes at that moment; the next failure is handled again."""
     stage.submit(web="OnFailure=mourner.service\nOnSuccess=feast.service", mourner="", feast="")
     stage.do("unit.start", "web")
     for round_ in (1, 2):
@@ -93,7 +93,7 @@ def test_a_failure_is_acted_on_once(stage: Stage) -> None:
 
 
 def test_upheld_units_are_started_again(stage: Stage) -> None:
-    """As long as who upholds it is up."""
+    """This lasts while the upholding unit is active."""
     stage.submit(keeper="Upholds=kept.service", kept="")
     stage.do("unit.start", "keeper")
     stage.until("keeper", "kept")
@@ -116,7 +116,7 @@ def test_units_that_exclude_each_other(stage: Stage) -> None:
 
 
 def test_units_that_would_wait_for_each_other_are_refused(stage: Stage) -> None:
-    """With the loop, and nothing is stored."""
+    """The error names the cycle, and nothing is stored."""
     stage.submit(a="After=b.service", c="After=a.service")
     stage.submit(d="")
     loop = [{"name": "b.service", "content": FORM.format(unit="After=c.service", restart="no", fleet="")}]
@@ -125,7 +125,7 @@ def test_units_that_would_wait_for_each_other_are_refused(stage: Stage) -> None:
 
 
 def test_automatic_starts_behave_like_an_operators(stage: Stage) -> None:
-    """What it excludes is stopped."""
+    """Conflicting units are stopped."""
     stage.submit(web="OnFailure=night.service", night="Conflicts=day.service", day="")
     stage.do("unit.start", "day")
     stage.do("unit.start", "web")

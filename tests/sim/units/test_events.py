@@ -1,4 +1,4 @@
-"""What happened, as operators are told of it: nothing that is normal is told as trouble."""
+"""The events that operators see: nothing normal is reported as a problem."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""fleet's functional scenarios by their numbers, and those that it never wrote, on three machines.
+"""The scenarios of fleet's functional tests, and some that it lacks, on three machines.
 
-Left out here: 1 to 5 and 14, 20 (ssh, the command line's own words; other tests have them), 18 (systemd
-alone), 22, 25, 26 (``test_placement``), 36 to 38 (tests with real hosts), 39 to 43 (``test_fleet_door``); 34 is
-not made: machine ids are drawn at random when a host joins, and its certificate is for one.
+Other tests cover ssh and the command line's output, systemd alone, ``Replaces=`` (``test_placement``), the
+scenarios that need real hosts, and the HTTP API (``test_fleet_api``). Duplicate machine ids cannot occur: an id is
+drawn at random when a host joins, and its certificate names it.
 """
 
 from __future__ import annotations
@@ -206,7 +206,7 @@ def test_a_stopped_host_leaves_the_list_with_its_states(stage: Stage) -> None:
 
 
 def test_kept_units_survive_a_store_outage_longer_than_a_lease(stage: Stage) -> None:
-    """Loaded, not started and started, single and global: after the whole store's absence all is as it was."""
+    """Loaded, inactive and started units, single and global, are unchanged after an outage of the whole store."""
     keep = "[X-Argosy]\nOnPartition=keep"
     stage.put(single=keep, loaded=keep, idle=keep, everywhere=f"[X-Fleet]\nGlobal=yes\n{keep}")
     stage.do("unit.start", "single", "everywhere")
@@ -215,7 +215,7 @@ def test_kept_units_survive_a_store_outage_longer_than_a_lease(stage: Stage) -> 
     before = {n: (r["desired"], r["machine"], r["sub"]) for n, r in _rows(stage).items()}
     starts = stage.fleet.books.starts
     everybody = [m.name for m in stage.fleet.machines]
-    stage.world.cut = {(a, b) for a in everybody for b in everybody if a != b}  # no two of them hear each other
+    stage.world.cut = {(a, b) for a in everybody for b in everybody if a != b}  # all are partitioned from each other
     stage.world.run(20)
     assert stage.running() == {"single", "everywhere"}
     stage.world.heal()
@@ -224,7 +224,7 @@ def test_kept_units_survive_a_store_outage_longer_than_a_lease(stage: Stage) -> 
     assert stage.fleet.books.starts == starts and not [line for line in stage.world.log if " ends on " in line]
 
 
-# -- what fleet never wrote --------------------------------------------------------------------------
+# -- scenarios that fleet lacks ----------------------------------------------------------------------
 
 
 def test_a_replaced_unit_stops_completely_before_the_new_one_starts(stage: Stage) -> None:
@@ -270,7 +270,7 @@ def test_a_leader_that_dies_in_the_middle_of_many_starts_loses_none(stage: Stage
 
 
 def test_a_unit_that_crashes_its_host_crashes_only_one(stage: Stage) -> None:
-    """A poison unit, whose machine dies whenever it starts: after the first losses it waits, and others run on."""
+    """A unit that crashes its machine at each start is held back after the first losses; others keep running."""
     stage.put(poison="[X-Argosy]\nReschedule=2", a="", b="")
     stage.do("unit.start", "a", "b")
     original = stage.fleet.books.started
@@ -300,7 +300,7 @@ def test_a_unit_that_is_destroyed_and_resubmitted_runs_its_new_content(stage: St
 
 
 def test_a_short_pause_does_not_lose_a_machine(stage: Stage) -> None:
-    """A host process that stands still for less than its lease keeps its units untouched."""
+    """A host process that is frozen for less than its lease keeps its units untouched."""
     names = [f"a@{number}" for number in range(6)]
     stage.put(a_="Restart=always")
     stage.do("unit.start", *names)

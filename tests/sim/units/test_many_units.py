@@ -77,7 +77,7 @@ def test_nothing_is_started_if_the_last_of_many_units_is_refused(monkeypatch: py
 
 
 def test_a_command_that_waits_for_many_units_leaves_time_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The longer a look at its units takes, the less often the host looks, however much changes meanwhile."""
+    """The longer a poll of its units takes, the less often the host polls, however much changes meanwhile."""
     looks: list[str] = []
     monkeypatch.setattr(units, "_start_failure", lambda fleet, unit: looks.append(unit) or "")
     world = World(1, Faults())

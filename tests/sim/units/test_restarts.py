@@ -149,7 +149,7 @@ def _announce_on_m3(world: World) -> Stage:
 
 
 def test_a_unit_that_stops_right_after_a_restart_of_its_host_is_withdrawn(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its state is overwritten before the host looks for units that are gone."""
+    """Its state is overwritten before the host checks for units that are gone."""
     sweep = Machine._sweep
 
     async def late(machine: Machine) -> None:

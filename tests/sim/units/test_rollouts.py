@@ -169,7 +169,7 @@ def test_a_global_unit_goes_machine_by_machine_and_back(stage: Stage) -> None:
 
 
 def test_scale_goes_up_and_down_and_replicas_are_kept(stage: Stage) -> None:
-    """Replicas= says how many; unit scale says otherwise, and both are heeded by start."""
+    """Replicas= gives the number, unit scale overrides it, and start respects both."""
     stage.fleet.do("unit.submit", files=[file("1", keys="Replicas=3")])
     stage.fleet.do("unit.start", units=["api@"])
     stage.until("api@1", "api@2", "api@3")
@@ -185,7 +185,7 @@ def test_scale_goes_up_and_down_and_replicas_are_kept(stage: Stage) -> None:
 
 
 def runs_new(stage: Stage, unit: str, number: str = "2") -> bool:
-    """Whether what runs of a unit is of this version."""
+    """Whether the running copy of a unit has this version."""
     if version(stage, unit) != number:
         return False
     wanted = next(row["hash"] for row in stage.fleet.do("unit.files") if row["unit"] == f"{unit}.service")
@@ -194,7 +194,7 @@ def runs_new(stage: Stage, unit: str, number: str = "2") -> bool:
 
 
 def version(stage: Stage, unit: str) -> str:
-    """Which one is stored of a unit."""
+    """The stored version of a unit."""
     text = str(stage.fleet.do("unit.cat", unit=unit))
     return next(line for line in text.splitlines() if line.startswith("Environment=V")).removeprefix("Environment=V=")
 
@@ -230,7 +230,7 @@ def test_a_newer_file_for_stopped_units_ends_the_update_in_progress(stage: Stage
 
 
 def test_a_file_cannot_be_replaced_during_its_rollout(stage: Stage) -> None:
-    """By submit, which says what to use; a plan of before is void, too."""
+    """submit refuses it and names the command to use; an earlier plan is invalid too."""
     begin(stage, 3)
     plan = stage.fleet.do("unit.plan", files=[file("3")])
     stage.fleet.do("unit.update", files=[file("2")])
@@ -242,7 +242,7 @@ def test_a_file_cannot_be_replaced_during_its_rollout(stage: Stage) -> None:
 
 
 def test_extra_instances_of_an_update_are_destroyed_with_their_template(stage: Stage) -> None:
-    """And is no more than twenty, and never begins again while the update is taken back."""
+    """There are at most twenty of them, and none is started again during a rollback."""
     begin(stage)
     stage.fleet.do("unit.update", files=[file("2", more="order start-first, parallel 150")])
     stage.wait(lambda: {f"api@surge-{n}" for n in range(1, 5)} <= stage.running())
@@ -261,7 +261,7 @@ def test_extra_instances_of_an_update_are_destroyed_with_their_template(stage: S
 
 
 def test_a_pause_after_a_failure_is_resumed_with_another_start(stage: Stage) -> None:
-    """Of what failed; and with no instances left there is nothing to wait for."""
+    """The failed instance is started again; without instances there is nothing to wait for."""
     begin(stage, 3)
     bad = file("2", more="on-failure pause")
     bad["content"] = bad["content"].replace("Restart=always", "Restart=no")
@@ -277,7 +277,7 @@ def test_a_pause_after_a_failure_is_resumed_with_another_start(stage: Stage) -> 
 
 
 def test_a_rollback_goes_to_a_version_that_was_found_good(stage: Stage) -> None:
-    """Not to one that was given up half way."""
+    """It does not go to a version that was abandoned halfway."""
     begin(stage, 3)
     stage.fleet.do("unit.update", files=[file("2")])
     until(stage, "done")
@@ -337,7 +337,7 @@ def test_a_new_image_is_fetched_before_an_instance_is_replaced(containers: Stage
 
 
 def test_a_paused_update_fetches_its_image_again_when_it_is_resumed(containers: Stage) -> None:
-    """Whoever pushed the missing image meanwhile need not begin anew."""
+    """An operator who has pushed the missing image meanwhile need not start over."""
     begun = len(containers.log())
     containers.fleet.do("unit.update", files=[image("missing", "on-failure pause")])
     until(containers, "paused")

@@ -31,7 +31,7 @@ def files(**units: str) -> list[dict[str, str]]:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_each_elapse_is_acted_on_once_though_leaders_come_and_go(seed: int) -> None:
-    """Crashes of whoever leads, with messages lost and late: no elapse twice, and none forgotten."""
+    """Under leader crashes and lost or late messages, no elapse is handled twice or missed."""
     world = World(seed, Faults(loss=0.02, duplicate=0.05, delay_s_max=0.02))
     fleet = Fleet(seed, 3, world)
     with world:
@@ -46,7 +46,7 @@ def test_each_elapse_is_acted_on_once_though_leaders_come_and_go(seed: int) -> N
             if leaders and world.random.random() < 0.7:
                 victim = leaders[0]
                 victim.crash()
-                world.call_later(world.random.uniform(0.5, 1.9), victim.start)  # before the next look
+                world.call_later(world.random.uniform(0.5, 1.9), victim.start)  # before the next poll
         world.heal()
         world.run(15)
         store = store_of(fleet)
@@ -66,7 +66,7 @@ def test_each_elapse_is_acted_on_once_though_leaders_come_and_go(seed: int) -> N
 
 
 def test_a_timer_that_was_stopped_starts_nothing() -> None:
-    """And begins anew when it is started again; between two elapses nothing is written."""
+    """It resumes when it is started again; nothing is written between two elapses."""
     world = World(1, Faults())
     fleet = Fleet(1, 3, world)
     with world:

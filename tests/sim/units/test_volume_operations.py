@@ -1,4 +1,4 @@
-"""Moves and restores of volumes, interrupted at every step: they finish, or put things back."""
+"""Moves and restores of volumes, interrupted at every step: they finish or roll back."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ KINDS = {
 
 
 def check_outcome(here: Site, kind: str) -> VolumeOperation:
-    """Wholly the new state, or wholly the old one; the database has never started with anything else."""
+    """The state is entirely the new or the old one, and the database has never started with other data."""
     _, target, data = KINDS[kind]
     operation = here.outcome()
     end = (target, data) if operation.phase == "done" else ("a1", ROWS)

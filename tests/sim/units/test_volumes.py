@@ -20,7 +20,7 @@ def world(request: pytest.FixtureRequest) -> Iterator[World]:
 
 
 def test_a_drained_database_does_not_start_empty_elsewhere(world: World) -> None:
-    """It stays until the deadline, waits for its machine, and goes on there."""
+    """It stays until the deadline, waits for its machine, and resumes there."""
     stage = Stage(world, 1)
     stage.put(db=DATA)
     stage.fleet.do("unit.start", units=["db"])
@@ -101,7 +101,7 @@ def test_a_volume_moves_with_its_unit(world: World) -> None:
 
 
 def test_a_move_back_to_its_machine_leaves_a_volume_there(world: World) -> None:
-    """What to do when a copy was broken off."""
+    """This is the remedy for an interrupted copy."""
     stage = Stage(world, 1)
     stage.put(db=DATA)
     stage.fleet.do("unit.start", units=["db"])

@@ -16,7 +16,7 @@ def _holders(stage: Stage) -> dict[str, dict[str, Any]]:
 
 
 def test_a_lock_that_is_written_directly_has_an_age_and_keeps_its_token() -> None:
-    """Whoever leads takes it over, also in a group that nobody has asked Argosy for."""
+    """The leader adopts it, also in a group that nobody has requested from Argosy."""
     with World(17, Faults()) as world:
         stage = Stage(world, 17)
 
