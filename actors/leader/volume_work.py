@@ -90,10 +90,9 @@ class VolumeWork:
             await self._confirm(self._copied)
             return True
 
+        sources = [self._workers.streams(source, reading)]
         try:
-            await self._workers.transfer(target, writing).run(
-                [volume], [self._workers.streams(source, reading)], report
-            )
+            await self._workers.transfer(target, writing).run([volume], sources, report)
         except transfer.Unavailable as error:
             raise self._named(source, error.cause or error) from None
         except Exception as error:
