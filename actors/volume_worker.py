@@ -1,4 +1,4 @@
-"""Carries out the steps of moves and restores on this machine's volumes, for the leader.
+"""Executes the steps of moves and restores on this machine's volumes, for the leader.
 
 A step may take hours: the leader repeats its request until the answer says that the step has ended, and so does the
 next leader.  Every request carries the volume's latest ticket.  The leader gets a ticket first, and then confirms with
@@ -30,17 +30,17 @@ from .operator.command import Command
 T = TypeVar("T")
 #: The name of the actor on every machine.
 WORKER = "volumes"
-#: Seconds for which a request waits for the end of its step, and between two looks at it.
-POLL_S, _LOOK_S = 1.0, 0.02
-#: Seconds after its last use in which a ticket is valid.
+#: Seconds for which a request waits for the end of its step, and between two checks of it.
+POLL_S, _CHECK_S = 1.0, 0.02
+#: Seconds for which a ticket stays valid after its last use.
 TICKET_S = 150.0
-#: Seconds to wait for the backups in a repository.
+#: The timeout for listing the backups in a repository, in seconds.
 LIST_S = 90.0
 
 Action = Literal[
     "measure", "find", "prepare", "send", "stage", "finish", "fetch", "switch", "undo", "clean", "discard", "delete"
 ]
-#: What needs the volume's units to have ended here, and what belongs to the stream of one ticket.
+#: The actions that need the volume's units to have stopped here, and those that belong to the stream of one ticket.
 _EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete"), ("send", "stage", "finish")
 
 
@@ -57,7 +57,7 @@ class TakeTicket(Struct, frozen=True, tag=True):
 
 
 class Step(Struct, frozen=True, tag=True):
-    """Begin a step, or go on waiting for it.  Answer: :class:`Progress`."""
+    """Begin a step, or keep waiting for it.  Answer: :class:`Progress`."""
 
     volume: str
     operation: str
@@ -82,7 +82,7 @@ class ListBackups(Struct, frozen=True, tag=True):
     """Answer: the snapshots in a repository.
 
     Two ``restic init`` at once may leave keys that do not match.  So a request that may create the repository goes to
-    the leader's worker, which passes one at a time on to ``machine``.
+    the leader's worker, which forwards one at a time to ``machine``.
     """
 
     repository: Repository
@@ -94,7 +94,7 @@ Request = TakeTicket | Step | StreamPiece | ListBackups
 
 
 class Progress(Struct, frozen=True):
-    """How far a step is, and what it has found."""
+    """The progress of a step, and its results."""
 
     is_done: bool = True
     size: int = 0  # bytes
@@ -111,8 +111,8 @@ class _Job:
 
 
 @dataclass(slots=True)
-class _Turn:
-    """Who may work on a volume, and what is being done."""
+class _Access:
+    """The ticket that may work on a volume, and the job in progress."""
 
     ticket: str = ""
     used: float = 0.0
@@ -121,7 +121,7 @@ class _Turn:
 
 
 class Workers:
-    """The workers of all machines, for an actor that asks them."""
+    """An actor's client for the volume workers of all machines."""
 
     def __init__(self, actor: Actor, router: Router, here: str) -> None:
         self._actor = actor
@@ -135,7 +135,7 @@ class Workers:
         return msgspec.convert(answer, kind, builtin_types=(bytes,))
 
     async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
-        """The snapshots in a repository, as a machine finds it."""
+        """The snapshots in a repository, as a machine sees them."""
         return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
 
     def streams(self, machine: str, ticket: str) -> RemoteStore:
@@ -186,7 +186,7 @@ class VolumeWorker(Actor):
         self._volumes = volumes
         self._rng = rng
         self._others = Workers(self, router, machine)
-        self._turns: dict[str, _Turn] = {}
+        self._accesses: dict[str, _Access] = {}
         self._opening: set[str] = set()  # repositories
 
     @handles(Command)
@@ -205,13 +205,13 @@ class VolumeWorker(Actor):
         if isinstance(request, StreamPiece):
             return await self._piece(request)
         if request.machine:
-            return await self._pass_on(request)
+            return await self._forward(request)
         return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
 
-    async def _pass_on(self, request: ListBackups) -> list[Snapshot]:
+    async def _forward(self, request: ListBackups) -> list[Snapshot]:
         address = request.repository.address
         while address in self._opening:
-            await self.sleep(_LOOK_S)
+            await self.sleep(_CHECK_S)
         self._opening.add(address)
         try:
             return await self._others.backups(request.machine, request.repository, request.create)
@@ -219,26 +219,26 @@ class VolumeWorker(Actor):
             self._opening.discard(address)
 
     def _new_ticket(self, volume: str) -> str:
-        job = self._turns.get(volume, _Turn()).job
+        job = self._accesses.get(volume, _Access()).job
         running = job if job is not None and job.outcome is None else None
-        self._turns[volume] = _Turn(self._rng.token(), self.now(), job=running)
-        return self._turns[volume].ticket
+        self._accesses[volume] = _Access(self._rng.token(), self.now(), job=running)
+        return self._accesses[volume].ticket
 
-    def _turn(self, volume: str, ticket: str) -> _Turn:
-        turn = self._turns.get(volume)
-        if turn is None or turn.ticket != ticket or self.now() - turn.used > TICKET_S:
+    def _access(self, volume: str, ticket: str) -> _Access:
+        access = self._accesses.get(volume)
+        if access is None or access.ticket != ticket or self.now() - access.used > TICKET_S:
             raise NotNow(f"the request about {volume} is out of date")
-        turn.used = self.now()
-        return turn
+        access.used = self.now()
+        return access
 
     async def _step(self, step: Step) -> Progress:
         key = (step.operation, step.action, step.ticket if step.action in _OF_STREAM else "")
         answer_at = self.now() + POLL_S
         while True:
-            turn = self._turn(step.volume, step.ticket)
-            job = turn.job
+            access = self._access(step.volume, step.ticket)
+            job = access.job
             if job is None or (job.key != key and job.outcome is not None):
-                job = turn.job = self._begin(step, key)
+                job = access.job = self._begin(step, key)
             elif job.key != key:
                 self._volumes.interrupt(step.volume)
             if job.key == key and job.outcome is not None:
@@ -247,7 +247,7 @@ class VolumeWorker(Actor):
                 return job.outcome
             if self.now() >= answer_at:
                 return Progress(is_done=False, size=self._volumes.fetched(step.volume))
-            await self.sleep(_LOOK_S)
+            await self.sleep(_CHECK_S)
 
     def _begin(self, step: Step, key: tuple[str, ...]) -> _Job:
         running = [unit for unit in step.units if self.system.find(f"units/{unit}") is not None]
@@ -260,20 +260,20 @@ class VolumeWorker(Actor):
         def ended(progress: Progress | None, error: BaseException | None) -> None:
             job.outcome = error or progress
 
-        self._volumes.call(lambda: _carry_out(self._volumes, step), self.in_turn(ended))
+        self._volumes.call(lambda: _execute(self._volumes, step), self.in_turn(ended))
         return job
 
     async def _piece(self, piece: StreamPiece) -> bytes:
-        turn, data = self._turn(piece.volume, piece.ticket), piece.data
-        if piece.offset != turn.offset:
+        access, data = self._access(piece.volume, piece.ticket), piece.data
+        if piece.offset != access.offset:
             raise NotNow(f"a piece of {piece.volume} is out of order")
-        turn.offset = -1
+        access.offset = -1
         if data is None:
             data = answer = await self._call(lambda: self._volumes.read(piece.ticket))
         else:
             answer = b""
             await self._call(lambda: self._volumes.write(piece.ticket, data))
-        turn.offset = piece.offset + len(data)
+        access.offset = piece.offset + len(data)
         return answer
 
     async def _call(self, work: Callable[[], T]) -> T:
@@ -281,8 +281,8 @@ class VolumeWorker(Actor):
         return done
 
 
-def _carry_out(volumes: Volumes, step: Step) -> Progress:
-    """Do a step, off the actor's thread."""
+def _execute(volumes: Volumes, step: Step) -> Progress:
+    """Execute a step.  It blocks, so it runs outside the actor's thread."""
     volume, operation = step.volume, step.operation
     match step.action:
         case "measure":

@@ -7,6 +7,11 @@ from dataclasses import dataclass
 from fleet.updates.release import MANIFEST_BYTES_MAX
 from kernel.errors import BadRequest
 
+#: The number of chunks of a release that a transfer requests at once, and the most that a host accepts.
+CHUNKS_BATCH, CHUNKS_BATCH_MAX = 8, 64
+#: Seconds to wait for a batch of chunks, and for a piece of a volume.
+CHUNKS_TIMEOUT_S, VOLUME_TIMEOUT_S = 20.0, 60.0
+
 
 @dataclass(frozen=True, slots=True)
 class Kind:
@@ -39,11 +44,9 @@ class Kind:
 
 
 #: A chunk or the manifest of a system image, named by its SHA-256.  Each is a single piece.
-RELEASE = Kind(
-    "release", batch=8, batch_max=64, piece_bytes_max=MANIFEST_BYTES_MAX, timeout_s=20.0, agents_may_read=True
-)
+RELEASE = Kind("release", CHUNKS_BATCH, CHUNKS_BATCH_MAX, MANIFEST_BYTES_MAX, CHUNKS_TIMEOUT_S, agents_may_read=True)
 #: A volume as a tar stream, named after the volume.  It can be read only once, in order, and with a ticket.
-VOLUME = Kind("volume", batch=1, batch_max=1, piece_bytes_max=4 * 1024 * 1024, timeout_s=60.0)
+VOLUME = Kind("volume", batch=1, batch_max=1, piece_bytes_max=4 * 1024 * 1024, timeout_s=VOLUME_TIMEOUT_S)
 
 KINDS = (RELEASE, VOLUME)
 

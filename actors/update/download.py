@@ -18,7 +18,7 @@ from .chunks import ChunkStore, in_slots
 logger = logging.getLogger("argosy.updater")
 
 #: Seconds to wait after a failure.
-AGAIN_S = 5.0
+RETRY_S = 5.0
 
 
 class Download:
@@ -47,11 +47,11 @@ class Download:
             else:
                 await self._write(image, published)
         except Unavailable:  # the machines that have it are down, or are still downloading it
-            await self._turns.sleep(AGAIN_S)
+            await self._turns.sleep(RETRY_S)
         except (OSError, ValueError) as error:  # the disk failed, or the only copies of a chunk are damaged
             logger.warning("version %s: %s", image.version, error)
             self.progress = str(error)
-            await self._turns.sleep(AGAIN_S)
+            await self._turns.sleep(RETRY_S)
 
     async def _fetch(self, image: Statement, missing: list[str], machines: list[str], rate: int) -> None:
         """Fetch the missing chunks; with a rate limit only one batch, since the target may change before the next."""

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from fleet.workloads import Probe, Processes
+from kernel.actor import Ref
 from kernel.turns import Turns
 
 from ..replica.messages import ReplicaStatus, Status
 
-#: Seconds for one check.
+#: The timeout of one check, in seconds.
 CHECK_S = 10.0
 #: Committed entries of the log that a healthy store may still have to apply.
 BEHIND_MAX = 1000
@@ -18,7 +17,7 @@ BEHIND_MAX = 1000
 class Health:
     """The result of the last checks."""
 
-    def __init__(self, turns: Turns, processes: Processes, raft_ref: Any) -> None:
+    def __init__(self, turns: Turns, processes: Processes, raft_ref: Ref) -> None:
         self._turns = turns
         self._processes = processes
         self._raft_ref = raft_ref
@@ -27,10 +26,10 @@ class Health:
         self._well_since: float | None = None
         self.leads = False  # whether this machine's Raft peer leads others
         self._blocker = ""
-        self._blockers: list[tuple[str, str]] = []  # the checks that found it
+        self._blockers: list[tuple[str, str]] = []  # the checks that ``_blocker`` is the result of
 
     def blocker(self, checks: list[tuple[str, str]]) -> str:
-        """Why this machine may not reboot, by these checks of the policy."""
+        """Why this machine may not reboot, according to these checks of the policy."""
         return self._blocker if checks == self._blockers else "the policy's blockers were not checked yet"
 
     async def check(self, has_lease: bool, commands: list[str], blockers: list[tuple[str, str]]) -> None:

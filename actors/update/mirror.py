@@ -1,4 +1,4 @@
-"""This host's copy of what the store holds about updates, and the questions that the updater asks about it."""
+"""This host's copy of what the store holds about updates, and the updater's queries on it."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ from .releases import Subscription
 
 
 class UpdateMirror:
-    """See the module docstring."""
+    """Mirrors releases, policy, leases, and this machine's orders and units."""
 
     def __init__(self, identity: Identity, follow: Callable[[bytes], Mirror]) -> None:
         """``follow`` mirrors the keys with a prefix."""
         self._identity = identity
         self._orders = key_of(ORDERS, identity.id)
-        self._places, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
+        self._placements, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
         prefixes = (RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATE_POLICY, UPDATES, ALIVE)
-        self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, self._orders, self._places, self._states)}
+        self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, self._orders, self._placements, self._states)}
 
     @property
     def is_ready(self) -> bool:
-        """Whether all of it was read."""
+        """Whether every prefix has been read."""
         return all(mirror.ready for mirror in self._mirrors.values())
 
     def items(self, prefix: bytes) -> Mapping[bytes, Item]:
@@ -53,7 +53,7 @@ class UpdateMirror:
         return self._mirrors[prefix].items
 
     def orders(self) -> tuple[Orders, int]:
-        """What operators and the updater want of this machine, and the revision of that."""
+        """This machine's orders, from operators or the updater, and their revision."""
         item = self.items(self._orders).get(self._orders)
         return (Orders.load(item.value), item.mod) if item is not None else (Orders(), 0)
 
@@ -71,13 +71,13 @@ class UpdateMirror:
         return {name_in(ALIVE, key) for key in self.items(ALIVE)}
 
     def status(self) -> UpdateStatus | None:
-        """What this machine published about itself."""
+        """The update status that this machine last published."""
         item = self.items(UPDATES).get(key_of(UPDATES, self._identity.id))
         return UpdateStatus.load(item.value) if item is not None else None
 
     def units_left(self) -> tuple[str, ...]:
         """Units that are placed on this machine, or still have a state on it."""
-        placed = {names_in(PLACES, key)[1] for key in self.items(self._places)}
+        placed = {names_in(PLACES, key)[1] for key in self.items(self._placements)}
         return tuple(sorted(placed | {names_in(STATES, key)[1] for key in self.items(self._states)}))
 
     def blocking_unit(self, patterns: tuple[str, ...]) -> str:
@@ -91,6 +91,6 @@ class UpdateMirror:
 
 
 def updates_of(channel: str, items: Mapping[bytes, Item]) -> dict[str, UpdateStatus]:
-    """What the machines of a channel publish about their updates, by id."""
+    """The update status of each machine in a channel, by id."""
     updates = {name_in(UPDATES, key): UpdateStatus.load(item.value) for key, item in items.items()}
     return {machine: status for machine, status in updates.items() if status.channel == channel}

@@ -19,7 +19,7 @@ logger = logging.getLogger("argosy.updater")
 #: Keys of a machine's metadata, with their defaults: the channel that it follows, and its group of the reboot lock.
 CHANNEL_KEY, GROUP_KEY = "update-channel", "reboot-group"
 CHANNEL, GROUP = "stable", "default"
-#: Releases whose signatures are verified once only.
+#: The size of the cache of verified signatures, in releases.
 VERIFIED_MAX = 200
 
 
@@ -40,7 +40,7 @@ def sequence_in(key: bytes) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """The channel and the lock group in a machine's metadata, and what is wrong with their names."""
+    """The channel and the lock group in a machine's metadata, and the error if a name is invalid."""
 
     channel: str
     group: str
@@ -55,13 +55,13 @@ class Subscription:
         except locks.LockError as error:
             return cls(channel, group, f"metadata {GROUP_KEY}: {error}")
         if not release.is_channel(channel):
-            return cls(channel, group, f"metadata {CHANNEL_KEY}: {channel!r} is no channel: {release.CHANNEL_FORM}")
+            return cls(channel, group, f"metadata {CHANNEL_KEY}: {channel!r} is not a channel:  {release.CHANNEL_FORM}")
         return cls(channel, group)
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The release to install next; without one, why a machine refuses what is rolled out, if it does."""
+    """The release to install next; without one, the reason if the machine refuses the rollout."""
 
     release: Statement | None = None
     refused: str = ""
@@ -80,7 +80,7 @@ class Releases:
         self._verified: dict[tuple[bytes, int], Statement | ReleaseError] = {}
 
     def load_keys(self, kept: bytes | None) -> None:
-        """Trust the keys that this machine kept.  Damaged ones are not replaced by a guess."""
+        """Trust the keys that this machine saved.  If they are damaged, it trusts none."""
         self._trusted, self._problem, self._followed = None, "", 0
         self._verified.clear()
         try:
@@ -91,7 +91,7 @@ class Releases:
     def follow_keys(self) -> Trust | None:
         """Trust the published keys: the first ones as they are, later ones if those before signed them.
 
-        Returns the keys that this machine has to keep, if they changed.
+        Returns the keys that this machine has to save, if they changed.
         """
         item = self._items(TRUST).get(TRUST)
         if item is None or self._problem or item.mod == self._followed:
@@ -113,7 +113,7 @@ class Releases:
         return trusted
 
     def rollout(self, channel: str) -> ReleaseRollout | None:
-        """What the machines of a channel shall install."""
+        """The rollout of a channel, which names the release to install."""
         item = self._items(ROLLOUTS_OF_RELEASES).get(key_of(ROLLOUTS_OF_RELEASES, channel))
         return ReleaseRollout.load(item.value) if item is not None else None
 
@@ -124,7 +124,7 @@ class Releases:
     def target(self, channel: str, installed: int, bad: Mapping[str, BadImage], now: float) -> Target:
         """The newest release up to the rollout's that can be installed in one step: a floor is never skipped.
 
-        ``installed``: the sequence that runs; ``bad``: images that did not work here.
+        ``installed``: the sequence that is running; ``bad``: images that failed on this machine.
         """
         rollout = self.rollout(channel)
         if rollout is None or self._problem:
@@ -134,17 +134,19 @@ class Releases:
             if not key.startswith(prefix) or sequence_in(key) > rollout.sequence:
                 continue
             try:
-                made = self._verify(key, item)
-                release.check_statement(made, self._product, installed, now)
+                statement = self._verify(key, item)
+                release.check_statement(statement, self._product, installed, now)
             except ReleaseError as error:
                 if error.code == "floor":
                     continue  # an earlier release leads to it
                 return Target(refused="" if error.code == "downgrade" else f"{error.code}: {error}")
-            if made.sequence <= installed:
+            if statement.sequence <= installed:
                 return Target()
-            if made.manifest in bad:
-                return Target(refused=f"version {made.version} did not work here: {bad[made.manifest].reason}")
-            return Target(made)
+            if statement.manifest in bad:
+                return Target(
+                    refused=f"version {statement.version} did not work here: {bad[statement.manifest].reason}"
+                )
+            return Target(statement)
         return Target(refused=f"no published release leads from here to version {rollout.version}")
 
     def _verify(self, key: bytes, item: Item) -> Statement:

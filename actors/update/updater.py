@@ -1,7 +1,7 @@
 """The updater: installs this machine's next version, while its units run elsewhere.
 
 ``fleet/updates/states.py`` decides what to do from facts.  This actor collects them, takes one step of an
-update at a time, and publishes where it is.  Everything that it needs after a restart is in the boot
+update at a time, and publishes its state.  Everything that it needs after a restart is in the boot
 record, in the store (orders, reboot lock), or checked again.
 """
 
@@ -20,9 +20,10 @@ from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResul
 from fleet.updates import states, waves
 from fleet.updates.release import Statement
 from fleet.updates.states import Decision, Facts, State, Step
-from kernel.actor import handles
+from kernel.actor import Ref, handles
 from kernel.boot_record import BootRecord
 from metrics.sample import Sample
+from transport.router import Router
 
 from ..lock_manager import Acquire, Claim, ClaimsOf, Release, SetPhase
 from ..machine import Identity
@@ -38,21 +39,21 @@ from .releases import Releases, Target
 logger = logging.getLogger("argosy.updater")
 
 T = TypeVar("T")
-#: Seconds between two looks at the facts.
-LOOK_S = 0.5
+#: Seconds between two polls of the facts.
+POLL_S = 0.5
 #: Seconds to wait in the queue of the lock, before asking again.
 WAIT_S = 3600.0
-#: Seconds for an answer of the lock manager, of this host or of the cluster.
+#: Timeouts in seconds for the lock manager: for what it knows locally, and for what needs the cluster.
 LOCAL_S, LOCK_S = 2.0, 10.0
 #: Seconds until a drain that did not finish is tried again, and until an unreadable boot record is.
-DRAIN_AGAIN_S, READ_AGAIN_S = 300.0, 5.0
+DRAIN_RETRY_S, READ_RETRY_S = 300.0, 5.0
 #: Seconds after which the quorum is asked again whether it can spare this machine.
 NO_QUORUM_S = 15.0
-#: Results of updates that a machine publishes.
+#: The number of update results that a machine publishes.
 RESULTS_MAX = 10
 #: How versions are found to be bad: by the launcher, or by this actor.
 FOUND_BAD = ("damaged", "crashed", "hung", "unwell")
-#: What the lock knows this actor by.
+#: The name under which this actor holds the reboot lock.
 BY = "updater"
 
 
@@ -62,9 +63,11 @@ class ReadRecord:
 
 
 class Updater(StoreClient):
-    """See the module docstring.  It does nothing on a machine without slots."""
+    """Stages releases, drains and reboots the machine, then commits or rolls back.  Idle without slots."""
 
-    def __init__(self, identity: Identity, ports: Ports, raft_ref: Any, router: Any, product: str = "argosy") -> None:
+    def __init__(
+        self, identity: Identity, ports: Ports, raft_ref: Ref, router: Router, product: str = "argosy"
+    ) -> None:
         super().__init__(raft_ref)
         self.identity = identity
         self.decision = Decision(State.IDLE, "it has just started")
@@ -75,7 +78,7 @@ class Updater(StoreClient):
         if ports.slots is not None:
             self._slots = ports.slots
             self._download = Download(self, ports.slots, router, sum(identity.id.encode()))
-        self._steps: set[Step] = set()  # that are under way
+        self._steps: set[Step] = set()  # in progress
         self._group = ""  # of the reboot lock
         self._started = self._drain_began = 0.0
         self._again_at = 0.0  # Unix time of the next attempt after a drain that did not finish
@@ -89,7 +92,7 @@ class Updater(StoreClient):
 
     @property
     def bad_versions(self) -> dict[str, int]:
-        """How many versions did not work here, by how that was found."""
+        """The number of versions that failed on this machine, by how the failure was detected."""
         found = [image.found if image.found in FOUND_BAD else "unwell" for image in self._boot.bad.values()]
         return {how: found.count(how) for how in FOUND_BAD}
 
@@ -102,7 +105,7 @@ class Updater(StoreClient):
                 yield Sample("argosy_update_bad_versions", count, (how,))
 
     def on_start(self) -> None:
-        """Follow what is published and ordered, and what runs here."""
+        """Mirror the releases, this machine's orders and its units."""
         if not self.has_slots:
             return
         self._stored = UpdateMirror(self.identity, self.mirror)
@@ -113,11 +116,11 @@ class Updater(StoreClient):
     async def _run(self) -> None:
         await self._read_record()
         if self._boot.trial not in ("", self._slots.running) and self._slots.running:
-            await self._change_record(BootRecord.cancel_trial)  # the last life of this actor ended before the reboot
+            await self._change_record(BootRecord.cancel_trial)  # the previous incarnation ended before the reboot
         self.start_task(self._check_health())
         while True:
-            await self._look()
-            await self.sleep(LOOK_S)
+            await self._poll()
+            await self.sleep(POLL_S)
 
     @handles(ReadRecord)
     async def _on_read_record(self, _: ReadRecord) -> None:
@@ -130,7 +133,7 @@ class Updater(StoreClient):
                 self._boot, keys = await self._in_slots(lambda: (self._slots.record(), self._slots.trusted_keys()))
             except OSError as error:
                 logger.error("the boot record cannot be read: %s", error)
-                await self.sleep(READ_AGAIN_S)
+                await self.sleep(READ_RETRY_S)
             else:
                 self._releases.load_keys(keys)
                 return
@@ -145,12 +148,12 @@ class Updater(StoreClient):
         while True:
             has_lease, blockers = self.identity.id in self._stored.alive(), self._stored.policy().blockers()
             await self._health.check(has_lease, self._slots.check_commands(), blockers)
-            await self.sleep(LOOK_S)
+            await self.sleep(POLL_S)
 
     # -- deciding ---------------------------------------------------------------------------------
 
-    async def _look(self) -> None:
-        """Decide from what is true now, publish that, and take the next step."""
+    async def _poll(self) -> None:
+        """Decide from the current facts, publish the decision, and take the next step."""
         if not self._stored.is_ready:
             return
         try:
@@ -160,7 +163,7 @@ class Updater(StoreClient):
             return
         keys = self._releases.follow_keys()
         if keys is not None:
-            self.start_task(self._keep_keys(keys.dump()))
+            self.start_task(self._save_keys(keys.dump()))
         facts = self._facts(self._claim(claims))
         self.decision = states.decide(facts)
         self._publish()
@@ -169,11 +172,11 @@ class Updater(StoreClient):
         if step is not None and step not in self._steps and self._steps <= {Step.ACQUIRE}:
             self.start_task(self._take(step, facts))
 
-    async def _keep_keys(self, keys: bytes) -> None:
+    async def _save_keys(self, keys: bytes) -> None:
         try:
             await self._in_slots(lambda: self._slots.keep_trusted_keys(keys))
         except OSError as error:
-            logger.error("the trusted keys cannot be kept: %s", error)
+            logger.error("the trusted keys cannot be saved: %s", error)
 
     def _claim(self, claims: list[Claim]) -> Claim:
         """This machine's claim to the reboot lock.
@@ -242,7 +245,7 @@ class Updater(StoreClient):
         return self._releases.target(wanted.channel, installed, self._boot.bad, self._ports.clock.wall())
 
     def _permit(self, target: Statement, now: float) -> tuple[str, str]:
-        """Why no machine may begin any more, and why this one has to wait for others."""
+        """Why the rollout is halted, and why this machine has to wait for others; each empty if it does not apply."""
         channel = self._stored.subscription().channel
         rollout = self._releases.rollout(channel)
         if rollout is None or rollout.state == "halted":
@@ -256,7 +259,7 @@ class Updater(StoreClient):
     # -- the steps of an update, in their order -------------------------------------------------------
 
     async def _take(self, step: Step, facts: Facts) -> None:
-        """Take a step.  One that fails is decided on again by a later look."""
+        """Take a step.  If it fails, a later poll decides again."""
         take = {
             Step.STAGE: self._stage,
             Step.ACQUIRE: self._acquire,
@@ -278,21 +281,21 @@ class Updater(StoreClient):
             self._steps.discard(step)
 
     async def _stage(self, _: Facts) -> None:
-        """Download the release that is to be installed, whichever that is by then."""
+        """Download the target release, which may change meanwhile."""
         while (image := self._target().release) is not None and self._download.staged != image.manifest:
             others = sorted(self._stored.alive() - {self.identity.id})
             await self._download.advance(image, others, self._stored.policy().rate, self._releases.manifests())
         await self._read_record()
 
     async def _acquire(self, facts: Facts) -> None:
-        """Wait for the reboot lock, then go on under it."""
+        """Wait for the reboot lock, then continue while holding it."""
         try:
             await self._ask_lock(
                 Acquire(self._group, self.identity.name, f"update to {facts.target}", WAIT_S, BY), WAIT_S + LOCK_S
             )
         except ReplicaError:  # this machine left the queue, or there is no leader
             return
-        await self._look()
+        await self._poll()
 
     async def _leave_queue(self, facts: Facts) -> None:
         if facts.lock:
@@ -306,14 +309,14 @@ class Updater(StoreClient):
 
     async def _give_up(self, facts: Facts) -> None:
         if facts.draining and facts.left:
-            self._again_at = facts.now + DRAIN_AGAIN_S
+            self._again_at = facts.now + DRAIN_RETRY_S
         await self._return(facts)
 
     async def _transfer(self, _: Facts) -> None:
         self.raft_ref.tell(TransferLeadership())
 
     async def _reboot(self, facts: Facts) -> None:
-        """Reboot into the free slot, if this machine still holds the lock and the quorum can spare it."""
+        """Reboot into the inactive slot, if this machine still holds the lock and the quorum can spare it."""
         limit = self._stored.policy().trial_limit
         answer = await self._set_phase(facts, locks.REBOOTING, limit + 120)
         if "quorum" in answer:
@@ -338,7 +341,7 @@ class Updater(StoreClient):
         self._no_quorum = ""
 
     async def _end_host(self) -> None:
-        """Reboot.  This wait has no end, so that no other step begins before this process is gone."""
+        """Reboot.  This never returns, so that no other step starts before the process exits."""
         await self.outcome(lambda done: self._slots.reboot())
 
     async def _commit(self, _: Facts) -> None:

@@ -580,7 +580,7 @@ def test_users_and_metrics_block_only_their_machine(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Somebody is logged in on one; a query that gives something stops everybody; after the grant it gives the lock back."""
-    monkeypatch.setattr(updater, "DRAIN_AGAIN_S", 10.0)
+    monkeypatch.setattr(updater, "DRAIN_RETRY_S", 10.0)
     stage, publisher = yard(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.fleet.do("release.policy", policy={"block_queries": ["http://prometheus:9090 bad"]})
@@ -725,7 +725,7 @@ def test_machines_follow_channels_and_locks_of_their_own(world: World, tmp_path:
     stage.fleet.do("machine.metadata", machine="m2", metadata={"update-channel": "No Such"})
     stage.wait(
         lambda: any(
-            "metadata update-channel: 'No Such' is no channel" in row["reason"] for row in _rows(stage, "No Such")
+            "metadata update-channel: 'No Such' is not a channel" in row["reason"] for row in _rows(stage, "No Such")
         ),
         10,
     )
