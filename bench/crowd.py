@@ -6,7 +6,7 @@ import random
 import time
 from typing import Any
 
-from cli.session import Session
+from cli.session import ClientSession
 from runners.units.labels import kill_marked
 from tests.real.hosts import Hosts
 
@@ -37,10 +37,10 @@ class Crowd(Hosts):
         self.kill(number)
         kill_marked(str(self.folder / f"h{number}"))
 
-    def session(self) -> Session:
+    def session(self) -> ClientSession:
         """A link to whichever voter answers."""
         endpoints = ",".join(map(self.address, range(1, VOTERS + 1)))
-        return Session(context=str(self.folder / "h1" / "context.toml"), endpoint=endpoints, timeout=30.0)
+        return ClientSession(context=str(self.folder / "h1" / "context.toml"), endpoint=endpoints, timeout=30.0)
 
     def ask(self, verb: str, wait_s: float = 5.0, **args: Any) -> Any:
         """One question on a link of its own."""

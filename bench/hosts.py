@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from cli.provision import local_cluster
-from cli.session import Session
+from cli.session import ClientSession
 
 from .ports import free_offset
 from .programs import begin, flags
@@ -52,10 +52,10 @@ class ArgosyCluster:
         """The HTTP address of a machine."""
         return f"http://127.0.0.1:{local_cluster.HTTP + 1 + machine + self.offset}"
 
-    def session(self, machine: int | None = None) -> Session:
+    def session(self, machine: int | None = None) -> ClientSession:
         """A link of its own to one machine, or to any."""
         endpoint = "" if machine is None else f"127.0.0.1:{local_cluster.TRANSPORT + 1 + machine + self.offset}"
-        return Session(context=str(self.folder / "context.toml"), endpoint=endpoint, timeout=30.0)
+        return ClientSession(context=str(self.folder / "context.toml"), endpoint=endpoint, timeout=30.0)
 
     def ask(self, verb: str, machine: int | None = None, wait_s: float = 5.0, **args: Any) -> Any:
         """One question on a link of its own."""

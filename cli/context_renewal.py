@@ -14,7 +14,7 @@ from transport.context import Context
 from transport.errors import RemoteError
 
 #: Seconds between two looks at a certificate; the time of the context file says when the last one was.
-LOOK_S = 86_400.0
+CHECK_S = 86_400.0
 #: Seconds that a voter has to sign, and to say who votes.
 SIGN_S, VOTERS_S = 5.0, 1.0
 #: Days before the end from which on it is said that a certificate cannot be renewed.
@@ -51,7 +51,7 @@ def _voters(client: Client, known: tuple[str, ...]) -> tuple[str, ...]:
 def _renew(client: Client, context: Context) -> Context:
     """Renew the certificate after a third of its time."""
     identity = context.identity
-    if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < LOOK_S:
+    if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < CHECK_S:
         return context
     from actors.operator.verbs import identity as identity_verbs
     from transport import ca

@@ -9,7 +9,7 @@ import click
 from fleet.version import VERSION
 
 from .output.terminal import protect
-from .session import USAGE, Session
+from .session import USAGE, ClientSession
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
@@ -97,7 +97,7 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 @click.pass_context
 def cli(invocation: click.Context, context: str, endpoint: str, timeout: float) -> None:
     """Argosy runs a fleet of Linux machines as one."""
-    invocation.obj = Session(context, endpoint, timeout)
+    invocation.obj = ClientSession(context, endpoint, timeout)
 
 
 def main() -> None:

@@ -48,7 +48,7 @@ def die(text: str, status: int) -> NoReturn:
 
 
 @dataclass(slots=True)
-class Session:
+class ClientSession:
     """One run of the command line."""
 
     context: str = ""
@@ -71,9 +71,9 @@ class Session:
                 self._stale = context if identity is not None else None
         return self._client
 
-    def twin(self) -> Session:
+    def twin(self) -> ClientSession:
         """The same, over a link of its own."""
-        return Session(self.context, self.endpoint, self.timeout)
+        return ClientSession(self.context, self.endpoint, self.timeout)
 
     def _where(self) -> tuple[list[str], Context | None]:
         """The endpoints, and the context file if there is one."""

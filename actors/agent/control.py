@@ -51,7 +51,7 @@ class AgentControl(Control):
             return await self._on_command(command)
         raise self._ask_voter()
 
-    async def _carry_out(self, who: Principal, command: Command) -> Any:
+    async def _execute(self, who: Principal, command: Command) -> Any:
         """A user of this machine controls this machine; its own log says so."""
         definition, arguments = self._read(command)
         if definition.logs(arguments):

@@ -25,18 +25,18 @@ ASK_S = 1.0
 PROBLEMS_MAX = 20
 
 
-class Condition(NamedTuple):
+class MachineCondition(NamedTuple):
     """What is wrong with a machine."""
 
     problems: list[str]
     cannot_write: bool
 
 
-def _condition(problems: Sequence[str], cannot_write: bool) -> Condition:
-    return Condition([text[:PROBLEM_CHARS_MAX] for text in problems[:PROBLEMS_MAX]], cannot_write)
+def _condition(problems: Sequence[str], cannot_write: bool) -> MachineCondition:
+    return MachineCondition([text[:PROBLEM_CHARS_MAX] for text in problems[:PROBLEMS_MAX]], cannot_write)
 
 
-def of_status(status: ReplicaStatus) -> Condition:
+def of_status(status: ReplicaStatus) -> MachineCondition:
     """What a member says of itself; before version 0.3.0 that is only the state of its log and its store."""
     if status.problems is not None:
         return _condition(status.problems, status.cannot_write)
@@ -44,7 +44,9 @@ def of_status(status: ReplicaStatus) -> Condition:
     return _condition(known, bool(known))
 
 
-async def conditions(call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]) -> dict[str, Condition]:
+async def conditions(
+    call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]
+) -> dict[str, MachineCondition]:
     """By id, those of these machines; ``members`` are asked.  Of a lost machine: what it reported last."""
     asked = sorted(members)
     answers = await call.on_all([(member, cluster_verbs.RAFT_STATUS()) for member in asked], ASK_S)

@@ -85,19 +85,19 @@ class Control(StoreClient):
         if message.client.startswith("guest"):
             if command.verb not in GUESTS_VERBS:
                 raise BadRequest(f"a client without a certificate may join, not {command.verb!r}")
-            return await self._carry_out(access.of_guest(message.identity, command), command)
+            return await self._execute(access.of_guest(message.identity, command), command)
         identity, is_secure = message.identity, self.host.authority is not None
         who = await self._identify(lambda find, now: access.of_client(identity, is_secure, find, now))
-        return await self._carry_out(who, command)
+        return await self._execute(who, command)
 
     @handles(FromToken)
     async def _from_token(self, message: FromToken) -> Any:
         who = await self._identify(lambda find, now: access.of_token(message, find, now))
-        return await self._carry_out(who, message.command)
+        return await self._execute(who, message.command)
 
     @handles(FromUser)
     async def _from_user(self, message: FromUser) -> Any:
-        return await self._carry_out(access.of_user(message, self._name()), message.command)
+        return await self._execute(access.of_user(message, self._name()), message.command)
 
     @handles(FromAgent)
     async def _from_agent(self, message: FromAgent) -> Any:
@@ -138,7 +138,7 @@ class Control(StoreClient):
 
     # -- commands ---------------------------------------------------------------------------
 
-    async def _carry_out(self, who: Principal, command: Command) -> Any:
+    async def _execute(self, who: Principal, command: Command) -> Any:
         """Carry out a command from outside as far as the caller's role allows, and log it if the role does not."""
         try:
             return await self._check_and_run(who, command)

@@ -264,7 +264,7 @@ class FleetMirror:
         """The same for a unit that must exist, or still run somewhere."""
         unit = self.unit_name(text)
         if self.unit(unit) is None and not self.states_of(unit):
-            raise Missing(f"no unit is called {unit}")
+            raise Missing(f"unknown unit {unit}")
         return unit
 
     def states(self) -> dict[tuple[str, str], StateRecord]:
@@ -280,12 +280,12 @@ class FleetMirror:
         items, keys = self.items(STATES), self._by_unit[STATES].of(unit)
         return {names_in(STATES, key)[0]: self._record(StateRecord, key, items[key]) for key in keys}
 
-    def places(self) -> dict[str, list[str]]:
+    def machines_by_unit(self) -> dict[str, list[str]]:
         """The machines that each unit is placed on."""
         keys = self._by_unit[PLACES]
         return {unit: [names_in(PLACES, key)[0] for key in keys.of(unit)] for unit in keys}
 
-    def places_of(self, unit: str) -> dict[str, PlaceRecord]:
+    def placements_of(self, unit: str) -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine."""
         items, keys = self.items(PLACES), self._by_unit[PLACES].of(unit)
         return {names_in(PLACES, key)[0]: self._record(PlaceRecord, key, items[key]) for key in keys}
@@ -339,4 +339,4 @@ class FleetMirror:
             return found[0]
         if found:
             raise BadRequest(f"machine {text!r} is ambiguous: {', '.join(sorted(found))}")
-        raise Missing(f"no machine is called {text!r}; 'argosy machine list' shows them")
+        raise Missing(f"unknown machine {text!r}; 'argosy machine list' shows them")

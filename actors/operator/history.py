@@ -35,7 +35,7 @@ from fleet.records import (
 Name = Callable[[str], str]
 
 
-class Row(Struct):
+class EventRow(Struct):
     """An event; ``unit`` and ``machine`` are empty where it is about none."""
 
     revision: int
@@ -46,7 +46,7 @@ class Row(Struct):
     text: str
 
 
-def tell(event: Event, name_of: Name) -> list[Row]:
+def describe(event: Event, name_of: Name) -> list[EventRow]:
     """What one revision means to an operator, in the order of its keys; nothing for most revisions.
 
     ``name_of`` gives a machine's name for its id.
@@ -54,12 +54,12 @@ def tell(event: Event, name_of: Name) -> list[Row]:
     rows = []
     for change in event.changes:
         key, item, before = change.key, change.item, change.prev
-        for prefix, (read, tell_change) in _KINDS.items():
+        for prefix, (read, describe_change) in _KINDS.items():
             if key.startswith(prefix):
                 name = key[len(prefix) :].decode()
-                for unit, machine, kind, text in tell_change(name, _read(read, item), _read(read, before)):
+                for unit, machine, kind, text in describe_change(name, _read(read, item), _read(read, before)):
                     where = name_of(machine) if machine else ""
-                    rows.append(Row(event.revision, event.at_ms / 1000, kind, unit, where, text))
+                    rows.append(EventRow(event.revision, event.at_ms / 1000, kind, unit, where, text))
     return rows
 
 
@@ -68,7 +68,7 @@ def _read(read: Callable[[bytes], Any], item: Item | None) -> Any:
 
 
 #: (unit, machine, kind, text)
-Told = Iterator[tuple[str, str, str, str]]
+Descriptions = Iterator[tuple[str, str, str, str]]
 
 _ASKED = {
     Desired.LAUNCHED: "is to run",
@@ -77,7 +77,7 @@ _ASKED = {
 }
 
 
-def _unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Told:
+def _unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Descriptions:
     if now is None:
         yield unit, "", "destroyed", "destroyed"
         return
@@ -93,7 +93,7 @@ def _unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Told:
         yield unit, "", "scaled", f"is to have {now.replicas} instances"
 
 
-def _place(names: str, now: PlaceRecord | None, before: PlaceRecord | None) -> Told:
+def _placement(names: str, now: PlaceRecord | None, before: PlaceRecord | None) -> Descriptions:
     machine, _, unit = names.partition("/")
     if before is None:
         yield unit, machine, "placed", "placed"
@@ -103,7 +103,7 @@ def _place(names: str, now: PlaceRecord | None, before: PlaceRecord | None) -> T
         yield unit, machine, "held", f"held: {now.hold}"
 
 
-def _state(names: str, now: StateRecord | None, before: StateRecord | None) -> Told:
+def _state(names: str, now: StateRecord | None, before: StateRecord | None) -> Descriptions:
     machine, _, unit = names.partition("/")
     if now is None:
         yield unit, machine, "gone", "nothing is left of it"
@@ -122,21 +122,21 @@ def _health(state: StateRecord | None) -> str:
     return "none" if state is None or state.starting else state.health
 
 
-def _alive(machine: str, now: AliveRecord | None, before: AliveRecord | None) -> Told:
+def _alive(machine: str, now: AliveRecord | None, before: AliveRecord | None) -> Descriptions:
     if now is None:
         yield "", machine, "lost", "the machine's lease has ended"
     elif before is None:
         yield "", machine, "ready", "the machine holds its lease"
 
 
-def _machine(machine: str, now: MachineRecord | None, before: MachineRecord | None) -> Told:
+def _machine(machine: str, now: MachineRecord | None, before: MachineRecord | None) -> Descriptions:
     if now is not None:
         earlier = before.problems if before is not None else ()
         yield from (("", machine, "resolved", f"resolved: {text}") for text in earlier if text not in now.problems)
         yield from (("", machine, "problem", text) for text in now.problems if text not in earlier)
 
 
-def _order(machine: str, now: Orders | None, before: Orders | None) -> Told:
+def _order(machine: str, now: Orders | None, before: Orders | None) -> Descriptions:
     now, before = now or Orders(), before or Orders()
     if now.drain is not None and before.drain is None:
         yield "", machine, "draining", "is to be drained" + (f": {now.drain.reason}" if now.drain.reason else "")
@@ -147,7 +147,7 @@ def _order(machine: str, now: Orders | None, before: Orders | None) -> Told:
         yield "", machine, "metadata", f"metadata over its own: {text or 'none'}"
 
 
-def _lock(group: str, now: Group | None, before: Group | None) -> Told:
+def _lock(group: str, now: Group | None, before: Group | None) -> Descriptions:
     now, before = now or Group(group), before or Group(group)
     for machine, holder in sorted(now.holders.items()):
         if machine not in before.holders:
@@ -159,21 +159,21 @@ def _lock(group: str, now: Group | None, before: Group | None) -> Told:
         yield "", "", "lock", f"lock {group}: max {before.max} becomes {now.max}"
 
 
-def _rollout(unit: str, now: RolloutRecord | None, before: RolloutRecord | None) -> Told:
+def _rollout(unit: str, now: RolloutRecord | None, before: RolloutRecord | None) -> Descriptions:
     if now is not None and (before is None or now.phase != before.phase):
         reason = f": {now.reason}" if now.reason else ""
         yield unit, "", "rollout", f"rollout to {now.new[:8]} is {now.phase}{reason}"
 
 
-def _timer(unit: str, now: TimerRecord | None, before: TimerRecord | None) -> Told:
+def _timer(unit: str, now: TimerRecord | None, before: TimerRecord | None) -> Descriptions:
     if now is not None and before is not None and now.fired != before.fired:
         yield unit, "", "elapsed", "elapsed"
 
 
 #: How the values below a prefix are read, and what a change of one means.
-_KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[[str, Any, Any], Told]]] = {
+_KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[[str, Any, Any], Descriptions]]] = {
     UNITS: (UnitRecord.load, _unit),
-    PLACES: (PlaceRecord.load, _place),
+    PLACES: (PlaceRecord.load, _placement),
     STATES: (StateRecord.load, _state),
     ALIVE: (AliveRecord.load, _alive),
     MACHINES: (MachineRecord.load, _machine),

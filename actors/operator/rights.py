@@ -134,7 +134,7 @@ def _check_session(unit: str, known: StoredUnits, states: Mapping[str, StateReco
     """Raise :class:`Forbidden` if a command inside a unit would run as root."""
     spec = known.spec(unit)
     if spec is None or unit not in known:
-        raise Forbidden(f"no unit is called {unit}")
+        raise Forbidden(f"unknown unit {unit}")
     if any(state.hash != known[unit].record.hash for state in states.values()):
         raise Forbidden(f"{unit} still runs with another file; restart it first")
     if spec.container is None:

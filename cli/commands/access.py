@@ -18,11 +18,11 @@ from transport.context import Context
 from ..output import show
 from ..output.show import Answer, Table
 from ..output.terminal import visible_line
-from ..session import FAILED, USAGE, Session, die, print_json
+from ..session import FAILED, USAGE, ClientSession, die, print_json
 from .options import answers, as_json_option, lists, pass_session
 
 #: Seconds between looks for new entries of the audit log.
-LOOK_S = 0.5
+POLL_S = 0.5
 _COLUMNS: show.Columns = [
     ("NAME", "name"),
     ("ROLE", "role"),
@@ -48,7 +48,7 @@ def access() -> None:
 @answers
 @pass_session
 def access_grant(
-    session: Session, name: str, role: str, units: tuple[str, ...], ttl: str, out: Path | None, wants_token: bool
+    session: ClientSession, name: str, role: str, units: tuple[str, ...], ttl: str, out: Path | None, wants_token: bool
 ) -> Answer:
     """Let a person or program operate the fleet in a role.
 
@@ -82,7 +82,7 @@ def access_grant(
 @access.command("revoke")
 @click.argument("name")
 @pass_session
-def access_revoke(session: Session, name: str) -> None:
+def access_revoke(session: ClientSession, name: str) -> None:
     """End somebody's access at once, on all hosts."""
     session.call(access_verbs.REVOKE(name=name))
     click.echo(f"{name}: access revoked")
@@ -91,7 +91,7 @@ def access_revoke(session: Session, name: str) -> None:
 @access.command("list")
 @lists
 @pass_session
-def access_list(session: Session) -> Answer:
+def access_list(session: ClientSession) -> Answer:
     """List who has access, in which role, and until when."""
     rows = session.call(access_verbs.LIST())
     return Answer(rows, Table(rows, _COLUMNS))
@@ -103,7 +103,7 @@ def access_list(session: Session) -> Answer:
 @click.option("--no-refused", is_flag=True, help="Leave out the commands that a role refused.")
 @as_json_option
 @pass_session
-def access_log(session: Session, following: bool, lines: int, as_json: bool, no_refused: bool = False) -> None:
+def access_log(session: ClientSession, following: bool, lines: int, as_json: bool, no_refused: bool = False) -> None:
     """List the commands that changed something or were refused, oldest first.
 
     Each line says when, who, from where, what, and the result.  With --follow and --json, one object a line.
@@ -118,7 +118,7 @@ def access_log(session: Session, following: bool, lines: int, as_json: bool, no_
         if not following:
             return
         sys.stdout.flush()
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
         answer = session.call(access_verbs.LOG(since=answer["revision"], refused=not no_refused))
 
 

@@ -10,7 +10,7 @@ import click
 from actors.operator.verbs import actor as actor_verbs
 
 from ..output.show import Answer, Table
-from ..session import USAGE, Session, die, print_json
+from ..session import USAGE, ClientSession, die, print_json
 from .options import lists, pass_session
 
 _COLUMNS = [
@@ -31,7 +31,7 @@ def actor() -> None:
 @actor.command("list")
 @lists
 @pass_session
-def actor_list(session: Session) -> Answer:
+def actor_list(session: ClientSession) -> Answer:
     """List the actors of all hosts, with their mailboxes and restarts."""
     rows = session.call(actor_verbs.LIST())
     return Answer(rows, Table(rows, _COLUMNS))
@@ -48,7 +48,7 @@ def _message(text: str) -> Any:
 @click.argument("path")
 @click.argument("message")
 @pass_session
-def actor_tell(session: Session, path: str, message: str) -> None:
+def actor_tell(session: ClientSession, path: str, message: str) -> None:
     """Send {"type": NAME, ...} to an actor."""
     session.call(actor_verbs.TELL(path=path, message=_message(message)))
 
@@ -57,7 +57,7 @@ def actor_tell(session: Session, path: str, message: str) -> None:
 @click.argument("path")
 @click.argument("message")
 @pass_session
-def actor_ask(session: Session, path: str, message: str) -> None:
+def actor_ask(session: ClientSession, path: str, message: str) -> None:
     """Send {"type": NAME, ...} to an actor and print its answer."""
     print_json(session.call(actor_verbs.ASK(path=path, message=_message(message))))
 
@@ -65,6 +65,6 @@ def actor_ask(session: Session, path: str, message: str) -> None:
 @actor.command("kill")
 @click.argument("path")
 @pass_session
-def actor_kill(session: Session, path: str) -> None:
+def actor_kill(session: ClientSession, path: str) -> None:
     """Crash an actor; its supervisor restarts it."""
     session.call(actor_verbs.KILL(path=path))

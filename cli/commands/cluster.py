@@ -10,7 +10,7 @@ from actors.operator.verbs import cluster as cluster_verbs
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import Session
+from ..session import ClientSession
 from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
@@ -56,7 +56,7 @@ def quorum(status: dict[str, Any]) -> str:
 @cluster.command("status")
 @lists
 @pass_session
-def cluster_status(session: Session) -> Answer:
+def cluster_status(session: ClientSession) -> Answer:
     """Show the members, the leader, how many may fail, and problems."""
     status = session.call(cluster_verbs.STATUS())
     head = (
@@ -86,7 +86,7 @@ def cluster_remove(context: click.Context, name: str) -> None:
 @click.argument("size", type=int, required=False)
 @answers
 @pass_session
-def cluster_voters(session: Session, size: int | None) -> Answer:
+def cluster_voters(session: ClientSession, size: int | None) -> Answer:
     """Show which machines vote, or set how many do.
 
     SIZE is 1, 3, 5, 7 or 9.  Machines beyond it stand by, and replace voters that are lost.
@@ -103,7 +103,7 @@ def cluster_voters(session: Session, size: int | None) -> Answer:
 @click.argument("store", type=click.Choice(["etcd", "built-in"]))
 @answers
 @pass_session
-def cluster_move_store(session: Session, store: str) -> Answer:
+def cluster_move_store(session: ClientSession, store: str) -> Answer:
     """Let etcd keep the log and vote, or the hosts themselves.  Units go on meanwhile.
 
     Every host must know the etcd before (argosy start --store).
@@ -117,7 +117,7 @@ def cluster_move_store(session: Session, store: str) -> Answer:
 @click.option("--per-minute", default=6, show_default=True, type=click.IntRange(1, 600), help="Moves a minute.")
 @answers
 @pass_session
-def cluster_rebalance(session: Session, apply_: bool, per_minute: int) -> Answer:
+def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> Answer:
     """Show which units would move to even out machines, or move them."""
     answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute))
     if not answer["moves"]:
@@ -131,7 +131,7 @@ def cluster_rebalance(session: Session, apply_: bool, per_minute: int) -> Answer
 @click.option("--age", type=click.IntRange(60), help="Keep none that is older than so many seconds.")
 @answers
 @pass_session
-def cluster_history(session: Session, revisions: int | None, age: int | None) -> Answer:
+def cluster_history(session: ClientSession, revisions: int | None, age: int | None) -> Answer:
     """Show or set how many old revisions of keys are kept.
 
     Watches and reads may begin at any of them.

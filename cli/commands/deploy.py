@@ -12,7 +12,7 @@ from actors.operator.verbs import unit as unit_verbs
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, TIMED_OUT, Session, die
+from ..session import FAILED, TIMED_OUT, ClientSession, die
 from ..units.arguments import as_name
 from ..units.files import read_file
 from .options import answers, as_json_option, lists, no_block_option, pass_session
@@ -20,7 +20,7 @@ from .options import answers, as_json_option, lists, no_block_option, pass_sessi
 #: Phases of a rollout that only an operator ends, or nobody.
 _SETTLED = ("done", "rolled-back", "failed", "paused", "waiting")
 #: Seconds between two looks at a rollout.
-LOOK_S = 0.3
+POLL_S = 0.3
 _VERSION_COLUMNS: show.Columns = [
     ("VERSION", show.short("hash")),
     ("TIME", lambda row: show.stamp(row["at"]) if row["at"] else "-"),
@@ -34,7 +34,7 @@ _VERSION_COLUMNS: show.Columns = [
 @no_block_option
 @answers
 @pass_session
-def unit_scale(session: Session, template: str, count: int, no_block: bool) -> Answer:
+def unit_scale(session: ClientSession, template: str, count: int, no_block: bool) -> Answer:
     """Run COUNT instances of a template, like api@.
 
     They are numbered from 1; those with higher numbers are destroyed.
@@ -52,7 +52,7 @@ def unit_scale(session: Session, template: str, count: int, no_block: bool) -> A
 @no_block_option
 @as_json_option
 @pass_session
-def unit_update(session: Session, files: tuple[str, ...], policy: str, no_block: bool, as_json: bool) -> None:
+def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_block: bool, as_json: bool) -> None:
     """Replace the files of units, instance by instance.
 
     Instances that do not become healthy return to their old file.  Exits with 1 when an update was rolled
@@ -72,7 +72,7 @@ def unit_update(session: Session, files: tuple[str, ...], policy: str, no_block:
 @no_block_option
 @as_json_option
 @pass_session
-def unit_rollback(session: Session, name: str, to: str, no_block: bool, as_json: bool) -> None:
+def unit_rollback(session: ClientSession, name: str, to: str, no_block: bool, as_json: bool) -> None:
     """Return a unit to its last good version.
 
     During a rollout that is the version before it.
@@ -89,7 +89,7 @@ def unit_rollback(session: Session, name: str, to: str, no_block: bool, as_json:
 @click.argument("action", default="status", type=click.Choice(["status", "pause", "resume", "promote"]))
 @answers
 @pass_session
-def unit_rollout(session: Session, name: str, action: str) -> Answer:
+def unit_rollout(session: ClientSession, name: str, action: str) -> Answer:
     """Show, pause or resume the update of a unit.
 
     `promote` ends the wait of an update that watches its canaries.
@@ -102,13 +102,13 @@ def unit_rollout(session: Session, name: str, action: str) -> Answer:
 @click.argument("name", callback=as_name)
 @lists
 @pass_session
-def unit_versions(session: Session, name: str) -> Answer:
+def unit_versions(session: ClientSession, name: str) -> Answer:
     """List the versions of a unit's file, and whether they worked."""
     rows = session.call(deploy_verbs.VERSIONS(unit=name))
     return Answer(rows, Table(rows, _VERSION_COLUMNS))
 
 
-def watch_rollout(session: Session, name: str, no_block: bool, is_quiet: bool) -> dict[str, Any]:
+def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: bool) -> dict[str, Any]:
     """Follow a rollout until it settles: a bar in a terminal, a line for each change when piped."""
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
@@ -137,7 +137,7 @@ def watch_rollout(session: Session, name: str, no_block: bool, is_quiet: bool) -
                 printed = detail
             if time.monotonic() > deadline:
                 die(f"{name}: {detail}; it goes on: argosy unit rollout {name}", TIMED_OUT)
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
 
 def _outcome(

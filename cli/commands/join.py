@@ -15,7 +15,7 @@ from ..output.show import Answer
 from ..provision.join_tokens import (
     FILE,
     invite,
-    invite_from_afar,
+    invite_remote,
     labels_of,
     metadata_option,
     public_keys_of,
@@ -24,7 +24,7 @@ from ..provision.join_tokens import (
     tunnel_of,
     wireguard_option,
 )
-from ..session import USAGE, Session, die
+from ..session import USAGE, ClientSession, die
 from .options import answers, pass_session
 
 
@@ -33,7 +33,7 @@ from .options import answers, pass_session
 @ttl_option
 @answers
 @pass_session
-def cluster_add(session: Session, role: str, ttl: int) -> Answer:
+def cluster_add(session: ClientSession, role: str, ttl: int) -> Answer:
     """Print the command that lets a new machine join."""
     invitation = invite(session, role, ttl, {})
     join = ",".join(invitation.members)
@@ -50,7 +50,7 @@ def cluster_add(session: Session, role: str, ttl: int) -> Answer:
 @ttl_option
 @answers
 @pass_session
-def cluster_token(session: Session, role: str, ttl: int) -> Answer:
+def cluster_token(session: ClientSession, role: str, ttl: int) -> Answer:
     """Print a token with which one host may join."""
     answer = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))
     return Answer(answer, answer["token"])
@@ -72,7 +72,7 @@ def cluster_token(session: Session, role: str, ttl: int) -> Answer:
 @wireguard_option
 @pass_session
 def cluster_user_data(
-    session: Session,
+    session: ClientSession,
     role: str,
     ttl: int,
     metadata: tuple[str, ...],
@@ -97,5 +97,5 @@ def cluster_user_data(
         install = installation(package)
     except ValueError as error:
         die(f"--package: {error}", USAGE)
-    invitation = Invitation((), "", role, labels) if bootstrap else invite_from_afar(session, role, ttl, labels)
+    invitation = Invitation((), "", role, labels) if bootstrap else invite_remote(session, role, ttl, labels)
     click.echo(user_data(replace(invitation, address=address, wireguard=tunnel), install, keys), nl=False)

@@ -12,7 +12,7 @@ import click
 from actors.operator.verbs import kv as kv_verbs
 
 from ..output.show import Answer, Table
-from ..session import FAILED, UNREACHABLE, USAGE, Session, die
+from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die
 from .options import answers, as_json_option, lists, pass_session
 
 prefix_option = click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
@@ -30,7 +30,7 @@ def kv() -> None:
 @click.option("--local", "stale", is_flag=True, help="From this host's copy, which may be out of date.")
 @answers
 @pass_session
-def kv_get(session: Session, key: str, stale: bool) -> Answer:
+def kv_get(session: ClientSession, key: str, stale: bool) -> Answer:
     """Print the value of a key; exit with 1 if there is none."""
     if session.is_http:
         value = _http_get(session, key)
@@ -41,7 +41,7 @@ def kv_get(session: Session, key: str, stale: bool) -> Answer:
     return Answer(item, item["value"])
 
 
-def _http_get(session: Session, key: str) -> str:
+def _http_get(session: ClientSession, key: str) -> str:
     from ..kv.keys import HttpKeys, SourceError
 
     try:
@@ -59,7 +59,7 @@ def _http_get(session: Session, key: str) -> str:
 @click.option("--ttl", type=click.FloatRange(0.1, 1e9), help="Seconds after which the key is deleted.")
 @answers
 @pass_session
-def kv_put(session: Session, key: str, value: str, ttl: float | None) -> Answer:
+def kv_put(session: ClientSession, key: str, value: str, ttl: float | None) -> Answer:
     """Write a key."""
     return Answer(session.call(kv_verbs.PUT(key=key, value=value, ttl=ttl)))
 
@@ -69,7 +69,7 @@ def kv_put(session: Session, key: str, value: str, ttl: float | None) -> Answer:
 @prefix_option
 @answers
 @pass_session
-def kv_del(session: Session, key: str, prefix: bool) -> Answer:
+def kv_del(session: ClientSession, key: str, prefix: bool) -> Answer:
     """Delete keys, and print how many there were.
 
     Exits with 1 if there was none.
@@ -82,7 +82,7 @@ def kv_del(session: Session, key: str, prefix: bool) -> Answer:
 @click.argument("prefix", default="/")
 @lists
 @pass_session
-def kv_ls(session: Session, prefix: str) -> Answer:
+def kv_ls(session: ClientSession, prefix: str) -> Answer:
     """List keys that start with PREFIX, and their values."""
     items = session.call(kv_verbs.LIST(key=prefix))["items"]
     return Answer(items, Table(items, _COLUMNS))
@@ -95,7 +95,7 @@ def kv_ls(session: Session, prefix: str) -> Answer:
 @click.option("--count", default=0, help="End after so many changes.")
 @as_json_option
 @pass_session
-def kv_watch(session: Session, key: str, prefix: bool, revision: int, count: int, as_json: bool) -> None:
+def kv_watch(session: ClientSession, key: str, prefix: bool, revision: int, count: int, as_json: bool) -> None:
     """Print changes of keys as they happen."""
     seen = 0
     while True:
@@ -120,7 +120,7 @@ def kv_watch(session: Session, key: str, prefix: bool, revision: int, count: int
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @pass_session
 def kv_watch_exec(
-    session: Session, prefix: bool, revision: int, count: int, key: str, command: tuple[str, ...]
+    session: ClientSession, prefix: bool, revision: int, count: int, key: str, command: tuple[str, ...]
 ) -> None:
     """Run a command for each change of a key: KEY -- COMMAND.
 
@@ -143,7 +143,9 @@ def kv_watch_exec(
 @click.option("--once", is_flag=True, help="Write the file and end.")
 @click.option("--splay", default=0.0, help="Seconds to wait for more changes before the file is written.")
 @pass_session
-def kv_render(session: Session, template: str, out: str, check: str, execute: str, once: bool, splay: float) -> None:
+def kv_render(
+    session: ClientSession, template: str, out: str, check: str, execute: str, once: bool, splay: float
+) -> None:
     """Keep a file up to date with keys, from a Jinja2 template.
 
     The template asks with ls(prefix), get(key) and names(prefix).

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from ..provision import local_cluster
-from ..session import USAGE, Session, die
+from ..session import USAGE, ClientSession, die
 from .options import directory
 
 #: Seconds that a local cluster may take to come up; a busy laptop is slow.
@@ -28,28 +28,30 @@ def up(
     machines: int, folder: str, offset: int, detach: bool, no_default: bool, slots: bool, store: str, insecure: bool
 ) -> None:
     """Start a cluster on this machine."""
-    place = Path(folder).absolute()
+    cluster_dir = Path(folder).absolute()
     try:
         if store and not insecure:
             raise local_cluster.LocalError(
                 "--store: whoever writes to it controls these machines; --insecure allows it"
             )
-        local_cluster.create(place, machines, offset, slots=slots, store=store)
+        local_cluster.create(cluster_dir, machines, offset, slots=slots, store=store)
     except local_cluster.LocalError as error:
         die(str(error), USAGE)
-    (place / local_cluster.DEMO_MARK).unlink(missing_ok=True)
-    is_default = False if no_default else local_cluster.make_default(place)
+    (cluster_dir / local_cluster.DEMO_MARK).unlink(missing_ok=True)
+    is_default = False if no_default else local_cluster.make_default(cluster_dir)
     if detach:
-        local_cluster.detach_watcher(place)
+        local_cluster.detach_watcher(cluster_dir)
     else:
-        click.echo(f"{machines} machines in {place}; Ctrl-C stops them; 'argosy top' in another terminal shows them")
-        local_cluster.Watcher(place).run()
+        click.echo(
+            f"{machines} machines in {cluster_dir}; Ctrl-C stops them; 'argosy top' in another terminal shows them"
+        )
+        local_cluster.HostSupervisor(cluster_dir).run()
         return
-    session = Session(context=str(place / "context.toml"), timeout=UP_S)
+    session = ClientSession(context=str(cluster_dir / "context.toml"), timeout=UP_S)
     local_cluster.await_cluster(session, machines)
-    hint = "" if is_default else f"export ARGOSY_CONTEXT={place / 'context.toml'}\n"
+    hint = "" if is_default else f"export ARGOSY_CONTEXT={cluster_dir / 'context.toml'}\n"
     click.echo(
-        f"{hint}{machines} machines are up in {place}; "
+        f"{hint}{machines} machines are up in {cluster_dir}; "
         f"look at them: http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/"
     )
 
@@ -77,7 +79,7 @@ def local() -> None:
 @directory
 def local_watch(folder: str) -> None:
     """Keep the hosts of a local cluster running."""
-    local_cluster.Watcher(Path(folder).absolute()).run()
+    local_cluster.HostSupervisor(Path(folder).absolute()).run()
 
 
 @local.command("kill")

@@ -12,11 +12,11 @@ from actors.operator.verbs import lock as lock_verbs
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, TIMED_OUT, Session, die
+from ..session import FAILED, TIMED_OUT, ClientSession, die
 from .options import answers, group_option, lists, pass_session
 
 #: Seconds between two looks at a lock that is waited for.
-LOOK_S = 0.2
+POLL_S = 0.2
 machine_argument = click.argument("machine", default="")
 _QUEUE_COLUMNS: show.Columns = [
     ("GROUP", "group"),
@@ -44,7 +44,7 @@ def lock() -> None:
 @group_option
 @lists
 @pass_session
-def lock_status(session: Session, group: str) -> Answer:
+def lock_status(session: ClientSession, group: str) -> Answer:
     """Show which machines hold the lock, and which wait."""
     rows = session.call(lock_verbs.STATUS(group=group))
     warnings = ["no leader: this is what the host that was asked knew last"] if rows[0].get("stale") else []
@@ -69,7 +69,7 @@ def _group_lines(row: dict[str, Any]) -> list[str]:
 @click.option("--wait", default=0.0, help="Seconds to wait in the queue.")
 @answers
 @pass_session
-def lock_acquire(session: Session, machine: str, group: str, reason: str, wait: float) -> Answer:
+def lock_acquire(session: ClientSession, machine: str, group: str, reason: str, wait: float) -> Answer:
     """Take the lock for a machine, by default this one.
 
     Exits with 1 if it is not free.
@@ -89,7 +89,7 @@ def lock_acquire(session: Session, machine: str, group: str, reason: str, wait: 
 @group_option
 @click.option("--wait", default=60.0, show_default=True, help="Seconds to wait at most.")
 @pass_session
-def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
+def lock_wait(session: ClientSession, machine: str, group: str, wait: float) -> None:
     """Wait until the lock is free, or MACHINE does not hold it.
 
     Exits with 4 if the time is over before.
@@ -103,7 +103,7 @@ def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
         if time.monotonic() >= until:
             state = f"{machine} still holds the lock" if machine else "every slot is still held"
             die(f"group {row['group']}: {state}", TIMED_OUT)
-        time.sleep(min(LOOK_S, max(0.0, until - time.monotonic())))
+        time.sleep(min(POLL_S, max(0.0, until - time.monotonic())))
 
 
 @lock.command("release")
@@ -113,7 +113,7 @@ def lock_wait(session: Session, machine: str, group: str, wait: float) -> None:
 @click.option("--force", is_flag=True, help="Without the token.")
 @answers
 @pass_session
-def lock_release(session: Session, machine: str, group: str, token: int, force: bool) -> Answer:
+def lock_release(session: ClientSession, machine: str, group: str, token: int, force: bool) -> Answer:
     """Release the lock of a machine, by default this one."""
     who = machine or socket.gethostname()
     answer = session.call(lock_verbs.RELEASE(group=group, machine=who, token=token, force=force))
@@ -125,7 +125,7 @@ def lock_release(session: Session, machine: str, group: str, token: int, force: 
 @group_option
 @answers
 @pass_session
-def lock_set_max(session: Session, count: int, group: str) -> Answer:
+def lock_set_max(session: ClientSession, count: int, group: str) -> Answer:
     """Set how many machines may hold the lock at once; 0 for none."""
     answer = session.call(lock_verbs.SET_MAX(group=group, max=count))
     return Answer(answer, f"Old-Max: {answer['old_max']}\nMax: {answer['max']}")
@@ -135,7 +135,7 @@ def lock_set_max(session: Session, count: int, group: str) -> Answer:
 @group_option
 @lists
 @pass_session
-def lock_queue(session: Session, group: str) -> Answer:
+def lock_queue(session: ClientSession, group: str) -> Answer:
     """List the machines that wait, in their order."""
     rows = [
         {"group": row["group"], "position": position, **entry}
@@ -149,7 +149,7 @@ def lock_queue(session: Session, group: str) -> Answer:
 @group_option
 @lists
 @pass_session
-def lock_history(session: Session, group: str) -> Answer:
+def lock_history(session: ClientSession, group: str) -> Answer:
     """List the last fifty grants, releases and changes of a group."""
     rows = [
         {"group": row["group"], "time": entry["at_ms"] / 1000, **{k: v for k, v in entry.items() if k != "at_ms"}}

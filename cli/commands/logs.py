@@ -10,13 +10,13 @@ from datetime import datetime
 import click
 
 from ..output import show
-from ..session import USAGE, Session, die
+from ..session import USAGE, ClientSession, die
 from ..units.arguments import resolve
 from ..units.log_reader import Line, LogReader
 from .options import as_json_option, pass_session
 
 #: Seconds between looks for new lines of a log, and for new machines of a unit.
-FOLLOW_S, LOOK_S = 0.2, 3.0
+FOLLOW_S, DISCOVER_S = 0.2, 3.0
 #: Lines in one write.
 PRINTED_AT_ONCE = 200
 
@@ -31,7 +31,7 @@ PRINTED_AT_ONCE = 200
 @as_json_option
 @pass_session
 def unit_logs(
-    session: Session,
+    session: ClientSession,
     names: tuple[str, ...],
     following: bool,
     lines: int,
@@ -51,11 +51,11 @@ def unit_logs(
         _print(_array(found))
         return
     _print(_row(line, as_json, reader.has_several) for line in found)
-    looked = time.monotonic()
+    discovered_at = time.monotonic()
     while following:
-        if is_due := time.monotonic() - looked > LOOK_S:
-            reader.look_for_moves()
-            looked = time.monotonic()
+        if is_due := time.monotonic() - discovered_at > DISCOVER_S:
+            reader.discover_sources()
+            discovered_at = time.monotonic()
         if not _print(_row(line, as_json, reader.has_several) for line in reader.news(retry=is_due)):
             time.sleep(FOLLOW_S)
 

@@ -17,14 +17,14 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..provision.join_tokens import (
     FILE,
-    invite_from_afar,
+    invite_remote,
     labels_of,
     metadata_option,
     role_option,
     tunnel_of,
     wireguard_option,
 )
-from ..session import FAILED, USAGE, Session, default_context, die
+from ..session import FAILED, USAGE, ClientSession, default_context, die
 from .options import answers, lists, no_block_option, pass_session
 
 #: Seconds during which the token of a machine that is added is valid.
@@ -39,7 +39,7 @@ def machine() -> None:
 @machine.command("list")
 @lists
 @pass_session
-def machine_list(session: Session) -> Answer:
+def machine_list(session: ClientSession) -> Answer:
     """List all machines, their states and their problems."""
     rows = session.call(machine_verbs.LIST())
     return Answer(rows, Table(rows, show.MACHINE_COLUMNS), warnings=show.outdated(rows) + show.machine_problems(rows))
@@ -49,7 +49,7 @@ def machine_list(session: Session) -> Answer:
 @click.argument("name")
 @answers
 @pass_session
-def machine_show(session: Session, name: str) -> Answer:
+def machine_show(session: ClientSession, name: str) -> Answer:
     """Show one machine, by its name, its id, or the beginning of it."""
     found = session.call(machine_verbs.SHOW(machine=name))
     width = max(map(len, found))
@@ -70,7 +70,7 @@ def machine_show(session: Session, name: str) -> Answer:
 @answers
 @pass_session
 def machine_add(
-    session: Session,
+    session: ClientSession,
     destinations: tuple[str, ...],
     role: str,
     metadata: tuple[str, ...],
@@ -95,11 +95,11 @@ def machine_add(
     return Answer(rows, Table(rows, show.MACHINE_COLUMNS))
 
 
-def _add(session: Session, destination: str, wanted: Invitation, package: Path | None, is_first: bool) -> str:
+def _add(session: ClientSession, destination: str, wanted: Invitation, package: Path | None, is_first: bool) -> str:
     """Add one machine, or create the cluster on it; returns its name."""
     from ..provision import ssh_install
 
-    def tell(text: str) -> None:
+    def report(text: str) -> None:
         click.echo(f"{destination}: {text}", err=True)
 
     def states() -> dict[str, str]:
@@ -122,20 +122,20 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
         if not is_member and not is_first and facts.name in states():
             raise ssh_install.AddError(f"{destination}: the cluster has another machine named {facts.name}")
         if package is not None:
-            ssh_install.install(remote, package, tell)
+            ssh_install.install(remote, package, report)
         if is_member:
-            tell("it belongs to a cluster already; its settings are kept")
+            report("it belongs to a cluster already; its settings are kept")
             ssh_install.start(remote, None)
         elif is_first:
-            tell("creating the cluster")
+            report("creating the cluster")
             ssh_install.start(remote, replace(wanted, role="voter", address=facts.address))
         else:
-            tell("joining")
-            invitation = invite_from_afar(session, wanted.role, TOKEN_S, wanted.metadata)
+            report("joining")
+            invitation = invite_remote(session, wanted.role, TOKEN_S, wanted.metadata)
             ssh_install.start(remote, replace(invitation, wireguard=wanted.wireguard))
         if is_first and not context.exists():
             ssh_install.fetch_context(remote, context, session.timeout)
-            tell(f"saved the administrator's context as {context}")
+            report(f"saved the administrator's context as {context}")
         ssh_install.await_ready(remote, lambda: states().get(facts.name) == "ready", session.timeout)
     return facts.name
 
@@ -144,7 +144,7 @@ def _add(session: Session, destination: str, wanted: Invitation, package: Path |
 @click.argument("name")
 @click.option("--force", is_flag=True, help="Also a machine that is alive: it loses its access at once.")
 @pass_session
-def machine_remove(session: Session, name: str, force: bool) -> None:
+def machine_remove(session: ClientSession, name: str, force: bool) -> None:
     """Remove a lost machine from the cluster for good."""
     found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
     session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
@@ -158,7 +158,7 @@ def machine_remove(session: Session, name: str, force: bool) -> None:
 @no_block_option
 @answers
 @pass_session
-def machine_drain(session: Session, name: str, deadline: str, reason: str, no_block: bool) -> Answer:
+def machine_drain(session: ClientSession, name: str, deadline: str, reason: str, no_block: bool) -> Answer:
     """Move all units to other machines, and accept no new ones.
 
     As many instances of a template leave at once as its MaxUnavailable= allows; global units go last.  A unit
@@ -181,7 +181,7 @@ def machine_drain(session: Session, name: str, deadline: str, reason: str, no_bl
 @click.argument("name")
 @answers
 @pass_session
-def machine_undrain(session: Session, name: str) -> Answer:
+def machine_undrain(session: ClientSession, name: str) -> Answer:
     """Accept units again after a drain.
 
     Only new units come by themselves; `cluster rebalance` moves others there.
@@ -195,7 +195,7 @@ def machine_undrain(session: Session, name: str) -> Answer:
 @click.argument("changes", nargs=-1, metavar="[KEY=VALUE]...")
 @answers
 @pass_session
-def machine_metadata(session: Session, name: str, changes: tuple[str, ...]) -> Answer:
+def machine_metadata(session: ClientSession, name: str, changes: tuple[str, ...]) -> Answer:
     """Show or set the labels that units choose machines by.
 
     KEY= removes one.  These override the machine's own configuration, also after a restart.  Units whose

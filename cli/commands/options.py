@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from ..session import Session, default_dir, follow
+from ..session import ClientSession, default_dir, follow
 
 if TYPE_CHECKING:
     from ..output.show import Answer
@@ -19,7 +19,7 @@ directory = click.option(
 )
 group_option = click.option("--group", default="", help="A lock group; 'default' if not given.")
 no_block_option = click.option("--no-block", is_flag=True, help="Do not wait until it is done.")
-pass_session = click.make_pass_decorator(Session)
+pass_session = click.make_pass_decorator(ClientSession)
 F = TypeVar("F", bound=Callable[..., Any])
 
 

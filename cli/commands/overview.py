@@ -23,12 +23,12 @@ from fleet.severity import severity, up_and_wanted
 
 from ..output import screen, show
 from ..output.terminal import visible_line
-from ..session import Session, print_json
+from ..session import ClientSession, print_json
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
 #: Seconds between looks for new events.
-LOOK_S = 0.3
+POLL_S = 0.3
 #: ``top`` prints problems in full, below the table.
 _MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "PROBLEMS"]
 
@@ -45,7 +45,7 @@ _MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "P
 @as_json_option
 @pass_session
 def events(
-    session: Session, following: bool, since: int | None, lines: int, unit: str, machine: str, as_json: bool
+    session: ClientSession, following: bool, since: int | None, lines: int, unit: str, machine: str, as_json: bool
 ) -> None:
     """List what happened to units and machines.
 
@@ -70,7 +70,7 @@ def events(
             break
         sys.stdout.flush()
         if not answer["more"]:
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         command = cluster_verbs.EVENTS(since=answer["revision"])
     if as_json and not following:
         print_json(shown)
@@ -116,28 +116,28 @@ class Overview:
 @click.option("--once", is_flag=True, help="Print it once; the default when piped.")
 @as_json_option
 @pass_session
-def top(session: Session, interval: float, once: bool, as_json: bool) -> None:
+def top(session: ClientSession, interval: float, once: bool, as_json: bool) -> None:
     """Watch the cluster, its machines and its units.
 
     Units in trouble come first.  Ctrl-C ends it.
     """
     if as_json:
-        seen = _look(session)
+        seen = _fetch(session)
         print_json({name: getattr(seen, name) for name in Overview.__slots__})
         return
     if once or not screen.console.is_terminal:
-        screen.console.print(_picture(_look(session)))
+        screen.console.print(_render(_fetch(session)))
         return
-    with Live(_picture(_look(session)), console=screen.console, screen=True, auto_refresh=False) as live:
+    with Live(_render(_fetch(session)), console=screen.console, screen=True, auto_refresh=False) as live:
         try:
             while True:
                 time.sleep(interval)
-                live.update(_picture(_look(session)), refresh=True)
+                live.update(_render(_fetch(session)), refresh=True)
         except KeyboardInterrupt:
             return
 
 
-def _look(session: Session) -> Overview:
+def _fetch(session: ClientSession) -> Overview:
     commands = (
         cluster_verbs.STATUS(),
         machine_verbs.LIST(),
@@ -152,7 +152,7 @@ def _severity(row: dict[str, Any]) -> tuple[int, str]:
     return severity(row["active"], row["health"], row.get("waits", False), row.get("completed", False)), row["unit"]
 
 
-def _picture(seen: Overview) -> Group:
+def _render(seen: Overview) -> Group:
     running, wanted = up_and_wanted(seen.units)
     completed = sum(row.get("completed", False) for row in seen.units)
     head = (

@@ -18,7 +18,7 @@ from fleet.unitfile import names
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, Session, die, print_json, warn
+from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from ..units.files import read_file
 from ..units.origins import origin_of
 from .deploy import watch_rollout
@@ -58,7 +58,7 @@ def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments
     return PlanArguments(found, set=group or set_name(folder), prune=prune, origin=origin)
 
 
-def _plan(session: Session, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
+def _plan(session: ClientSession, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
     """Ask for a plan.  ``needs_origin``: it prunes without ``--set``, which hosts before 0.3.0 do by name alone."""
     plan: dict[str, Any] = session.call(deploy_verbs.PLAN.of(arguments))
     if needs_origin and "application" not in plan:
@@ -78,7 +78,7 @@ def _plan(session: Session, arguments: PlanArguments, needs_origin: bool) -> dic
 @plan_options
 @as_json_option
 @pass_session
-def unit_plan(session: Session, paths: tuple[str, ...], group: str, prune: bool, as_json: bool) -> None:
+def unit_plan(session: ClientSession, paths: tuple[str, ...], group: str, prune: bool, as_json: bool) -> None:
     """Show what `apply` would change, and where units would run.
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
@@ -123,7 +123,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
 @as_json_option
 @pass_session
 def unit_apply(
-    session: Session,
+    session: ClientSession,
     paths: tuple[str, ...],
     group: str,
     prune: bool,

@@ -13,7 +13,7 @@ from kernel.atomic_file import AtomicFile
 
 from ..output import show
 from ..output.show import Answer
-from ..session import FAILED, Session, die
+from ..session import FAILED, ClientSession, die
 from .options import answers, pass_session
 
 
@@ -26,7 +26,7 @@ def snapshot() -> None:
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @answers
 @pass_session
-def snapshot_save(session: Session, file: Path) -> Answer:
+def snapshot_save(session: ClientSession, file: Path) -> Answer:
     """Write the whole store, as it is now, to FILE."""
     made = session.call(cluster_verbs.SNAPSHOT())
     temporary = file.with_name(file.name + ".part")

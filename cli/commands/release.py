@@ -21,7 +21,7 @@ from runners.slots import artefact
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, Session, die
+from ..session import FAILED, USAGE, ClientSession, die
 from .options import answers, lists, pass_session
 
 #: Pieces that are sent with one message.
@@ -110,7 +110,7 @@ def keygen(file: str) -> Answer:
 )
 @answers
 @pass_session
-def trust(session: Session, keys: tuple[str, ...], threshold: int, signers: tuple[str, ...]) -> Answer:
+def trust(session: ClientSession, keys: tuple[str, ...], threshold: int, signers: tuple[str, ...]) -> Answer:
     """Show whose signatures machines accept, or change it.
 
     The first keys sign themselves.  Later changes need the signatures of the old keys, too.
@@ -173,7 +173,7 @@ def sign(file: str, key: str) -> Answer:
 @channel_option
 @answers
 @pass_session
-def publish(session: Session, file: str, channel: str) -> Answer:
+def publish(session: ClientSession, file: str, channel: str) -> Answer:
     """Upload a release, and offer it in a channel.  Machines install it once it is rolled out."""
     with _file_checked(file):
         made = artefact.Artefact(Path(file))
@@ -186,7 +186,7 @@ def publish(session: Session, file: str, channel: str) -> Answer:
     )
 
 
-def _send_missing(session: Session, made: artefact.Artefact) -> int:
+def _send_missing(session: ClientSession, made: artefact.Artefact) -> int:
     """Upload the pieces that a machine lacks; returns their bytes."""
     image = made.statement.manifest
     missing = set(session.call(release_verbs.MISSING(manifest=image)))
@@ -213,7 +213,7 @@ def _send_missing(session: Session, made: artefact.Artefact) -> int:
 @channel_option
 @lists
 @pass_session
-def list_(session: Session, channel: str) -> Answer:
+def list_(session: ClientSession, channel: str) -> Answer:
     """List the releases of a channel, the newest first."""
     rows = session.call(release_verbs.LIST(channel=channel))
     return Answer(rows, Table(rows, _RELEASE_COLUMNS))
@@ -234,7 +234,7 @@ def list_(session: Session, channel: str) -> Answer:
 @answers
 @pass_session
 def rollout(
-    session: Session,
+    session: ClientSession,
     version: str,
     channel: str,
     canaries: int | None,
@@ -266,7 +266,7 @@ def rollout(
 @channel_option
 @lists
 @pass_session
-def status(session: Session, channel: str) -> Answer:
+def status(session: ClientSession, channel: str) -> Answer:
     """Show the rollout of a channel, and for each machine its version and what it waits for."""
     answer = session.call(release_verbs.STATUS(channel=channel))
     rolled = answer["rollout"]
@@ -283,7 +283,7 @@ def _state_command(make: Callable[[str, str], Command]) -> Callable[..., None]:
     @click.option("--reason", default="", help="Shown in the status of every machine.")
     @answers
     @pass_session
-    def command(session: Session, channel: str, reason: str) -> Answer:
+    def command(session: ClientSession, channel: str, reason: str) -> Answer:
         answer = session.call(make(channel, reason))
         return Answer(answer, f"channel {channel}: version {answer['version']}: {answer['state']}")
 
@@ -330,7 +330,7 @@ for _name, _verb, _help in (
 @click.option("--rate", help="Bytes a second that a machine downloads, like 10M; 0 is no limit.")
 @answers
 @pass_session
-def policy(session: Session, /, **given: Any) -> Answer:
+def policy(session: ClientSession, /, **given: Any) -> Answer:
     """Show or change when machines may reboot, and how long the steps of an update may take.
 
     Rules that are not given stay.
@@ -357,6 +357,6 @@ def policy(session: Session, /, **given: Any) -> Answer:
 @click.argument("machine")
 @click.option("--image", default="", help="The image to try again; all that did not work if not given.")
 @pass_session
-def forget(session: Session, machine: str, image: str) -> None:
+def forget(session: ClientSession, machine: str, image: str) -> None:
     """Let a machine install again what did not work on it."""
     session.call(release_verbs.FORGET(machine=machine, manifest=image))

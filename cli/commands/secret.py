@@ -12,7 +12,7 @@ from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
 
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, Session, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from .options import answers, lists, pass_session
 
 #: Seconds that encrypting all secrets anew may take.
@@ -31,7 +31,7 @@ def secret() -> None:
 @click.argument("name")
 @click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="Instead of standard input.")
 @pass_session
-def secret_set(session: Session, name: str, file: Path | None) -> None:
+def secret_set(session: ClientSession, name: str, file: Path | None) -> None:
     """Store a secret from standard input or a file.
 
     It is stored byte for byte.  Units get it at their next start.
@@ -43,12 +43,12 @@ def secret_set(session: Session, name: str, file: Path | None) -> None:
 @secret.command("list")
 @lists
 @pass_session
-def secret_list(session: Session) -> Answer:
+def secret_list(session: ClientSession) -> Answer:
     """List the names of secrets."""
     return _names(session, "secret")
 
 
-def _names(session: Session, kind: str) -> Answer:
+def _names(session: ClientSession, kind: str) -> Answer:
     rows = [row for row in session.call(secret_verbs.LIST()) if row["kind"] == kind]
     return Answer(rows, Table(rows, [(kind.upper(), "name")]))
 
@@ -56,7 +56,7 @@ def _names(session: Session, kind: str) -> Answer:
 @secret.command("delete")
 @click.argument("name")
 @pass_session
-def secret_delete(session: Session, name: str) -> None:
+def secret_delete(session: ClientSession, name: str) -> None:
     """Delete a secret; units that run keep what they were given."""
     session.call(secret_verbs.DELETE(name=name))
     click.echo(f"secret {name}: deleted")
@@ -65,7 +65,7 @@ def secret_delete(session: Session, name: str) -> None:
 @secret.command("rotate")
 @answers
 @pass_session
-def secret_rotate(session: Session) -> Answer:
+def secret_rotate(session: ClientSession) -> Answer:
     """Encrypt all secrets with a new key.
 
     Save a new recovery key afterwards.
@@ -80,7 +80,7 @@ def secret_rotate(session: Session) -> Answer:
 
 @secret.command("recovery-key")
 @pass_session
-def secret_recovery_key(session: Session) -> None:
+def secret_recovery_key(session: ClientSession) -> None:
     """Print the key that reads the secrets of a snapshot.
 
     `cluster snapshot restore --recovery-key` takes it.  Keep it apart from snapshots.
@@ -91,7 +91,7 @@ def secret_recovery_key(session: Session) -> None:
 @secret.command("recover")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @pass_session
-def secret_recover(session: Session, file: Path) -> None:
+def secret_recover(session: ClientSession, file: Path) -> None:
     """Let a cluster read its secrets again with a recovery key."""
     session.call(secret_verbs.RECOVER(keys=file.read_text(errors="replace")))
 
@@ -109,7 +109,9 @@ def registry() -> None:
 )
 @click.option("--no-check", is_flag=True, help="Store the login without asking the registry.")
 @pass_session
-def registry_login(session: Session, host: str, username: str, password_stdin: bool, no_check: bool = False) -> None:
+def registry_login(
+    session: ClientSession, host: str, username: str, password_stdin: bool, no_check: bool = False
+) -> None:
     """Check a login with the registry, and store it for all machines.
 
     HOST is the registry; images without one come from docker.io.  A login that the registry rejects is not
@@ -138,7 +140,7 @@ def registry_login(session: Session, host: str, username: str, password_stdin: b
     click.echo(f"{host}: login {outcome}")
 
 
-def _is_local(session: Session) -> bool:
+def _is_local(session: ClientSession) -> bool:
     """Whether all endpoints of the session are on this machine."""
     session.client()  # finds the endpoints, and does not connect
     return all(endpoint.startswith("unix://") or is_loopback(host_of(endpoint)) for endpoint in session.endpoints)
@@ -165,7 +167,7 @@ def _password(from_stdin: bool) -> str:
 @registry.command("list")
 @lists
 @pass_session
-def registry_list(session: Session) -> Answer:
+def registry_list(session: ClientSession) -> Answer:
     """List the registries with a login."""
     return _names(session, "registry")
 
@@ -173,7 +175,7 @@ def registry_list(session: Session) -> Answer:
 @registry.command("logout")
 @click.argument("host")
 @pass_session
-def registry_logout(session: Session, host: str) -> None:
+def registry_logout(session: ClientSession, host: str) -> None:
     """Delete a login."""
     session.call(secret_verbs.DELETE(registry=host))
     click.echo(f"{host}: login deleted")

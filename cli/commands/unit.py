@@ -14,7 +14,7 @@ from fleet.unitfile import names
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, Session, print_json
+from ..session import FAILED, USAGE, ClientSession, print_json
 from ..units.arguments import as_name, resolve
 from ..units.files import read_file
 from .lazy import LazyGroup
@@ -62,7 +62,7 @@ def unit() -> None:
 @click.option("--replace", is_flag=True, help="Also replace the files of units that exist.")
 @answers
 @pass_session
-def unit_submit(session: Session, files: tuple[str, ...], replace: bool) -> Answer:
+def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
     answer = session.call(unit_verbs.SUBMIT(files=[read_file(f) for f in files], replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
@@ -108,7 +108,7 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
 @unit.command("files")
 @lists
 @pass_session
-def unit_files(session: Session) -> Answer:
+def unit_files(session: ClientSession) -> Answer:
     """List the unit files that are stored."""
     rows = session.call(unit_verbs.FILES())
     return Answer(rows, Table(rows, _FILE_COLUMNS))
@@ -117,7 +117,7 @@ def unit_files(session: Session) -> Answer:
 @unit.command("cat")
 @click.argument("name", callback=as_name)
 @pass_session
-def unit_cat(session: Session, name: str) -> None:
+def unit_cat(session: ClientSession, name: str) -> None:
     """Print a unit's file, byte for byte."""
     click.echo(session.call(unit_verbs.CAT(unit=name)), nl=False)
 
@@ -139,7 +139,7 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
     @no_block_option
     @answers
     @pass_session
-    def change(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+    def change(session: ClientSession, units: tuple[str, ...], no_block: bool) -> Answer:
         named = resolve(units)
         for file in (one.file for one in named if one.file):  # fleetctl starts files, too
             session.call(unit_verbs.SUBMIT(files=[read_file(file)], replace=False))
@@ -166,7 +166,7 @@ for _verb, _help in (
 @no_block_option
 @answers
 @pass_session
-def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> Answer:
+def unit_destroy(session: ClientSession, units: tuple[str, ...], no_block: bool) -> Answer:
     """Stop units and delete their files from the cluster.
 
     UNITS are names, ranges like 'api@{1..6}', or the paths of existing unit files.
@@ -188,7 +188,7 @@ def unit_destroy(session: Session, units: tuple[str, ...], no_block: bool) -> An
 @click.argument("units", nargs=-1, required=True)
 @answers
 @pass_session
-def unit_reload(session: Session, units: tuple[str, ...]) -> Answer:
+def unit_reload(session: ClientSession, units: tuple[str, ...]) -> Answer:
     """Let units read their configuration again (ExecReload=)."""
     rows = session.call(unit_verbs.RELOAD(units=[one.name for one in resolve(units)]))
     return Answer(rows, *[f"{row['unit']} on {row['machine']}: reloading" for row in rows])
@@ -200,7 +200,9 @@ def unit_reload(session: Session, units: tuple[str, ...]) -> Answer:
 @click.argument("name", callback=as_name)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @pass_session
-def unit_exec(session: Session, machine: str, with_terminal: bool | None, name: str, command: tuple[str, ...]) -> None:
+def unit_exec(
+    session: ClientSession, machine: str, with_terminal: bool | None, name: str, command: tuple[str, ...]
+) -> None:
     """Run a command inside a unit, or a shell.
 
     It has the unit's user, directory, limits and environment.  Exits with the status of the command.
@@ -219,7 +221,7 @@ def unit_exec(session: Session, machine: str, with_terminal: bool | None, name: 
 @unit.command("list")
 @lists
 @pass_session
-def unit_list(session: Session) -> Answer:
+def unit_list(session: ClientSession) -> Answer:
     """List units, their states and their machines."""
     rows = session.call(unit_verbs.LIST())
     hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
@@ -230,7 +232,7 @@ def unit_list(session: Session) -> Answer:
 @click.argument("name", callback=as_name)
 @answers
 @pass_session
-def unit_status(session: Session, name: str) -> Answer:
+def unit_status(session: ClientSession, name: str) -> Answer:
     """Show a unit's state, processes, history and last log lines.
 
     Exits with 1 if it does not run.
@@ -250,7 +252,7 @@ def unit_status(session: Session, name: str) -> Answer:
 @click.argument("name", callback=as_name)
 @answers
 @pass_session
-def unit_why(session: Session, name: str) -> Answer:
+def unit_why(session: ClientSession, name: str) -> Answer:
     """Explain why a unit is on its machine, or on none."""
     answer = session.call(unit_verbs.WHY(unit=name))
     machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
@@ -261,7 +263,7 @@ def unit_why(session: Session, name: str) -> Answer:
 @click.argument("name", callback=as_name)
 @lists
 @pass_session
-def unit_history(session: Session, name: str) -> Answer:
+def unit_history(session: ClientSession, name: str) -> Answer:
     """List a unit's last runs, how they ended, and its moves."""
     rows = session.call(unit_verbs.HISTORY(unit=name))
     return Answer(rows, Table(rows, _HISTORY_COLUMNS))

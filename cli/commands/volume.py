@@ -18,7 +18,7 @@ from transport.errors import RemoteError
 
 from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, Session, die
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die
 from .options import answers, lists, no_block_option, pass_session
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def volume() -> None:
 @volume.command("list")
 @lists
 @pass_session
-def volume_list(session: Session) -> Answer:
+def volume_list(session: ClientSession) -> Answer:
     """List volumes, their machines, and the units that use them."""
     rows = session.call(volume_verbs.LIST())
     operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
@@ -57,7 +57,7 @@ def volume_list(session: Session) -> Answer:
 @click.argument("name")
 @answers
 @pass_session
-def volume_show(session: Session, name: str) -> Answer:
+def volume_show(session: ClientSession, name: str) -> Answer:
     """Show where a volume is, and why its units are where they are."""
     rows = [row for row in session.call(volume_verbs.LIST()) if row["volume"] == name]
     if not rows:
@@ -74,7 +74,7 @@ def volume_show(session: Session, name: str) -> Answer:
 @click.argument("machine", required=False)
 @answers
 @pass_session
-def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
+def volume_forget(session: ClientSession, name: str, machine: str | None) -> Answer:
     """Give up the data of a volume on a machine.
 
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
@@ -91,7 +91,7 @@ def volume_forget(session: Session, name: str, machine: str | None) -> Answer:
 @no_block_option
 @answers
 @pass_session
-def volume_move(session: Session, name: str, machine: str, source: str, no_block: bool) -> Answer:
+def volume_move(session: ClientSession, name: str, machine: str, source: str, no_block: bool) -> Answer:
     """Move a volume to MACHINE, with the units that use it and their other volumes.
 
     The units are stopped while the data is copied.  The cluster completes the move without this command; if it
@@ -110,7 +110,7 @@ def volume_move(session: Session, name: str, machine: str, source: str, no_block
 @click.argument("name")
 @answers
 @pass_session
-def volume_cancel(session: Session, name: str) -> Answer:
+def volume_cancel(session: ClientSession, name: str) -> Answer:
     """End a move or a restore; the units run on with the old data."""
     row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
@@ -122,7 +122,7 @@ def volume_cancel(session: Session, name: str) -> Answer:
 @click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
 @click.option("--keep", type=click.IntRange(1, 10_000), default=backups.KEEP, show_default=True, help="Backups kept.")
 @pass_session
-def volume_backup(session: Session, name: str, repository: str, every: str, keep: int) -> None:
+def volume_backup(session: ClientSession, name: str, repository: str, every: str, keep: int) -> None:
     """Back a volume up with restic.
 
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
@@ -149,7 +149,7 @@ def volume_backup(session: Session, name: str, repository: str, every: str, keep
 @click.option("--machine", help="The machine that opens the repository; by default the one with the volume.")
 @lists
 @pass_session
-def volume_backups(session: Session, name: str, repository: str | None, machine: str | None) -> Answer:
+def volume_backups(session: ClientSession, name: str, repository: str | None, machine: str | None) -> Answer:
     """List the backups of a volume, the newest last.
 
     REPOSITORY is by default the one of the last `argosy volume backup`.
@@ -185,7 +185,7 @@ def volume_backups(session: Session, name: str, repository: str | None, machine:
 @answers
 @pass_session
 def volume_restore(
-    session: Session,
+    session: ClientSession,
     name: str,
     repository: str | None,
     snapshot: str,
@@ -214,7 +214,7 @@ def volume_restore(
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
 
 
-def _initialize(session: Session, name: str, repository: str) -> None:
+def _initialize(session: ClientSession, name: str, repository: str) -> None:
     """Check a repository, and create it; with a host of version 0.2.0, the first backup does both."""
     try:
         session.try_call(volume_verbs.INIT_REPOSITORY(volume=name, repository=repository), REPOSITORY_S)

@@ -10,7 +10,7 @@ from actors.operator.arguments import UnitFile
 from actors.operator.verbs import unit as unit_verbs
 
 from .. import examples
-from ..session import Session
+from ..session import ClientSession
 from . import engine as containers
 from .stage import STEP_S, DemoFailed, Stage
 
@@ -28,10 +28,10 @@ def example_folder() -> Path:
     return found
 
 
-def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
+def submit(stage: Stage, session: ClientSession, in_containers: bool = False) -> None:
     """Submit the unit files as an installer would: with its own paths in place."""
     here = example_folder()
-    places = {
+    substitutions = {
         "@PICTURE@": str(here),
         "@IMAGE@": containers.IMAGE,
         "@PYTHON@": sys.executable,
@@ -42,8 +42,8 @@ def submit(stage: Stage, session: Session, in_containers: bool = False) -> None:
         ("containers/api@.container", "containers/lb@.container") if in_containers else ("api@.service", "lb@.service")
     ):
         content = (here / name).read_text()
-        for mark, value in places.items():
-            content = content.replace(mark, value.translate(_ESCAPES))
+        for placeholder, value in substitutions.items():
+            content = content.replace(placeholder, value.translate(_ESCAPES))
         files.append(UnitFile(Path(name).name, content, str(here / name)))
     session.call(unit_verbs.SUBMIT(files=files, replace=True))
     begun = time.monotonic()
@@ -65,7 +65,7 @@ def _programs() -> Path:
     return started.parent if started.name == "argosy" else Path(sys.executable).parent
 
 
-def lb_ports(session: Session) -> list[int]:
+def lb_ports(session: ClientSession) -> list[int]:
     """Where the load balancers answer."""
     return [
         row["ports"]["http"]

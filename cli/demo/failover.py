@@ -17,7 +17,7 @@ from actors.operator.verbs import unit as unit_verbs
 from transport.local import SOCKET_NAME
 
 from ..provision import local_cluster
-from ..session import Session
+from ..session import ClientSession
 from . import engine as containers
 from .application import APIS, LBS, example_folder, lb_ports, submit
 from .etcd import DemoEtcd, EtcdFailed
@@ -74,7 +74,7 @@ def _run(folder: Path, offset: int, once: bool, engine: str, etcd: DemoEtcd | No
     return play(folder, offset, once, create, lambda stage, session: _play(stage, session, folder, engine, etcd))
 
 
-def _play(stage: Stage, session: Session, folder: Path, engine: str, etcd: DemoEtcd | None) -> None:
+def _play(stage: Stage, session: ClientSession, folder: Path, engine: str, etcd: DemoEtcd | None) -> None:
     stage.say(f"{MACHINES} machines are up; leader is {session.call(cluster_verbs.STATUS())['leader']}")
     if etcd is not None:
         stage.say(f"the cluster's log is kept by {etcd.store}")
@@ -103,7 +103,7 @@ def _play(stage: Stage, session: Session, folder: Path, engine: str, etcd: DemoE
     stage.say(f"{client.good} requests, not one failed (slowest {client.slowest_s * 1000:.0f} ms)")
 
 
-def _change_database(stage: Stage, session: Session, ports: list[int]) -> None:
+def _change_database(stage: Stage, session: ClientSession, ports: list[int]) -> None:
     session.call(kv_verbs.PUT(key="/config/db", value="db-2.example:5432"))
     begun = time.monotonic()
     stage.await_(
@@ -113,7 +113,7 @@ def _change_database(stage: Stage, session: Session, ports: list[int]) -> None:
     stage.say(f"/config/db changed; every page shows it {time.monotonic() - begun:.2f} s later, nothing restarted")
 
 
-def _lose_a_machine(stage: Stage, session: Session, folder: Path, client: Traffic) -> None:
+def _lose_a_machine(stage: Stage, session: ClientSession, folder: Path, client: Traffic) -> None:
     before = {r["unit"]: r["machine"] for r in session.call(unit_verbs.LIST())}
     victim = next(m for u, m in before.items() if u.startswith("lb@"))
     moved = sorted(u for u, m in before.items() if m == victim)
@@ -143,7 +143,7 @@ def _lose_a_machine(stage: Stage, session: Session, folder: Path, client: Traffi
     stage.say(f"the client saw {client.good} pages and no failure")
 
 
-def _bring_it_back(stage: Stage, session: Session, folder: Path) -> None:
+def _bring_it_back(stage: Stage, session: ClientSession, folder: Path) -> None:
     lost = [m["name"] for m in session.call(machine_verbs.LIST()) if m["state"] == "lost"]
     begun = time.monotonic()
     local_cluster.boot(folder, lost[0])
@@ -160,11 +160,13 @@ def _bring_it_back(stage: Stage, session: Session, folder: Path) -> None:
     session.call(unit_verbs.DESTROY(units=["api@7"], within=STEP_S), STEP_S + 10)
 
 
-def _lose_the_quorum(stage: Stage, session: Session, folder: Path, client: Traffic, etcd: DemoEtcd | None) -> None:
+def _lose_the_quorum(
+    stage: Stage, session: ClientSession, folder: Path, client: Traffic, etcd: DemoEtcd | None
+) -> None:
     """All host processes but one stand still, or etcd: nothing can be decided, and the page is served all the same."""
     before = {row["unit"]: row["pid_or_container"] for row in session.call(unit_verbs.LIST())}
     left, *stopped = [home.name for home in local_cluster.homes(folder)]
-    survivor = Session("", f"unix://{folder / left / SOCKET_NAME}", STEP_S)
+    survivor = ClientSession("", f"unix://{folder / left / SOCKET_NAME}", STEP_S)
     what = f"the host processes of {' and '.join(stopped)} stand" if etcd is None else "etcd stands"
     stage.say(f"the control plane loses its quorum: {what} still")
     begun, served = time.monotonic(), client.good

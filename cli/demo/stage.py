@@ -21,7 +21,7 @@ from actors.operator.verbs import unit as unit_verbs
 
 from ..output import screen, show
 from ..provision import local_cluster
-from ..session import Session
+from ..session import ClientSession
 
 MACHINES = 3
 #: Longest wait for one step, in seconds: a slow machine holds the steps, too.
@@ -35,7 +35,7 @@ class DemoFailed(Exception):
 class Stage:
     """Shows the machines, units and steps: live in a terminal, lines when piped."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ClientSession) -> None:
         self.session = session
         self.steps: list[str] = []
         self._live: Live | None = None
@@ -44,7 +44,7 @@ class Stage:
 
     def __enter__(self) -> Stage:
         if sys.stdout.isatty():
-            self._live = Live(self._picture(), console=screen.console, refresh_per_second=4)
+            self._live = Live(self._render(), console=screen.console, refresh_per_second=4)
             self._live.start()
             threading.Thread(target=self._refresh, daemon=True).start()
         return self
@@ -52,16 +52,16 @@ class Stage:
     def __exit__(self, *_: object) -> None:
         self._done.set()
         if self._live is not None:
-            self._live.update(self._picture())
+            self._live.update(self._render())
             self._live.stop()
 
     def _refresh(self) -> None:
-        viewer = Session(self.session.context, "", 2.0)
+        viewer = ClientSession(self.session.context, "", 2.0)
         while not self._done.wait(0.4):
             assert self._live is not None
-            self._live.update(self._picture(viewer))
+            self._live.update(self._render(viewer))
 
-    def _picture(self, viewer: Session | None = None) -> Group:
+    def _render(self, viewer: ClientSession | None = None) -> Group:
         parts: list[Any] = []
         if viewer is not None:
             try:
@@ -105,10 +105,10 @@ def failed(error: Exception) -> int:
 
 
 def play(
-    folder: Path, offset: int, once: bool, create: Callable[[], None], steps: Callable[[Stage, Session], None]
+    folder: Path, offset: int, once: bool, create: Callable[[], None], steps: Callable[[Stage, ClientSession], None]
 ) -> int:
     """Create a local cluster, start it, and play a demo's steps; the exit status."""
-    session = Session(str(folder / "context.toml"), "", STEP_S)
+    session = ClientSession(str(folder / "context.toml"), "", STEP_S)
     try:
         create()
     except (DemoFailed, local_cluster.LocalError) as error:  # whatever is in the folder is not this demo's to stop
@@ -145,7 +145,7 @@ def down(folder: Path) -> None:
         pass
 
 
-def stay(session: Session, folder: Path, offset: int) -> None:
+def stay(session: ClientSession, folder: Path, offset: int) -> None:
     """Say what can be opened, and wait for Ctrl-C."""
     rows = session.call(unit_verbs.LIST())
     print("\nopen:")

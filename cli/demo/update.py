@@ -18,7 +18,7 @@ from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import unit as unit_verbs
 
 from ..provision import local_cluster
-from ..session import Session
+from ..session import ClientSession
 from .application import APIS, LBS, lb_ports, submit
 from .stage import MACHINES, STEP_S, DemoFailed, Stage, play
 from .traffic import Traffic
@@ -58,7 +58,7 @@ def _remove_earlier_demo(folder: Path) -> None:
     (folder / "cluster.json").unlink()
 
 
-def _play(stage: Stage, session: Session, folder: Path) -> None:
+def _play(stage: Stage, session: ClientSession, folder: Path) -> None:
     stage.say(f"{MACHINES} machines with two slots each are up, with the version that was installed")
     submit(stage, session)
     session.call(kv_verbs.PUT(key="/config/db", value="db-1.example:5432"))
@@ -116,17 +116,17 @@ def _publish(folder: Path, version: str, sequence: int, broken: bool) -> None:
     _argosy(folder, "publish", str(file))
 
 
-def _machines(session: Session) -> dict[str, dict[str, Any]]:
+def _machines(session: ClientSession) -> dict[str, dict[str, Any]]:
     return {row["machine"]: row for row in session.try_call(release_verbs.STATUS(), 3.0)["machines"]}
 
 
-def _ports(session: Session) -> list[int]:
+def _ports(session: ClientSession) -> list[int]:
     """Of the load balancers that are there at this moment; machines come and go."""
     rows = session.try_call(unit_verbs.LIST(), 3.0)
     return [row["ports"]["http"] for row in rows if row["unit"].startswith("lb@") and row["ports"]]
 
 
-def _new_version(stage: Stage, session: Session, folder: Path, client: Traffic) -> None:
+def _new_version(stage: Stage, session: ClientSession, folder: Path, client: Traffic) -> None:
     _publish(folder, NEW, 1, broken=False)
     stage.say(f"version {NEW} is built, signed and published; it is rolled out: a canary, then half, then all")
     session.call(release_verbs.ROLLOUT(version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0}))
@@ -152,7 +152,7 @@ def _new_version(stage: Stage, session: Session, folder: Path, client: Traffic) 
     stage.say(f"all machines run {NEW}; the client saw {client.good} pages, {client.failed} failures")
 
 
-def _broken_version(stage: Stage, session: Session, folder: Path, client: Traffic) -> None:
+def _broken_version(stage: Stage, session: ClientSession, folder: Path, client: Traffic) -> None:
     _publish(folder, BROKEN, 2, broken=True)
     session.call(release_verbs.POLICY(policy={"trial_limit": 3.0}))
     stage.say(f"version {BROKEN}, which fails its own check, is rolled out")
@@ -175,7 +175,7 @@ def _broken_version(stage: Stage, session: Session, folder: Path, client: Traffi
     _all_well(stage, session)
 
 
-def _all_well(stage: Stage, session: Session) -> None:
+def _all_well(stage: Stage, session: ClientSession) -> None:
     def well() -> bool:
         rows = {row["unit"].removesuffix(".service"): row for row in session.try_call(unit_verbs.LIST(), 3.0)}
         ready = all(row["state"] == "ready" for row in session.try_call(machine_verbs.LIST(), 3.0))

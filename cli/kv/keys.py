@@ -14,7 +14,7 @@ from actors.operator.verbs import kv as kv_verbs
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import Session
+from ..session import ClientSession
 
 #: Seconds that one question for changes waits for some, and that any other answer may take.
 POLL_S, ANSWER_S = 20.0, 10.0
@@ -33,7 +33,7 @@ class SourceError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class KeyChange:
     """A key was written, or deleted (``value`` is None)."""
 
     key: str
@@ -41,17 +41,17 @@ class Change:
     revision: int
 
 
-class Keys(Protocol):
+class KeySource(Protocol):
     """The two questions; both raise :class:`SourceError`."""
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
         """(revision, values by key) below a prefix."""
 
-    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
         """(last revision looked at, changes) from a revision on; waits :data:`POLL_S` for one."""
 
 
-def keys_of(session: Session) -> Keys:
+def keys_of(session: ClientSession) -> KeySource:
     """The keys of the cluster that a session is for."""
     return HttpKeys(session.endpoint) if session.is_http else TransportKeys(session)
 
@@ -81,7 +81,7 @@ class HttpKeys:
             connection.close()
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
-        """See :class:`Keys`."""
+        """See :class:`KeySource`."""
         try:
             status, body, index = self._get(prefix, "recursive=true", ANSWER_S)
         except TimeoutError:
@@ -94,8 +94,8 @@ class HttpKeys:
         _flatten(body["node"], out)
         return index, out
 
-    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
-        """See :class:`Keys`."""
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
+        """See :class:`KeySource`."""
         query = f"wait=true&recursive={str(prefix).lower()}&waitIndex={revision}"
         try:
             status, body, index = self._get(key, query, POLL_S)
@@ -107,7 +107,7 @@ class HttpKeys:
             raise _refusal(status, body)
         node = body["node"]
         is_deleted = body["action"] in ("delete", "expire", "compareAndDelete")
-        change = Change(node["key"], None if is_deleted else node.get("value", ""), node["modifiedIndex"])
+        change = KeyChange(node["key"], None if is_deleted else node.get("value", ""), node["modifiedIndex"])
         return change.revision, [change]
 
 
@@ -125,7 +125,7 @@ def _flatten(node: dict[str, Any], out: dict[str, str]) -> None:
 class TransportKeys:
     """Through a host's transport, as an administrator."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ClientSession) -> None:
         self._session = session
 
     def _ask(self, command: Command, timeout: float) -> Any:
@@ -135,15 +135,15 @@ class TransportKeys:
             raise SourceError(str(error), getattr(error, "code", "") == "compacted") from None
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
-        """See :class:`Keys`."""
+        """See :class:`KeySource`."""
         answer = self._ask(kv_verbs.LIST(key=prefix), ANSWER_S)
         return answer["revision"], {item["key"]: item["value"] for item in answer["items"]}
 
-    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
-        """See :class:`Keys`."""
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
+        """See :class:`KeySource`."""
         answer = self._ask(kv_verbs.WATCH(key=key, prefix=prefix, revision=revision, wait=POLL_S), POLL_S + 5)
         changes = [
-            Change(event["key"], None if event["type"] == "delete" else event["value"] or "", event["mod_revision"])
+            KeyChange(event["key"], None if event["type"] == "delete" else event["value"] or "", event["mod_revision"])
             for event in answer["events"]
         ]
         return max(answer["revision"], revision - 1), changes

@@ -20,8 +20,8 @@ import jinja2.sandbox
 
 from kernel.atomic_file import AtomicFile
 
-from ..session import FAILED, UNREACHABLE, USAGE, Session, die, warn
-from .keys import RETRY_S, Keys, SourceError, keys_of
+from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die, warn
+from .keys import RETRY_S, KeySource, SourceError, keys_of
 
 #: Seconds during which an older revision than the last one is taken for a host that still reads its log.
 OLDER_S_MAX = 10.0
@@ -34,7 +34,7 @@ class RenderError(Exception):
 class Renderer:
     """One template and its file."""
 
-    def __init__(self, source: Keys, template: Path, out: Path) -> None:
+    def __init__(self, source: KeySource, template: Path, out: Path) -> None:
         self._source = source
         self._out = out
         loader = jinja2.sandbox.SandboxedEnvironment(
@@ -138,7 +138,9 @@ def _run(command: str) -> int:
         return 127
 
 
-def render(session: Session, template: Path, out: Path, check: str, execute: str, once: bool, splay: float) -> int:
+def render(
+    session: ClientSession, template: Path, out: Path, check: str, execute: str, once: bool, splay: float
+) -> int:
     """Keep a file up to date; returns the exit status (0 at Ctrl-C, or how ``--once`` went)."""
     try:
         renderer = Renderer(keys_of(session), template, out)

@@ -6,11 +6,11 @@ import os
 import subprocess
 import time
 
-from ..session import FAILED, Session, warn
-from .keys import RETRY_S, Change, SourceError, keys_of
+from ..session import FAILED, ClientSession, warn
+from .keys import RETRY_S, KeyChange, SourceError, keys_of
 
 
-def run(session: Session, key: str, prefix: bool, revision: int, count: int, command: list[str]) -> int:
+def run(session: ClientSession, key: str, prefix: bool, revision: int, count: int, command: list[str]) -> int:
     """Run ``command`` for each change from ``revision`` on (0: from now on); ends after ``count``, if any.
 
     A command that fails is reported, and the next change follows all the same.  While the store does not
@@ -39,7 +39,7 @@ def run(session: Session, key: str, prefix: bool, revision: int, count: int, com
         revision = newest + 1
 
 
-def _run(command: list[str], change: Change) -> None:
+def _run(command: list[str], change: KeyChange) -> None:
     """The variables are those of etcdctl's ``watch`` and ``exec-watch``."""
     is_deleted, revision = change.value is None, str(change.revision)
     variables = {

@@ -15,7 +15,7 @@ from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, Session, die
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die
 
 if TYPE_CHECKING:
     from actors.operator.commands.volume_operations import OperationRow
@@ -33,7 +33,7 @@ def read(answer: object) -> OperationRow:
     return msgspec.convert(answer, OperationRow)
 
 
-def follow(session: Session, row: OperationRow) -> OperationRow:
+def follow(session: ClientSession, row: OperationRow) -> OperationRow:
     """Wait until an operation is over and its units run, or until nothing has changed for the session's timeout."""
     try:
         with _display(row.volume) as display:
@@ -62,7 +62,7 @@ def _is_finished(row: OperationRow) -> bool:
     return _is_over(row) and not row.cleaning and (bool(row.failing) or not row.starting)
 
 
-def _ask(session: Session, row: OperationRow, deadline: float) -> OperationRow:
+def _ask(session: ClientSession, row: OperationRow, deadline: float) -> OperationRow:
     """The operation's state; the host that answers may fail meanwhile, or the leader."""
     while True:
         try:

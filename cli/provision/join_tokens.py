@@ -13,7 +13,7 @@ from fleet.cluster.user_data import Invitation
 from host.config import parse_metadata
 from kernel.host_port import host_of, is_loopback
 
-from ..session import FAILED, USAGE, Session, die
+from ..session import FAILED, USAGE, ClientSession, die
 
 role_option = click.option("--role", default="voter", type=click.Choice(["voter", "agent"]), show_default=True)
 ttl_option = click.option("--ttl", default=3600, show_default=True, help="Seconds during which the token is valid.")
@@ -58,7 +58,7 @@ def labels_of(words: tuple[str, ...]) -> dict[str, str]:
     return labels
 
 
-def invite(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
+def invite(session: ClientSession, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
     """Ask the cluster for a token, and for the voters that can admit its bearer."""
     token = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))["token"]
     members = session.call(cluster_verbs.STATUS())["members"]
@@ -66,7 +66,7 @@ def invite(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> I
     return Invitation(voters, token, role, metadata)
 
 
-def invite_from_afar(session: Session, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
+def invite_remote(session: ClientSession, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
     """The same as :func:`invite` for another machine, which must be able to reach the voters."""
     invitation = invite(session, role, ttl, metadata)
     if all(is_loopback(host_of(address)) for address in invitation.members):

@@ -23,7 +23,7 @@ from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from transport import tls
 
-from ..session import TIMED_OUT, Session, default_context, die
+from ..session import TIMED_OUT, ClientSession, default_context, die
 
 #: Machines one local cluster may have.
 MACHINES_MAX = 99
@@ -182,7 +182,7 @@ def _clean_environment() -> dict[str, str]:
     return kept
 
 
-class Watcher:
+class HostSupervisor:
     """Keeps the hosts of a local cluster running until told to stop."""
 
     def __init__(self, folder: Path) -> None:
@@ -197,14 +197,14 @@ class Watcher:
             signal.signal(number, self._stop)
         tls.write_private(self.folder / "up.pid", f"{os.getpid()}\n".encode())
         while not self._stopping:
-            self.look()
+            self.poll()
             time.sleep(WATCH_S)
         self.stop_all()
 
     def _stop(self, *_: object) -> None:
         self._stopping = True
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Start every host that is not running and shall be."""
         for home in homes(self.folder):
             child = self._children.get(home)
@@ -304,20 +304,20 @@ def _signal(pid: int, number: int) -> None:
         pass
 
 
-def detach_watcher(place: Path) -> None:
+def detach_watcher(cluster_dir: Path) -> None:
     """Start the watcher of a local cluster in the background."""
     subprocess.Popen(
-        [sys.executable, "-m", "cli.main", "local", "watch", "--dir", str(place)],
+        [sys.executable, "-m", "cli.main", "local", "watch", "--dir", str(cluster_dir)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         start_new_session=True,
         cwd="/",
-        stderr=(place / "up.log").open("ab"),
+        stderr=(cluster_dir / "up.log").open("ab"),
         env=_clean_environment(),
     )
 
 
-def await_cluster(session: Session, machines: int) -> None:
+def await_cluster(session: ClientSession, machines: int) -> None:
     """Wait until so many machines are ready, or end with what is missing."""
     deadline = time.monotonic() + session.timeout
     last = "no answer"

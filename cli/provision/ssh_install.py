@@ -50,7 +50,7 @@ class AddError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class RemoteFacts:
     """About a machine."""
 
     name: str  # as its host will have
@@ -86,14 +86,14 @@ class Remote:
         subprocess.run([*self._ssh, "-O", "exit", "--", self.destination], capture_output=True, check=False)
         self._folder.cleanup()
 
-    def facts(self) -> Facts:
+    def facts(self) -> RemoteFacts:
         """What the machine is and has."""
         done = self._run(_FACTS)
         found = _marked(done.stdout)
         if done.returncode or len(found) < 2:
             raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
         self._sudo = () if "root" in found[2:] else ("sudo", "-n")
-        return Facts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
+        return RemoteFacts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
 
     def host_name(self) -> str:
         """The name or address to which ssh connects, after its configuration is applied."""
@@ -118,11 +118,11 @@ class Remote:
         return subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(errors="replace"))
 
 
-def install(remote: Remote, package: Path, tell: Callable[[str], None]) -> None:
+def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:
     """Copy the package to the machine, and install it with what it depends on."""
-    tell(f"copying {package.name}")
+    report(f"copying {package.name}")
     remote.write(_PACKAGE, package.read_bytes())
-    tell("installing it")
+    report("installing it")
     try:
         remote.call(("env", "DEBIAN_FRONTEND=noninteractive", *install_command(_PACKAGE)))
     except AddError:  # perhaps for a dependency that the machine's package lists do not have yet

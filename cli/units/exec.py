@@ -20,7 +20,7 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..output.terminal import terminal_of
-from ..session import FAILED, UNREACHABLE, Session, die
+from ..session import FAILED, UNREACHABLE, ClientSession, die
 
 #: Seconds that one question for output waits on the other side.
 WAIT_S = 5.0
@@ -29,7 +29,7 @@ AGAIN_S = 0.05
 _READ_BYTES = 64 * 1024
 
 
-def run(session: Session, unit: str, machine: str, argv: list[str], with_terminal: bool) -> int:
+def run(session: ClientSession, unit: str, machine: str, argv: list[str], with_terminal: bool) -> int:
     """Run it to its end; its exit status."""
     size = _size() if with_terminal else None
     opened = session.call(unit_verbs.ENTER(unit=unit, machine=machine, argv=argv, size=size))
@@ -59,7 +59,7 @@ def _raw(wanted: bool) -> Iterator[None]:
         termios.tcsetattr(0, termios.TCSADRAIN, before)
 
 
-def _receive(session: Session, about: ExchangeArguments) -> int:
+def _receive(session: ClientSession, about: ExchangeArguments) -> int:
     while True:
         try:
             news = session.try_call(
@@ -83,7 +83,7 @@ def _receive(session: Session, about: ExchangeArguments) -> int:
 class _Sender(threading.Thread):
     """Hands on what is typed, and the size of the window, over a link of its own."""
 
-    def __init__(self, session: Session, about: ExchangeArguments, with_terminal: bool) -> None:
+    def __init__(self, session: ClientSession, about: ExchangeArguments, with_terminal: bool) -> None:
         super().__init__(name="input", daemon=True)
         self._session = session
         self._about = about

@@ -18,7 +18,7 @@ from actors.operator.verbs import unit as unit_verbs
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import Session, warn
+from ..session import ClientSession, warn
 
 #: The position before the first line of every log.
 START = "0:0"
@@ -69,7 +69,7 @@ class LogReader:
     :meth:`last` or :meth:`everything` comes first; :meth:`news` continues where they ended.
     """
 
-    def __init__(self, session: Session, units: list[str], machine: str) -> None:
+    def __init__(self, session: ClientSession, units: list[str], machine: str) -> None:
         self._session = session
         self._units = units
         self._machine = machine
@@ -111,7 +111,7 @@ class LogReader:
             self._positions[page.source] = page.position
         return _merged(found)
 
-    def look_for_moves(self) -> None:
+    def discover_sources(self) -> None:
         """Let :meth:`news` include machines and instances that have come since the beginning."""
         answer = self._try(self._tail(0))
         for page in answer.streams if answer is not None else ():  # also a unit that was destroyed is followed

@@ -160,7 +160,7 @@ def test_context_and_endpoint(
     context.write_text('endpoints = ["c:1", "d:2"]\n')
 
     def endpoints(text: str, file: str) -> list[str]:
-        made = session.Session(file, text).client()
+        made = session.ClientSession(file, text).client()
         assert isinstance(made, FakeClient)
         return made.endpoints
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cli.session import Session
+from cli.session import ClientSession
 from cli.units import log_reader
 from cli.units.log_reader import START, LogReader
 
@@ -16,7 +16,7 @@ def read_all(monkeypatch: pytest.MonkeyPatch, fails: Callable[[int], bool]) -> l
     """Of a log that has five lines at first and never ends, a line in each page; ``fails``: by number of question."""
     asked = 0
 
-    def ask(_: Session, verb: str, timeout: float | None, **arguments: Any) -> dict[str, Any]:
+    def ask(_: ClientSession, verb: str, timeout: float | None, **arguments: Any) -> dict[str, Any]:
         nonlocal asked
         asked += 1
         after = arguments.get("after", {}).get("u@m", "4")
@@ -26,9 +26,9 @@ def read_all(monkeypatch: pytest.MonkeyPatch, fails: Callable[[int], bool]) -> l
             page = {"position": after, "lines": [], "error": "no link"}
         return {"streams": [{"unit": "u", "machine": "m", "source": "u@m", **page}], "time": 5.0}
 
-    monkeypatch.setattr(Session, "ask", ask)
+    monkeypatch.setattr(ClientSession, "ask", ask)
     monkeypatch.setattr(log_reader, "AGAIN_S", 0)
-    return [line.text for line in LogReader(Session(), ["u"], "").everything(0.0)]
+    return [line.text for line in LogReader(ClientSession(), ["u"], "").everything(0.0)]
 
 
 def test_reading_goes_on_after_a_restart_of_the_host_and_ends_although_the_log_grows(

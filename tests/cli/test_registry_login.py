@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cli.main import cli
-from cli.session import Session
+from cli.session import ClientSession
 
 KEY = '{\n  "type": "service_account",\n  "private_key": "pä:ss"\n}'
 
@@ -74,11 +74,11 @@ def stored(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The passwords that reach the cluster."""
     passwords: list[str] = []
 
-    def try_ask(_: Session, verb: str, timeout: float, **args: Any) -> None:
+    def try_ask(_: ClientSession, verb: str, timeout: float, **args: Any) -> None:
         assert verb == "secret.set"
         passwords.append(args["password"])
 
-    monkeypatch.setattr(Session, "try_ask", try_ask)
+    monkeypatch.setattr(ClientSession, "try_ask", try_ask)
     return passwords
 
 

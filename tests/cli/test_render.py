@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from cli.kv import render as module
-from cli.kv.keys import Change, SourceError
+from cli.kv.keys import KeyChange, SourceError
 from cli.kv.render import Renderer, RenderError, render
-from cli.session import Session
+from cli.session import ClientSession
 
 TEMPLATE = "{% for s in ls('/s') %}{{ s.name }}={{ s.value }}\n{% endfor %}db={{ get('/db', 'none') }}\n"
 TEXT = "a=1\nb=2\ndb=none\n"
@@ -32,7 +32,7 @@ class Keys:
             raise SourceError("not reachable")
         return self.revision, {k: v for k, v in self.values.items() if k.startswith(prefix)}
 
-    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[Change]]:
+    def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
         self.waited.append((key, revision))
         return revision, []
 
@@ -220,7 +220,7 @@ def test_once(
     monkeypatch.setattr(module, "RETRY_S", 0.001)
     template = tmp_path / "template"
     template.write_text(TEMPLATE)
-    session = Session(timeout=0.01)
+    session = ClientSession(timeout=0.01)
 
     def once(check: str = "") -> int:
         try:

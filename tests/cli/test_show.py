@@ -19,7 +19,7 @@ def test_top_shows_a_unit_of_a_lost_machine_first_and_containers_in_short(capsys
     ]
     cluster = {"leader": "m1", "revision": 1, "quorum_margin": 1}
     seen = overview.Overview(cluster, [], units, [], [])
-    screen.console.print(overview._picture(seen))
+    screen.console.print(overview._render(seen))
     lines = [line.split() for line in capsys.readouterr().out.splitlines() if " m1 " in line]
     assert [line[0] for line in lines[1:]] == ["z", "stopped", "a"], "below the head"
     assert lines[1][2] == "waiting" and CONTAINER[:12] in lines[3]
@@ -29,7 +29,7 @@ def test_top_names_problems_and_does_not_count_a_completed_job_as_down(capsys: p
     units = [{**ROW, "unit": "web"}, {**ROW, "unit": "job", "active": "inactive", "completed": True}]
     machines = [{"name": "m2", "problems": ["disk full: /data"]}]
     cluster = {"leader": "m1", "revision": 1, "quorum_margin": 0}
-    screen.console.print(overview._picture(overview.Overview(cluster, machines, units, [], [])))
+    screen.console.print(overview._render(overview.Overview(cluster, machines, units, [], [])))
     printed = capsys.readouterr().out
     assert "units 1 of 1 up, 1 completed" in printed and "machine m2: disk full: /data" in printed
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli import session
-from cli.session import Session
+from cli.session import ClientSession
 from transport import local
 from transport.client import Client, UnreachableError
 from transport.local import LocalClient
@@ -17,13 +17,13 @@ def test_the_command_line_uses_the_socket_without_a_context(tmp_path: Path, monk
     """Where there is one; ``--endpoint`` overrides it."""
     machine = tmp_path / "argosy.sock"
     monkeypatch.setattr(session, "MACHINE_SOCKET", machine)
-    assert isinstance(Session().client(), Client)
+    assert isinstance(ClientSession().client(), Client)
     machine.touch()
-    assert isinstance(Session().client(), LocalClient)
-    assert isinstance(Session(endpoint="127.0.0.1:7001").client(), Client)
-    assert isinstance(Session(endpoint="unix:///x").client(), LocalClient)
+    assert isinstance(ClientSession().client(), LocalClient)
+    assert isinstance(ClientSession(endpoint="127.0.0.1:7001").client(), Client)
+    assert isinstance(ClientSession(endpoint="unix:///x").client(), LocalClient)
     with pytest.raises(SystemExit):
-        Session(endpoint="unix:///x,127.0.0.1:7001").client()
+        ClientSession(endpoint="unix:///x,127.0.0.1:7001").client()
 
 
 def test_a_socket_at_a_long_path(tmp_path: Path) -> None:

@@ -125,7 +125,7 @@ def ask(self, verb, timeout=None, **args):
     if verb not in answers:
         raise RemoteError("failed", answers["kv.get"]["value"])
     return answers[verb]
-session.Session.try_ask = ask
+session.ClientSession.try_ask = ask
 main.main()
 """
 

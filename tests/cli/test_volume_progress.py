@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.commands.volume import volume
-from cli.session import Session
+from cli.session import ClientSession
 from transport.client import UnreachableError
 
 from .test_terminal import run
@@ -26,9 +26,9 @@ def move(monkeypatch: pytest.MonkeyPatch, *answers: object, timeout: float = 600
             raise answer
         return answer
 
-    monkeypatch.setattr(Session, "try_ask", ask)
+    monkeypatch.setattr(ClientSession, "try_ask", ask)
     monkeypatch.setattr("cli.output.volume_progress.POLL_S", 0.0)
-    return CliRunner().invoke(volume, ["move", "pgdata", "m2"], obj=Session(timeout=timeout))
+    return CliRunner().invoke(volume, ["move", "pgdata", "m2"], obj=ClientSession(timeout=timeout))
 
 
 def test_a_pipe_gets_a_line_for_each_phase_although_a_host_fails(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,7 +23,7 @@ from brain.raft import Config
 from brain.store import Store
 from brain.wal import DamagedLogError
 from cli.output import terminal
-from cli.session import Session
+from cli.session import ClientSession
 from fleet.records import TimerRecord
 from fleet.unitfile import calendar, timer
 from fleet.unitfile import parser as unitfile
@@ -250,7 +250,7 @@ def read_context(data: bytes) -> None:
     path.write_bytes(data)
     try:
         with redirect_stderr(StringIO()):
-            endpoints, _ = Session(context=str(path))._where()
+            endpoints, _ = ClientSession(context=str(path))._where()
     except SystemExit:
         return
     assert endpoints and all(isinstance(endpoint, str) for endpoint in endpoints)

@@ -23,7 +23,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cli.provision import local_cluster
-from cli.session import Session
+from cli.session import ClientSession
 from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
 
@@ -214,7 +214,7 @@ class Cluster:
         self.offset = offset
         self.machines = machines
         self.context = self.dir / "context.toml"
-        self._session: Session | None = None
+        self._session: ClientSession | None = None
         self._names = 0
 
     # -- life cycle ------------------------------------------------------------------------
@@ -304,7 +304,7 @@ class Cluster:
     def ask(self, verb: str, seconds: float = 8.0, **args: Any) -> Any:
         """Run a verb over a kept link, which is cheaper than a process for each poll."""
         if self._session is None:
-            self._session = Session(context=str(self.context), timeout=seconds)
+            self._session = ClientSession(context=str(self.context), timeout=seconds)
         try:
             return self._session.try_ask(verb, seconds, **args)
         except ClientTimeout:

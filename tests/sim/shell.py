@@ -13,7 +13,7 @@ from click.testing import CliRunner, Result
 from actors.operator.access import FromUser
 from actors.operator.command import Command
 from cli.main import cli
-from cli.session import Session
+from cli.session import ClientSession
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from transport.errors import RemoteError
@@ -65,13 +65,13 @@ def open_shell(size: int = 1) -> Iterator[Shell]:
     with World(1, Faults()) as world, pytest.MonkeyPatch.context() as patch:
         shell = Shell(world, size)
 
-        def try_ask(_: Session, verb: str, timeout: float | None = None, **args: Any) -> Any:
+        def try_ask(_: ClientSession, verb: str, timeout: float | None = None, **args: Any) -> Any:
             world.run(0.05)  # so that a command which polls sees progress
             try:
                 return shell.relay(verb, args)
             except ArgosyError as error:
                 raise RemoteError(error.code, str(error)) from None
 
-        patch.setattr(Session, "try_ask", try_ask)
-        patch.setattr("cli.commands.deploy.LOOK_S", 0)
+        patch.setattr(ClientSession, "try_ask", try_ask)
+        patch.setattr("cli.commands.deploy.POLL_S", 0)
         yield shell

@@ -12,7 +12,7 @@ from fleet.updates.drift import Drift
 from ...replica.messages import MemberInfo, ReplicaStatus
 from ..arguments import Arguments
 from ..call import Call
-from ..conditions import Condition, conditions
+from ..conditions import MachineCondition, conditions
 from ..verbs import cluster as cluster_verbs
 from .members import STORES
 
@@ -22,7 +22,7 @@ def show_version(call: Call, _: Arguments) -> dict[str, str]:
     return {"version": call.host.version, "machine": call.host.machine}
 
 
-class Member(Struct):
+class MemberRow(Struct):
     """A machine with a copy of the store; ``seen``: whether it has answered the leader."""
 
     id: str
@@ -35,7 +35,7 @@ class Member(Struct):
     cannot_write: bool = False
 
 
-class Problem(Struct):
+class ProblemRow(Struct):
     """A problem, and the name of the machine that has it."""
 
     machine: str
@@ -46,7 +46,7 @@ class ClusterStatus(Struct):
     """The members; ``quorum_margin``: how many of the voters that answer and can write may still be lost."""
 
     name: str
-    members: list[Member]
+    members: list[MemberRow]
     leader: str
     term: int
     commit_index: int
@@ -55,7 +55,7 @@ class ClusterStatus(Struct):
     quorum_margin: int
     store: str  # what keeps the log: one of STORES
     drift: list[Drift]
-    problems: list[Problem] = []  # of all machines, those of members first
+    problems: list[ProblemRow] = []  # of all machines, those of members first
 
 
 async def show_status(call: Call, _: Arguments) -> ClusterStatus:
@@ -79,7 +79,7 @@ async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:
     return replace(status, problems=list(problems.texts), cannot_write=problems.cannot_write)
 
 
-def _status(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> ClusterStatus:
+def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> ClusterStatus:
     voters, leader, authority = status.voters, status.leader, call.host.authority
     active = {*status.active, status.id} if leader == status.id else {status.id}
     cannot_write = {machine for machine, condition in found.items() if condition.cannot_write}
@@ -87,7 +87,7 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> C
     for member in sorted({*voters, *status.learners}):
         info = status.info.get(member, MemberInfo("", "", ""))
         members.append(
-            Member(
+            MemberRow(
                 id=member,
                 name=info.name,
                 address=info.address,
@@ -114,11 +114,11 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> C
     )
 
 
-def _problems(call: Call, status: ReplicaStatus, found: dict[str, Condition]) -> list[Problem]:
+def _problems(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> list[ProblemRow]:
     names = {
         machine: status.name_of(machine) if machine in status.info else call.fleet.machine_name(machine)
         for machine, condition in found.items()
         if condition.problems
     }
     ordered = sorted(names, key=lambda machine: (machine not in status.info, names[machine]))
-    return [Problem(names[machine], text) for machine in ordered for text in found[machine].problems]
+    return [ProblemRow(names[machine], text) for machine in ordered for text in found[machine].problems]

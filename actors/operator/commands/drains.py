@@ -69,25 +69,25 @@ async def undrain(call: Call, args: MachineArguments) -> Drained:
 
 def _staying(fleet: FleetMirror, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
-    picture = fleet.placements()
+    snapshot = fleet.placements()
     stuck, last = {}, {}
     for unit in sorted(fleet.units_on(machine)):
-        spec = picture.units.get(unit)
+        spec = snapshot.units.get(unit)
         if spec is not None and spec.is_global:
             last[unit] = "leaves after the others"
-        elif spec is not None and (reason := _why_stuck(spec, unit, machine, picture)):
+        elif spec is not None and (reason := _why_stuck(spec, unit, machine, snapshot)):
             stuck[unit] = reason
     return stuck | last if stuck else {}
 
 
-def _why_stuck(spec: UnitSpec, unit: str, machine: str, picture: Placements) -> str:
+def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements) -> str:
     """Why a unit can run on no other machine; empty if it can."""
     for volume in spec.volumes:
-        if picture.volumes.home(volume, unit) == machine:
+        if snapshot.volumes.home(volume, unit) == machine:
             how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
             return f"stays with its volume {volume} ({how})"
-    others = [other for other in picture.machines.values() if other.id != machine]
-    refusals = sorted((other.name, placement.refusal(spec, other, picture)) for other in others)
+    others = [other for other in snapshot.machines.values() if other.id != machine]
+    refusals = sorted((other.name, placement.refusal(spec, other, snapshot)) for other in others)
     if not all(refusal for _, refusal in refusals):
         return ""
     shown = "; ".join(f"{name}: {refusal}" for name, refusal in refusals[:REFUSALS_SHOWN])

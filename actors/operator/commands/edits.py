@@ -182,8 +182,8 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         if parsed.is_template:
             raise BadRequest(f"{unit} is a template: name an instance like {parsed.prefix}@1.service")
         if not known.source(unit):
-            also = f", nor its template {parsed.template}" if parsed.template else ""
-            raise Missing(f"no unit is called {unit}{also}; submit its file first")
+            also = f" (and unknown template {parsed.template})" if parsed.template else ""
+            raise Missing(f"unknown unit {unit}{also}; submit its file first")
         # to start what has ended is another run, whose outcome is not that of the last
         has_ended = desired is Desired.LAUNCHED and (
             any(state.is_over for state in fleet.states_of(unit).values())

@@ -11,7 +11,7 @@ from kernel.errors import BadRequest
 
 from .. import history
 from ..call import Call
-from ..history import Row
+from ..history import EventRow
 from ..verbs.cluster import EventsArguments
 
 #: Revisions that one answer looks through, and rows that it has at most.
@@ -22,7 +22,7 @@ OWN = b"/_argosy/"
 class Events(Struct):
     """Rows, and the revision up to which they go; ``more``: there are later ones."""
 
-    rows: list[Row]
+    rows: list[EventRow]
     revision: int
     more: bool
 
@@ -44,12 +44,12 @@ async def show(call: Call, args: EventsArguments) -> Events:
         return own, end, store.revision
 
     events, end, newest = await call.read(read, linearizable=since is not None)
-    rows: list[Row] = []
+    rows: list[EventRow] = []
     for event in events:
         if since is not None and len(rows) >= ROWS_MAX:
             end = event.revision - 1
             break
-        rows += history.tell(event, call.fleet.machine_name)
+        rows += history.describe(event, call.fleet.machine_name)
     if since is None:
         rows = rows[-lines:]
     return Events(rows, end, end < newest)

@@ -45,22 +45,22 @@ def explain(fleet: FleetMirror, unit: str) -> Explanation:
     reason = _why_not_wanted(fleet, unit, record)
     if reason:
         return Explanation(unit, reason)
-    picture, places = fleet.placements(), fleet.places_of(unit)
-    spec = picture.units.get(unit)
+    snapshot, placed_on = fleet.placements(), fleet.placements_of(unit)
+    spec = snapshot.units.get(unit)
     machines: dict[str, str] = {}
     if spec is not None:
-        for machine, candidate in sorted(picture.machines.items()):
-            may_run = "runs it" if machine in places else f"may run it ({len(picture.on.get(machine, ()))} units)"
-            machines[candidate.name] = placement.refusal(spec, candidate, picture) or may_run
-    alive = [machine for machine in places if machine in picture.machines]
-    operation, is_running = _volume_operation(spec, picture) if spec is not None else ("", False)
+        for machine, candidate in sorted(snapshot.machines.items()):
+            may_run = "runs it" if machine in placed_on else f"may run it ({len(snapshot.on.get(machine, ()))} units)"
+            machines[candidate.name] = placement.refusal(spec, candidate, snapshot) or may_run
+    alive = [machine for machine in placed_on if machine in snapshot.machines]
+    operation, is_running = _volume_operation(spec, snapshot) if spec is not None else ("", False)
     if alive:
         return Explanation(
-            unit, "; ".join(filter(None, (_why_there(fleet, unit, alive, picture), operation))), machines
+            unit, "; ".join(filter(None, (_why_there(fleet, unit, alive, snapshot), operation))), machines
         )
     if is_running and finished_run(fleet, unit, record) is None:
         return Explanation(unit, f"it waits for {operation}", machines)
-    return Explanation(unit, _why_nowhere(fleet, unit, record, spec, picture, machines), machines)
+    return Explanation(unit, _why_nowhere(fleet, unit, record, spec, snapshot, machines), machines)
 
 
 def in_short(fleet: FleetMirror, unit: str) -> str:
@@ -73,8 +73,8 @@ def in_short(fleet: FleetMirror, unit: str) -> str:
 
 def start_hold(fleet: FleetMirror, unit: str) -> PlaceRecord | None:
     """A placement that says why the unit may not start yet, if it may start on none of its machines."""
-    places = list(fleet.places_of(unit).values())
-    return places[0] if places and all(place.hold for place in places) else None
+    placed_on = list(fleet.placements_of(unit).values())
+    return placed_on[0] if placed_on and all(one.hold for one in placed_on) else None
 
 
 def _why_not_wanted(fleet: FleetMirror, unit: str, record: UnitRecord) -> str:
@@ -109,18 +109,18 @@ def _why_nowhere(
     unit: str,
     record: UnitRecord,
     spec: UnitSpec | None,
-    picture: Placements,
+    snapshot: Placements,
     machines: dict[str, str],
 ) -> str:
     """Why no live machine has the unit."""
     end = finished_run(fleet, unit, record)
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
-    if spec is not None and (why := _lost_volume(spec, picture) or _split_volumes(spec, picture)):
+    if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
         return why
-    places = fleet.places_of(unit)
-    if places:
-        return _why_lost(fleet, list(places), picture)
+    placed_on = fleet.placements_of(unit)
+    if placed_on:
+        return _why_lost(fleet, list(placed_on), snapshot)
     if not machines:
         return "no machine is alive; 'argosy machine list' shows them"
     if any(text.startswith("may run it") for text in machines.values()):
@@ -128,28 +128,28 @@ def _why_nowhere(
     return placement.NO_ENGINE_ANYWHERE if set(machines.values()) == {placement.NO_ENGINE} else NOBODY
 
 
-def _volume_operation(spec: UnitSpec, picture: Placements) -> tuple[str, bool]:
+def _volume_operation(spec: UnitSpec, snapshot: Placements) -> tuple[str, bool]:
     """The last move or restore of the unit's data unless it is done, and whether it is still running."""
     for volume in spec.volumes:
-        home = picture.volumes.home(volume, spec.name.full)
-        for last in [one for one in picture.volumes.operations(volume) if home in ("", one.source, one.target)][-1:]:
+        home = snapshot.volumes.home(volume, spec.name.full)
+        for last in [one for one in snapshot.volumes.operations(volume) if home in ("", one.source, one.target)][-1:]:
             if last.phase is not VolumePhase.DONE:
                 return f"its volume {volume} ({operations.summary(last)})", not last.phase.is_over
     return "", False
 
 
-def _lost_volume(spec: UnitSpec, picture: Placements) -> str:
+def _lost_volume(spec: UnitSpec, snapshot: Placements) -> str:
     """What the unit waits for if its data is on a lost machine, or on none."""
     for volume in spec.volumes:
-        if picture.volumes.is_awaited(volume):
-            why = picture.volumes.operations(volume)[-1].reason
+        if snapshot.volumes.is_awaited(volume):
+            why = snapshot.volumes.operations(volume)[-1].reason
             return (
                 f"its volume {volume} could not be restored ({why}); restore it again, "
                 f"or start with an empty volume: argosy volume forget {volume}"
             )
-        home = picture.volumes.home(volume, spec.name.full)
-        if home and home not in picture.machines:
-            name = picture.volumes.copies(volume)[home].machine
+        home = snapshot.volumes.home(volume, spec.name.full)
+        if home and home not in snapshot.machines:
+            name = snapshot.volumes.copies(volume)[home].machine
             return (
                 f"its volume {volume} is on {name}, which is lost: it starts when {name} is back; "
                 f"to start it elsewhere from a backup: argosy volume restore {volume} --machine MACHINE; "
@@ -158,9 +158,9 @@ def _lost_volume(spec: UnitSpec, picture: Placements) -> str:
     return ""
 
 
-def _split_volumes(spec: UnitSpec, picture: Placements) -> str:
+def _split_volumes(spec: UnitSpec, snapshot: Placements) -> str:
     """What to do if no machine has all volumes of the unit."""
-    copies = {volume: list(picture.volumes.copies(volume).values()) for volume in spec.volumes}
+    copies = {volume: list(snapshot.volumes.copies(volume).values()) for volume in spec.volumes}
     homes = [(volume, found[0].machine) for volume, found in copies.items() if len(found) == 1]
     for volume, machine in homes[1:]:
         first, home = homes[0]
@@ -172,19 +172,19 @@ def _split_volumes(spec: UnitSpec, picture: Placements) -> str:
     return ""
 
 
-def _why_lost(fleet: FleetMirror, places: list[str], picture: Placements) -> str:
+def _why_lost(fleet: FleetMirror, placed_on: list[str], snapshot: Placements) -> str:
     known = fleet.machines().keys()
-    missing = len(known - picture.machines.keys())
+    missing = len(known - snapshot.machines.keys())
     then = "it will be moved"
     if placement.brake(missing, len(known)):
         then = (
             f"{missing} of {len(known)} machines are lost, so nothing is moved until enough are back; "
             "`argosy machine remove` takes out those that will not return"
         )
-    return f"its machine {', '.join(map(fleet.machine_name, places))} is lost; {then}"
+    return f"its machine {', '.join(map(fleet.machine_name, placed_on))} is lost; {then}"
 
 
-def _why_there(fleet: FleetMirror, unit: str, alive: list[str], picture: Placements) -> str:
+def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placements) -> str:
     """The state of the unit on its live machines."""
     on = ", ".join(map(fleet.machine_name, alive))
     if fleet.is_outdated:
@@ -197,7 +197,7 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], picture: Placeme
     details = [f"{state.active} ({state.sub}){held}"]
     if state.result != "success":
         details.append(f"result: {state.result}")
-    if any(picture.machines[machine].draining for machine in alive):
+    if any(snapshot.machines[machine].draining for machine in alive):
         details.append("about to leave: its machine is drained")
     shown = {
         "status": state.status,

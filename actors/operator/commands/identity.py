@@ -173,7 +173,7 @@ async def renew(call: Call, args: CertificateArguments) -> dict[str, bytes]:
     name, role = _holder(call, args)
     authority = _signing_authority(call)
     if role not in (MACHINE, AGENT, CLIENT):
-        raise BadRequest(f"certificate: no role is called {role!r}")
+        raise BadRequest(f"certificate: unknown role {role!r}")
 
     def read(store: Store) -> bool:
         if role == CLIENT:

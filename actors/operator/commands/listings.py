@@ -22,7 +22,7 @@ from ..verbs import unit as unit_verbs
 from ..verbs.unit import RecordsArguments
 from .edits import is_timer
 from .explanations import Explanation, explain
-from .logs import LogLine, LogPage
+from .logs import LogReply, LogRow
 
 #: Questions to machines that one ``unit status`` asks.
 STATUS_SOURCES_MAX = 40
@@ -54,7 +54,7 @@ class UnitRow(Struct):
 
 def list_units(call: Call, _: Arguments) -> list[UnitRow]:
     """All units but templates."""
-    placed = call.fleet.places()
+    placed = call.fleet.machines_by_unit()
     return rows(call.fleet, sorted(u for u in call.fleet.units() if not names.parse(u).is_template or u in placed))
 
 
@@ -76,7 +76,7 @@ def _rows_of(fleet: FleetMirror, unit: str, completion: Completion) -> list[Unit
     for row, state in zip(found, states.values(), strict=True):
         row.completed = completion.is_completed(unit, record, state)
     found.sort(key=lambda row: row.machine)
-    for machine in sorted(fleet.places_of(unit).keys() - states.keys()):
+    for machine in sorted(fleet.placements_of(unit).keys() - states.keys()):
         found.append(UnitRow(unit, fleet.machine_name(machine), record.desired, hash=record.hash))
     if not found:
         found = [UnitRow(unit, "", record.desired, hash=record.hash)]
@@ -115,7 +115,7 @@ def cat(call: Call, args: UnitArguments) -> str:
     """The file of a unit."""
     record = call.fleet.unit(call.fleet.known_unit(args.unit))
     if record is None:
-        raise Missing(f"no unit is called {args.unit}")
+        raise Missing(f"unknown unit {args.unit}")
     return record.content
 
 
@@ -132,12 +132,12 @@ def list_files(call: Call, _: Arguments) -> list[FileRow]:
     """All unit files, templates included."""
     fleet = call.fleet
     return [
-        FileRow(unit, record.hash, record.desired, sorted(map(fleet.machine_name, fleet.places_of(unit))))
+        FileRow(unit, record.hash, record.desired, sorted(map(fleet.machine_name, fleet.placements_of(unit))))
         for unit, record in sorted(fleet.units().items())
     ]
 
 
-class UnitState(Struct):
+class UnitStateRow(Struct):
     """The state of a unit on a machine; ``is_started``: whether the machine has carried out the last start."""
 
     machine: str
@@ -148,33 +148,33 @@ class UnitState(Struct):
     sub: str
 
 
-class StoredUnit(Struct):
+class UnitDetails(Struct):
     """A unit with its file, its placements and its states."""
 
     unit: str
     content: str
     desired: Desired
-    states: list[UnitState]
+    states: list[UnitStateRow]
     machines: list[str]
     is_global: bool
 
 
-def list_records(call: Call, args: RecordsArguments) -> list[StoredUnit]:
+def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
     """All units, for HTTP doors that show them in their own ways."""
     fleet = call.fleet
     found = []
     for unit, record in sorted(fleet.units().items()):
         if args.units is None or unit in args.units:
-            machines = sorted(fleet.places_of(unit))
+            machines = sorted(fleet.placements_of(unit))
             states = _states_of(fleet, unit, record)
-            found.append(StoredUnit(unit, record.content, record.desired, states, machines, len(machines) > 1))
+            found.append(UnitDetails(unit, record.content, record.desired, states, machines, len(machines) > 1))
     return found
 
 
-def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitState]:
+def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitStateRow]:
     if not is_timer(unit):
         return [
-            UnitState(
+            UnitStateRow(
                 machine,
                 state.active not in ("inactive", "failed") or (state.is_over and state.run_id == record.run_id),
                 state.hash,
@@ -186,10 +186,10 @@ def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitSt
         ]
     # a timer is on no machine: the leader starts its service
     if key_of(TIMERS, unit) in fleet.items(TIMERS):
-        return [UnitState("", True, record.hash, "loaded", "active", "waiting")]
+        return [UnitStateRow("", True, record.hash, "loaded", "active", "waiting")]
     if record.desired is Desired.INACTIVE:
         return []
-    return [UnitState("", False, record.hash, "loaded", "inactive", "dead")]
+    return [UnitStateRow("", False, record.hash, "loaded", "inactive", "dead")]
 
 
 # -- one unit --------------------------------------------------------------------------------------------
@@ -256,7 +256,7 @@ class UnitStatus(Struct):
     why: Explanation
     history: list[UnitEvent]
     processes: list[dict[str, Any]]
-    log: list[LogLine]
+    log: list[LogRow]
 
 
 async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
@@ -271,7 +271,7 @@ async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
         if isinstance(answer, Exception):
             continue
         if command is log:
-            status.log += msgspec.convert(answer, LogPage).lines
+            status.log += msgspec.convert(answer, LogReply).lines
         else:
             status.processes += [{"machine": fleet.machine_name(machine), **row} for row in answer]
     status.log = sorted(status.log)[-STATUS_LINES:]

@@ -57,7 +57,7 @@ async def find_sources(call: Call, texts: list[str], machine: str, earlier: bool
     fleet = call.fleet
     only = fleet.find_machine(machine) if machine else ""
     units = dict.fromkeys(unit for text in texts for unit in _matching(fleet, text))
-    homes = {unit: {only} if only else {*(fleet.states_of(unit) or fleet.places_of(unit))} for unit in units}
+    homes = {unit: {only} if only else {*(fleet.states_of(unit) or fleet.placements_of(unit))} for unit in units}
     current = {f"{unit}@{machine}" for unit in units for machine in homes[unit]}
     if (count := sum(len(machines) or 1 for machines in homes.values())) > LOG_SOURCES_MAX:
         raise BadRequest(f"log_sources_max: {LOG_SOURCES_MAX} logs at a time, these are {count}")
@@ -116,5 +116,5 @@ def _matching(fleet: FleetMirror, text: str) -> list[str]:
         instances = sorted(unit for unit in known if names.parse(unit).template == parsed.full)
         units = instances if parsed.is_template and instances else [parsed.full] if parsed.full in known else []
     if not units:
-        raise Missing(f"no unit is called {text}")
+        raise Missing(f"unknown unit {text}")
     return units

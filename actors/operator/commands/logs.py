@@ -28,7 +28,7 @@ ANSWER_BYTES_MAX = 12 * 1024 * 1024
 LINES_MAX = 100_000
 
 
-class LogLine(NamedTuple):
+class LogRow(NamedTuple):
     """A line; ``invocation``: the start of the unit that wrote it."""
 
     time: float
@@ -36,11 +36,11 @@ class LogLine(NamedTuple):
     invocation: str = ""
 
 
-class LogPage(Struct, omit_defaults=True):
+class LogReply(Struct, omit_defaults=True):
     """Lines, the position after them, and sentences about lines that are missing."""
 
     position: str
-    lines: list[LogLine]
+    lines: list[LogRow]
     notices: list[str] = []
 
 
@@ -51,7 +51,7 @@ class LogStream(Struct, omit_defaults=True):
     machine: str
     source: str
     position: str
-    lines: list[LogLine]
+    lines: list[LogRow]
     error: str = ""
     notices: list[str] = []
 
@@ -84,7 +84,7 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         if isinstance(answer, Exception):
             stream.error = _why_silent(call.fleet, machine, answer)
         else:
-            page = msgspec.convert(answer, LogPage)
+            page = msgspec.convert(answer, LogReply)
             stream.position, stream.lines, stream.notices = page.position, page.lines, page.notices
         streams.append(stream)
     if args.after:
@@ -107,7 +107,7 @@ def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:
 # -- the size of an answer ------------------------------------------------------------------------------
 
 
-def _size(line: LogLine) -> int:
+def _size(line: LogRow) -> int:
     """Bytes in an answer, at most."""
     return len(line.text.encode()) + len(line.invocation) + 20
 
@@ -136,7 +136,7 @@ def _cut_excess(streams: list[LogStream]) -> None:
 # -- on the machine ---------------------------------------------------------------------------------------
 
 
-async def read_log(call: Call, args: LogArguments) -> LogPage:
+async def read_log(call: Call, args: LogArguments) -> LogReply:
     """The log of a unit on this machine."""
     if not 0 <= args.lines <= LINES_MAX:
         raise BadRequest(f"--lines: 0 to {LINES_MAX}, not {args.lines}")
@@ -145,8 +145,8 @@ async def read_log(call: Call, args: LogArguments) -> LogPage:
     page = await call.actor.outcome(
         lambda done: read(unit, args.lines, args.after, args.since, lambda found: done(found, None))
     )
-    return LogPage(
-        page.position, [LogLine(line.time, line.text, line.invocation) for line in page.lines], list(page.notices)
+    return LogReply(
+        page.position, [LogRow(line.time, line.text, line.invocation) for line in page.lines], list(page.notices)
     )
 
 

@@ -19,7 +19,7 @@ from ...leader.inventory import orders
 from ...replica.messages import ChangeConfig
 from ..arguments import Arguments, MachineArguments
 from ..call import Call
-from ..conditions import Condition, conditions
+from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
 
@@ -75,7 +75,7 @@ async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
         voters = set()
     records = fleet.machines()
     found = await conditions(call, records, _members(fleet, records))
-    units = Counter(machine for places in fleet.places().values() for machine in places)
+    units = Counter(machine for placed_on in fleet.machines_by_unit().values() for machine in placed_on)
     rows = [
         _row(fleet, machine, record, machine in voters, units[machine], found[machine])
         for machine, record in records.items()
@@ -94,7 +94,7 @@ def _row(
     record: MachineRecord,
     is_voter: bool | UnsetType,
     units: int,
-    condition: Condition,
+    condition: MachineCondition,
 ) -> MachineRow:
     return MachineRow(
         id=machine,
@@ -138,7 +138,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     if machine not in found:
         raise Missing(f"machine {record.name} has just been removed")
     drain = fleet.orders(machine).drain
-    running = sorted(unit for unit, places in fleet.places().items() if machine in places)
+    running = sorted(unit for unit, placed_on in fleet.machines_by_unit().items() if machine in placed_on)
     cpus, memory = fleet.placements().reserved(machine)
     details = MachineDetails(
         **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])),

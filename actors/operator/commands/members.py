@@ -35,7 +35,7 @@ def transfer(call: Call, args: TransferArguments) -> bool:
     return True
 
 
-class Voters(Struct):
+class VoterList(Struct):
     """The names of voters and of learners, and how many may vote."""
 
     size: int
@@ -43,7 +43,7 @@ class Voters(Struct):
     standby: list[str]
 
 
-async def voters(call: Call, args: VotersArguments) -> Voters:
+async def voters(call: Call, args: VotersArguments) -> VoterList:
     """Show or change how many machines vote, at most."""
     if args.size is not None:
         if args.size not in electorate.VOTERS_ACCEPTED:
@@ -56,7 +56,7 @@ async def voters(call: Call, args: VotersArguments) -> Voters:
         return size_of({ELECTORATE: item} if item is not None else {})
 
     names, standby = (sorted(map(status.name_of, members)) for members in (status.voters, status.learners))
-    return Voters(await call.read(size), names, standby)
+    return VoterList(await call.read(size), names, standby)
 
 
 async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:

@@ -28,7 +28,7 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.deploy import ApplyArguments, PlanArguments
 from .edits import Edits, change_units, check_files, instance, is_timer, refuse_cycles, refuse_other_names
 from .scaling import surplus
-from .versions import Begun, Change, Stored, begin, read_stored, transact
+from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 #: Lines of a difference that a plan shows for one unit.
 DIFF_LINES_MAX = 200
@@ -36,7 +36,7 @@ DIFF_LINES_MAX = 200
 KEPT_SHOWN_MAX = 10
 
 
-class Row(Struct):
+class PlanRow(Struct):
     """One unit of a plan: ``create``, ``start``, ``update``, ``destroy`` or ``none``."""
 
     unit: str
@@ -49,7 +49,7 @@ class Row(Struct):
 class Planned(Struct, frozen=True):
     """What an apply would change; it can be applied exactly so with the token."""
 
-    rows: list[Row]
+    rows: list[PlanRow]
     token: str
     changes: int
     warnings: list[str]
@@ -59,14 +59,14 @@ class Planned(Struct, frozen=True):
 class Applied(Struct, frozen=True):
     """What an apply has changed, and the units whose new files come by rollouts."""
 
-    rows: list[Row]
+    rows: list[PlanRow]
     token: str
     warnings: list[str]
     rollouts: list[str]
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class UnitSnapshot:
     """What was stored of a unit when a plan was made."""
 
     record: tuple[str, str, int] | None  # file, desired state and run
@@ -75,15 +75,15 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ApplyPlan:
     """What would change, and a token that stands for everything that the plan was made from."""
 
-    rows: list[Row]
+    rows: list[PlanRow]
     token: str
     files: dict[str, str]
     timed: set[str]  # services that these files' timers start
     counts: dict[str, int]  # the instances that templates shall have, where the files say it
-    seen: dict[str, Seen]
+    seen: dict[str, UnitSnapshot]
     origin: Origin  # with its application; without a place if the units keep the origins that they have
     warnings: list[str]
 
@@ -95,14 +95,14 @@ class Plan:
 # -- making a plan ----------------------------------------------------------------------------------
 
 
-def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanArguments) -> Plan:
+def _make(fleet: FleetMirror, stored: StoredVersions, files: dict[str, str], args: PlanArguments) -> ApplyPlan:
     units, group = stored.units, _group(args)
     refuse_other_names(units, files)
     refuse_cycles(units, files)
     specs = {unit: parser.load(unit, text)[0] for unit, text in files.items() if not is_timer(unit)}
     timed = {parser.load_timer(unit, text).unit for unit, text in files.items() if is_timer(unit)}
     counts = {u: spec.replicas for u, spec in specs.items() if spec.name.is_template and spec.replicas is not None}
-    rows: list[Row] = []
+    rows: list[PlanRow] = []
     for unit in sorted(files):
         row = _file_row(stored, unit, files[unit])
         rows.append(row)
@@ -119,7 +119,7 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
     if args.prune:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
-        rows += [Row(unit, "destroy", reason="its file is not there any more") for unit in gone]
+        rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
     _predict(fleet, [row for row in rows if row.unit not in timed], files, fleet.placements())
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
@@ -127,13 +127,15 @@ def _make(fleet: FleetMirror, stored: Stored, files: dict[str, str], args: PlanA
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
     if verdict.is_guess and not args.prune and not origin.listed:
         origin = replace(origin, place="")  # whose files these are stays open until an apply that prunes
-    return Plan(rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings)
+    return ApplyPlan(
+        rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings
+    )
 
 
-def _seen(stored: Stored, unit: str) -> Seen:
+def _seen(stored: StoredVersions, unit: str) -> UnitSnapshot:
     kin = stored.units.instances(unit) if names.parse(unit).is_template else []
     hashes = tuple((name, stored.units[name].record.hash) for name in kin)
-    return Seen(_wanted(stored.units, unit), stored.revision(ROLLOUTS, unit), hashes)
+    return UnitSnapshot(_wanted(stored.units, unit), stored.revision(ROLLOUTS, unit), hashes)
 
 
 def _wanted(units: StoredUnits, unit: str) -> tuple[str, str, int] | None:
@@ -141,33 +143,35 @@ def _wanted(units: StoredUnits, unit: str) -> tuple[str, str, int] | None:
     return (record.hash, str(record.desired), record.run) if record is not None else None
 
 
-def _file_row(stored: Stored, unit: str, content: str) -> Row:
+def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
     """What becomes of a unit whose file is given."""
     if unit not in stored.units:
-        return Row(unit, "create")
+        return PlanRow(unit, "create")
     old, active, digest = stored.units[unit].record, stored.active(unit), parser.content_hash(content)
     if active is not None and active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
-        return Row(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
+        return PlanRow(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
     kin = stored.units.instances(unit) if names.parse(unit).is_template else []
     behind = [name for name in kin if stored.units[name].record.hash != digest]
     if old.hash == digest:
         return (
-            Row(unit, "update", reason=f"{len(behind)} instances have another version") if behind else Row(unit, "none")
+            PlanRow(unit, "update", reason=f"{len(behind)} instances have another version")
+            if behind
+            else PlanRow(unit, "none")
         )
     before, after = old.content.splitlines(), content.splitlines()
     diff = list(difflib.unified_diff(before, after, "stored", "new", lineterm="", n=1))
-    return Row(unit, "update", diff=diff[:DIFF_LINES_MAX])
+    return PlanRow(unit, "update", diff=diff[:DIFF_LINES_MAX])
 
 
-def _instance_rows(units: StoredUnits, template: str, count: int) -> list[Row]:
+def _instance_rows(units: StoredUnits, template: str, count: int) -> list[PlanRow]:
     """What becomes of the instances of a template with Replicas=."""
     rows = []
     for unit in (instance(template, number) for number in range(1, count + 1)):
         if unit not in units:
-            rows.append(Row(unit, "create"))
+            rows.append(PlanRow(unit, "create"))
         elif units[unit].record.desired is not Desired.LAUNCHED:
-            rows.append(Row(unit, "start"))
-    return rows + [Row(unit, "destroy", reason=f"Replicas={count}") for unit in surplus(units, template, count)]
+            rows.append(PlanRow(unit, "start"))
+    return rows + [PlanRow(unit, "destroy", reason=f"Replicas={count}") for unit in surplus(units, template, count)]
 
 
 def _origin(args: PlanArguments) -> Origin:
@@ -221,12 +225,12 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-def _predict(fleet: FleetMirror, rows: list[Row], files: dict[str, str], picture: Placements) -> None:
+def _predict(fleet: FleetMirror, rows: list[PlanRow], files: dict[str, str], snapshot: Placements) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules."""
     for row in rows:
         if row.change == "destroy":
-            for machine in list(picture.where.get(row.unit, ())):
-                picture.remove(row.unit, machine)
+            for machine in list(snapshot.where.get(row.unit, ())):
+                snapshot.remove(row.unit, machine)
     specs = {}
     for row in rows:
         parsed = names.parse(row.unit)
@@ -236,21 +240,21 @@ def _predict(fleet: FleetMirror, rows: list[Row], files: dict[str, str], picture
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
         spec, row = specs[unit], by_unit[unit]
-        picture.units[unit] = spec
+        snapshot.units[unit] = spec
         if spec.is_global:
             row.machine = "all that qualify"
             continue
-        target = min(picture.where.get(unit, ()), default="")
-        if target and (why := placement.refusal(spec, picture.machines[target], picture)):
-            picture.remove(unit, target)
+        target = min(snapshot.where.get(unit, ()), default="")
+        if target and (why := placement.refusal(spec, snapshot.machines[target], snapshot)):
+            snapshot.remove(unit, target)
             row.reason, target = f"leaves {fleet.machine_name(target)}: {why}", ""
         if not target:
-            target, refusals = placement.choose(spec, picture)
+            target, refusals = placement.choose(spec, snapshot)
             if not target:
                 row.machine = "none"
                 row.reason = "no machine qualifies: " + "; ".join(sorted(set(refusals.values()))[:3])
                 continue
-            picture.place(unit, target)
+            snapshot.place(unit, target)
         row.machine = fleet.machine_name(target)
 
 
@@ -286,7 +290,7 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
             check(made.seen[unit].record == _wanted(units, unit))
         return _edits(made, _group(args), units, left)
 
-    def update(stored: Stored, unit: str) -> Change[Begun]:
+    def update(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         check(made.seen[unit].rollout == stored.revision(ROLLOUTS, unit))  # else somebody rolls it out, or did
         return begin(stored, unit, files[unit], None, call.wall())
 
@@ -298,7 +302,7 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
     return Applied(made.rows, made.token, warnings + made.warnings, rollouts)
 
 
-def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:
+def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:
     """The steps that create, start and destroy units; new files of known units come later."""
     edits: Edits = {}
     destroyed = set(made.names("destroy"))
@@ -323,7 +327,7 @@ def _edits(made: Plan, group: str, units: StoredUnits, left: Iterable[str]) -> E
     return edits
 
 
-def _created(made: Plan, units: StoredUnits, unit: str) -> UnitRecord:
+def _created(made: ApplyPlan, units: StoredUnits, unit: str) -> UnitRecord:
     template = names.parse(unit).template
     known = units[template].record if template in units else None
     return new_record(made.files.get(unit) or (known.content if known is not None else made.files[template]), known)

@@ -16,7 +16,7 @@ from ..verbs.cluster import PER_MINUTE, RebalanceArguments
 PER_MINUTE_MAX = 600
 
 
-class Move(Struct, rename={"source": "from", "target": "to"}):
+class MoveRow(Struct, rename={"source": "from", "target": "to"}):
     """A unit goes to another machine."""
 
     unit: str
@@ -27,7 +27,7 @@ class Move(Struct, rename={"source": "from", "target": "to"}):
 class Rebalance(Struct):
     """Moves, and whether they are made."""
 
-    moves: list[Move]
+    moves: list[MoveRow]
     applied: bool
 
 
@@ -42,4 +42,4 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     moves = placement.rebalance(call.fleet.placements())
     if args.apply and moves:
         await call.change(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
-    return Rebalance([Move(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))
+    return Rebalance([MoveRow(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

@@ -20,7 +20,7 @@ from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
 from .edits import check_files, refuse_cycles, refuse_other_names
-from .versions import Begun, Change, Stored, begin, read_stored, transact
+from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 
 class Updated(Struct, frozen=True):
@@ -62,7 +62,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     except ValueError as error:
         raise BadRequest(f"--policy: {error}") from None
 
-    def change(stored: Stored, unit: str) -> Change[Begun]:
+    def change(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         refuse_other_names(stored.units, {unit: files[unit]})
         refuse_cycles(stored.units, {unit: files[unit]})
         if call.keeps_rights and unit in stored.units:
@@ -76,27 +76,27 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     """Return to the version before: during a rollout the one that it began from, else the last good one."""
     unit, to = _own_name(call.fleet, args.unit), args.to
 
-    def change(stored: Stored) -> Change[Begun]:
+    def change(stored: StoredVersions) -> PlannedChange[Begun]:
         active = stored.active(unit)
         if active is not None and not to:
             if call.keeps_rights:
                 check_change(unit, stored.wanted(unit), stored.content(unit, active.old))
             record = rollout.back(active, "an operator asked for it")
             steps = [commands.put(key_of(ROLLOUTS, unit), record.dump())]
-            return Change(Begun(unit, "rollout", active.old), [stored.guard(ROLLOUTS, unit)], steps)
+            return PlannedChange(Begun(unit, "rollout", active.old), [stored.guard(ROLLOUTS, unit)], steps)
         version = _earlier(stored, unit, to)
         if call.keeps_rights:
             check_change(unit, stored.wanted(unit), version.content)
         begun = begin(stored, unit, version.content, None, call.wall())
-        return Change(replace(begun.answer, to=version.hash), begun.guards, begun.steps)
+        return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps)
 
     return await transact(call, change)
 
 
-def _earlier(stored: Stored, unit: str, to: str) -> UnitVersion:
+def _earlier(stored: StoredVersions, unit: str, to: str) -> UnitVersion:
     """The version whose hash begins with ``to``, or the last good one."""
     if unit not in stored.units:
-        raise Missing(f"no unit is called {unit}")
+        raise Missing(f"unknown unit {unit}")
     others = [v for v in stored.versions_of(unit) if v.hash != stored.units[unit].record.hash]
     found = [v for v in others if (v.hash.startswith(to) if to else v.verdict == "good")]
     if not found:
@@ -130,14 +130,14 @@ async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
     if action not in _ACTIONS:
         raise BadRequest(f"a rollout has no {action!r}: status, {', '.join(_ACTIONS)}")
 
-    def change(stored: Stored) -> Change[RolloutRow]:
+    def change(stored: StoredVersions) -> PlannedChange[RolloutRow]:
         record = stored.rollout(unit)
         if record is None or record.phase not in _WHEN[action]:
             now = f"its rollout is {record.phase}" if record is not None else "it is not being rolled out"
             raise Failed(f"{unit}: nothing to {action}: {now}")
         changed = _ACTIONS[action](record, call.wall())
         steps = [commands.put(key_of(ROLLOUTS, unit), changed.dump())]
-        return Change(_row(call.fleet, unit, changed), [stored.guard(ROLLOUTS, unit)], steps)
+        return PlannedChange(_row(call.fleet, unit, changed), [stored.guard(ROLLOUTS, unit)], steps)
 
     return await transact(call, change)
 
@@ -177,7 +177,7 @@ async def list_versions(call: Call, args: UnitArguments) -> list[VersionRow]:
     unit = _own_name(call.fleet, args.unit)
     stored = await read_stored(call)
     if unit not in stored.units:
-        raise Missing(f"no unit is called {unit}")
+        raise Missing(f"unknown unit {unit}")
     now, active = stored.units[unit].record, stored.active(unit)
     rows = []
     for version in stored.versions_of(unit) or [UnitVersion(now.hash, now.content, 0.0, "")]:

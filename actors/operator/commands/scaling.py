@@ -43,7 +43,7 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
 def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) -> Edits:
     """The steps that give a template so many instances, as far as they are about ``units``."""
     if template not in stored:
-        raise Missing(f"no unit is called {template}; submit its file first")
+        raise Missing(f"unknown unit {template}; submit its file first")
     edits: Edits = {}
     for unit in units:
         if unit == template:

@@ -69,7 +69,7 @@ async def delete(call: Call, args: SecretArguments) -> bool:
     name = args.stored_name()
     key = key_of(SECRETS, name)
     if not await call.transaction([commands.compare(key, "version", "!=", 0)], [commands.delete(key)]):
-        raise Missing(f"no login is stored for {args.registry}" if args.registry else f"no secret is called {name}")
+        raise Missing(f"no login is stored for {args.registry}" if args.registry else f"unknown secret {name}")
     return True
 
 

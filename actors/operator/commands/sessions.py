@@ -29,7 +29,7 @@ async def enter(call: Call, args: EnterArguments) -> dict[str, str]:
         running = [machine for machine in running if machine == only]
     if not running:
         if not fleet.states_of(unit) and fleet.unit(unit) is None:
-            raise Missing(f"no unit is called {unit}")
+            raise Missing(f"unknown unit {unit}")
         there = f" on {args.machine}" if args.machine else ""
         raise Failed(f"{unit} does not run{there}; 'argosy unit why {unit}' says why")
     if len(running) > 1:

@@ -110,7 +110,7 @@ async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
     def delete(known: StoredUnits, left: list[str]) -> Edits:
         missing = [unit for unit in left if unit not in known]
         if missing:
-            raise Missing(f"no unit is called {', '.join(missing)}")
+            raise Missing(f"unknown unit {', '.join(missing)}")
         plan = dependencies.plan("stop", left, known.related(), known.spec)
         gone: Edits = {unit: commands.delete(key_of(UNITS, unit)) for unit in left}
         stops = want(fleet, known, known.launched(plan.stop), Desired.LOADED)
@@ -198,7 +198,7 @@ def _current_states(fleet: FleetMirror, unit: str) -> list[StateRecord]:
 
 def _start_failure(fleet: FleetMirror, unit: str) -> str:
     """Why a unit does not start by itself any more; empty while it may."""
-    if is_timer(unit) or not fleet.places_of(unit):
+    if is_timer(unit) or not fleet.placements_of(unit):
         return ""
     hold = start_hold(fleet, unit)
     if hold is not None:
@@ -213,7 +213,7 @@ def _start_failure(fleet: FleetMirror, unit: str) -> str:
 def _is_started(fleet: FleetMirror, unit: str) -> bool:
     if is_timer(unit):
         return key_of(TIMERS, unit) in fleet.items(TIMERS)
-    if not fleet.places_of(unit) or start_hold(fleet, unit) is not None:
+    if not fleet.placements_of(unit) or start_hold(fleet, unit) is not None:
         return False
     states = _current_states(fleet, unit)
     return bool(states) and all(
@@ -227,12 +227,12 @@ def _is_stopped(fleet: FleetMirror, unit: str) -> bool:
 
 
 def _is_loaded(fleet: FleetMirror, unit: str) -> bool:
-    is_there = bool(fleet.places_of(unit)) and bool(fleet.states_of(unit))
+    is_there = bool(fleet.placements_of(unit)) and bool(fleet.states_of(unit))
     return is_timer(unit) or (is_there and _is_stopped(fleet, unit))
 
 
 def _is_gone(fleet: FleetMirror, unit: str) -> bool:
-    return not fleet.places_of(unit) and not fleet.states_of(unit)
+    return not fleet.placements_of(unit) and not fleet.states_of(unit)
 
 
 # -- reloading -----------------------------------------------------------------------------------------

@@ -51,7 +51,7 @@ class Begun(Struct, frozen=True, omit_defaults=True):
 
 
 @dataclass(slots=True)
-class Stored:
+class StoredVersions:
     """Units with their versions and rollouts, at one revision of the store."""
 
     units: StoredUnits
@@ -96,7 +96,7 @@ class Stored:
 
 
 @dataclass(frozen=True, slots=True)
-class Change(Generic[T]):
+class PlannedChange(Generic[T]):
     """A transaction, and what the command answers once it is written."""
 
     answer: T
@@ -104,19 +104,19 @@ class Change(Generic[T]):
     steps: list[Operation]
 
 
-def _read(store: Store) -> Stored:
+def _read(store: Store) -> StoredVersions:
     units, rollouts, versions = (
         dict(store.range(prefix, prefix_end(prefix))) for prefix in (UNITS, ROLLOUTS, VERSIONS)
     )
-    return Stored(StoredUnits(units), rollouts, versions)
+    return StoredVersions(StoredUnits(units), rollouts, versions)
 
 
-async def read_stored(call: Call) -> Stored:
+async def read_stored(call: Call) -> StoredVersions:
     """Read units, versions and rollouts together."""
     return await call.read(_read)
 
 
-async def transact(call: Call, change: Callable[[Stored], Change[T]]) -> T:
+async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
     """Change units, versions and rollouts together; ``change`` is called again if somebody else changed them."""
     for _ in range(EDIT_TRIES):
         found = change(await read_stored(call))
@@ -125,10 +125,12 @@ async def transact(call: Call, change: Callable[[Stored], Change[T]]) -> T:
     raise Failed("others change the same units all the time; nothing was changed")
 
 
-def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, now: float) -> Change[Begun]:
+def begin(
+    stored: StoredVersions, unit: str, content: str, how: RolloutPolicy | None, now: float
+) -> PlannedChange[Begun]:
     """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them shall run."""
     if unit not in stored.units:
-        raise Missing(f"no unit is called {unit}; submit its file first")
+        raise Missing(f"unknown unit {unit}; submit its file first")
     digest = parser.content_hash(content)
     spec = parser.load(unit, content)[0] if unit.endswith(".service") else None
     is_template = names.parse(unit).is_template
@@ -136,9 +138,9 @@ def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, no
     active = stored.active(unit)
     if active is None:
         if all(stored.units[name].record.hash == digest for name in (unit, *targets)):
-            return Change(Begun(unit, "none"), [], [])
+            return PlannedChange(Begun(unit, "none"), [], [])
     elif active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
-        return Change(Begun(unit, "under way"), [], [])
+        return PlannedChange(Begun(unit, "under way"), [], [])
     kept = commands.put(key_of(VERSIONS, unit), dump_list(_with_version(stored, unit, digest, content, now)))
     guards = [stored.guard(ROLLOUTS, unit), stored.guard(VERSIONS, unit)]
     is_at_rest = not stored.units.launched(targets)
@@ -153,12 +155,18 @@ def begin(stored: Stored, unit: str, content: str, how: RolloutPolicy | None, no
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
     steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]
-    return Change(Begun(unit, "rollout"), guards, steps)
+    return PlannedChange(Begun(unit, "rollout"), guards, steps)
 
 
 def _replace_files(
-    stored: Stored, unit: str, targets: list[str], content: str, now: float, guards: list[Compare], kept: Operation
-) -> Change[Begun]:
+    stored: StoredVersions,
+    unit: str,
+    targets: list[str],
+    content: str,
+    now: float,
+    guards: list[Compare],
+    kept: Operation,
+) -> PlannedChange[Begun]:
     """Give units that do not run their new file at once; a rollout that is under way ends."""
     units = sorted({unit, *targets})
     digest = parser.content_hash(content)
@@ -171,15 +179,15 @@ def _replace_files(
         ended = replace(active, phase=RolloutPhase.FAILED, reason="a newer file came", ended=round(now, 3))
         steps.append(commands.put(key_of(ROLLOUTS, unit), ended.dump()))
         steps += [commands.delete(key_of(UNITS, name)) for name in sorted(_surge_left(stored, unit, active))]
-    return Change(Begun(unit, "replaced"), [*map(stored.units.guard, units), *guards], [*steps, kept])
+    return PlannedChange(Begun(unit, "replaced"), [*map(stored.units.guard, units), *guards], [*steps, kept])
 
 
-def _surge_left(stored: Stored, unit: str, active: RolloutRecord | None) -> set[str]:
+def _surge_left(stored: StoredVersions, unit: str, active: RolloutRecord | None) -> set[str]:
     """The instances that run beside the targets of a rollout."""
     return {name for name in surge_names(unit, active) if name in stored.units} if active is not None else set()
 
 
-def _with_version(stored: Stored, unit: str, digest: str, content: str, now: float) -> list[UnitVersion]:
+def _with_version(stored: StoredVersions, unit: str, digest: str, content: str, now: float) -> list[UnitVersion]:
     """The versions to keep of a unit: with the one that is stored and the one that comes."""
     record, versions = stored.units[unit].record, stored.versions_of(unit)
     if not any(version.hash == record.hash for version in versions):

@@ -53,7 +53,7 @@ def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, Volume
 
 def units_using(fleet: FleetMirror, machine: str, copy: VolumeCopy) -> list[str]:
     """The units that use a volume on a machine."""
-    return [unit for unit in copy.units if machine in fleet.places_of(unit) or machine in fleet.states_of(unit)]
+    return [unit for unit in copy.units if machine in fleet.placements_of(unit) or machine in fleet.states_of(unit)]
 
 
 def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:

@@ -10,7 +10,7 @@ import pytest
 from cli.demo import application
 from cli.demo.stage import Stage
 from cli.demo.traffic import Traffic, fetch
-from cli.session import Session
+from cli.session import ClientSession
 
 from ...waiting import wait_until
 from ..cluster import Cluster
@@ -23,7 +23,7 @@ MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys", "volume-operations"
 @pytest.fixture(scope="module")
 def picture(cluster: Cluster) -> Iterator[Traffic]:
     """Six API servers behind two load balancers, and a client that never stops asking."""
-    session = Session(str(cluster.context), "", 60.0)
+    session = ClientSession(str(cluster.context), "", 60.0)
     application.submit(Stage(session), session)
     session.ask("kv.put", key="/config/db", value="db.example:5432")
     client = Traffic(application.lb_ports(session))

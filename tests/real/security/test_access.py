@@ -9,7 +9,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from cli.provision import local_cluster
-from cli.session import Session
+from cli.session import ClientSession
 from transport.context import Context
 from transport.errors import RemoteError
 
@@ -39,7 +39,7 @@ def test_a_reader_can_read_but_not_write(cluster: Cluster, tmp_path: Path) -> No
     assert "Environment=A=1" in _as(cluster, context, "unit", "cat", "web").stdout
     refused = _as(cluster, context, "unit", "destroy", "web")
     assert refused.returncode == 1 and "your role is reader" in refused.stderr
-    link = Session(str(context), f"127.0.0.1:{local_cluster.TRANSPORT + 3 + cluster.offset}")
+    link = ClientSession(str(context), f"127.0.0.1:{local_cluster.TRANSPORT + 3 + cluster.offset}")
     assert link.try_ask("unit.list")
     assert cluster.ask("access.revoke", name="bob")
     wait_until("the open link to be worth nothing at another host", lambda: _is_refused(link))
@@ -58,7 +58,7 @@ def test_a_copied_context_learns_of_all_voters(cluster: Cluster, tmp_path: Path)
     assert sorted(Context.load(copy.path).endpoints) == [cluster.transport(number) for number in (1, 2, 3)]
 
 
-def _is_refused(link: Session) -> bool:
+def _is_refused(link: ClientSession) -> bool:
     try:
         link.try_ask("unit.list")
     except RemoteError as error:

@@ -160,7 +160,7 @@ def test_the_command_line_uses_the_socket(cluster: Cluster) -> None:
     done = run_argosy(cluster.home, "--endpoint", endpoint, "machine", "list", "--json")
     assert len(json.loads(done.stdout)) == 3, done.stderr
     wrong = run_argosy(cluster.home, "--endpoint", endpoint, "unit", "cat", "none")
-    assert (wrong.returncode, wrong.stderr) == (1, "argosy: no unit is called none.service\n")
+    assert (wrong.returncode, wrong.stderr) == (1, "argosy: unknown unit none.service\n")
     socket = cluster.admin_socket(2).stat()
     assert (socket.st_uid, socket.st_mode & 0o777) == (os.geteuid(), 0o600)
 

@@ -107,7 +107,7 @@ def test_a_command_that_cannot_run_reports_why(cluster: Cluster) -> None:
     done = cluster.argosy("unit", "exec", "u", "--", "no-such-program")
     assert (done.returncode, "no such program" in done.stderr) == (127, True), done.stderr
     done = cluster.argosy("unit", "exec", "nothing", "--", "true")
-    assert (done.returncode, "no unit is called nothing.service" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, "unknown unit nothing.service" in done.stderr) == (1, True), done.stderr
     cluster.submit("idle.service", "[Service]\nExecStart=/bin/true\n")
     done = cluster.argosy("unit", "exec", "idle", "--", "true")
     assert (done.returncode, "idle.service does not run" in done.stderr) == (1, True), done.stderr

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.session import Session
+from cli.session import ClientSession
 from fleet.version import VERSION
 
 from ...previous import FORMAT_0_1, LAST_OF_0_1, PREVIOUS, UNTYPED, unpack_previous, version_of
@@ -106,7 +106,7 @@ class MixedCluster(Cluster):
         def leads() -> bool:
             leader = self.leader()
             if leader != machine:
-                asked = Session(str(self.context), self.transport(int(leader[1:])))
+                asked = ClientSession(str(self.context), self.transport(int(leader[1:])))
                 asked.try_ask("cluster.transfer", to=machine)
                 asked.client().close()
             return leader == machine

@@ -369,7 +369,7 @@ def test_the_audit_log_says_who_did_what_from_where(office: Office) -> None:
     office.root("secret.set", name="db", value=b"hunter2")
     office.client(founder, "unit.submit", files=[{"name": "a.service", "content": PLAIN}])
     office.client(founder, "unit.list")
-    with pytest.raises(Exception, match="no unit is called"):
+    with pytest.raises(Exception, match="unknown unit"):
         office.client(founder, "unit.destroy", units=["b"])
     office.world.run(1)  # a refusal does not wait until its entry is stored
     rows = [[row[key] for key in ("who", "proof", "address", "verb", "about", "result")] for row in office.log()]

@@ -82,7 +82,7 @@ def test_load_stop_unload_destroy(cluster: Cluster) -> None:
     assert list(cluster.dir.glob("m*/units/life*")) == []
     gone = cluster.argosy("unit", "destroy", "life")
     assert gone.returncode == 1
-    assert "no unit is called life.service" in gone.stderr
+    assert "unknown unit life.service" in gone.stderr
 
 
 def test_ranges_and_listings(cluster: Cluster) -> None:
