@@ -167,7 +167,8 @@ def voter(home: Path, journal: str) -> int:
         def _ports(self, rng: RealRng, keyring: Any) -> Ports:
             books = Journal(RealTime(self._loop), self._loop, journal)
             machine, place = _workplace(self._loop, self.config.name, books)
-            return replace(super()._ports(rng, keyring), processes=SimProcesses(machine, place), containers=None)
+            ports = super()._ports(rng, keyring)
+            return replace(ports, clock=SlowClock(), processes=SimProcesses(machine, place), containers=None)
 
         async def start(self) -> None:
             await super().start()
@@ -175,7 +176,7 @@ def voter(home: Path, journal: str) -> int:
                 _profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
 
     host.process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
-    host.process.LoopDispatcher, host.process.RealClock = slow_dispatcher, SlowClock  # type: ignore[misc]  # as above
+    host.process.LoopDispatcher = slow_dispatcher  # type: ignore[misc]  # as above
     log_to_stderr()
     return host.process.run(load(str(home / "host.toml"), {}))
 

@@ -1,15 +1,12 @@
 """``etcd``: a voter's store with etcd's flags, for suites and tools that launch ``etcd``.
 
-Only the store runs: Raft, the store and the HTTP door; no units, no scheduler.  Ids are
-derived as etcd derives them, from the cluster's token and a peer's address, so that the
-founding members need not talk before they start.  Peers speak Argosy's transport at their
-peer URLs, without TLS, and therefore on loopback only.
+Only Raft, the store and its API run (:mod:`host.store_only`); no units, no scheduler.  Peers speak Argosy's
+transport at their peer URLs, without TLS, and therefore on loopback only.
 """
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import logging
 import os
 import re
@@ -19,25 +16,22 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import TICK_S, PeerSettings
 from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_MIN
 from brain.kv import HISTORY_AGE_MS_MIN
 from brain.raft import Settings
 from gateway.status import ETCD_VERSION
+from host import store_only
 from host.config import HostConfig
-from host.membership import HostError, Membership, lock_directory, write_founding
-from host.process import VERSION, StoreOnly, serve
+from host.facts import VERSION
+from host.membership import HostError, Membership, lock_directory
+from host.process import serve
 from kernel.host_port import host_of, is_loopback, join_host_port
-from transport.client import Client, ClientTimeout, Credentials, UnreachableError
-from transport.errors import RemoteError
 
 from .output.terminal import log_to_stderr
 
 logger = logging.getLogger("argosy.etcd")
 
-#: Seconds a starting member waits for an answer of another one.
-ASK_S = 1.0
 #: (flag, default, what it means); each is also a variable ``ETCD_...`` and takes one or two dashes.
 FLAGS: tuple[tuple[str, str, str], ...] = (
     ("name", "default", "this member's name"),
@@ -132,10 +126,6 @@ def address_of(flag: str, url: str) -> str:
     return join_host_port(host, port)
 
 
-def _digest(*parts: str) -> str:
-    return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
-
-
 def _number(flags: argparse.Namespace, name: str) -> int:
     text = getattr(flags, name.replace("-", "_"))
     if not text:
@@ -199,54 +189,18 @@ def _founders(flags: argparse.Namespace, own: str) -> dict[str, str]:
     return founders
 
 
-def _known_by(address: str) -> dict[str, Any] | None:
-    try:
-        client = Client([address], Credentials())
-        answer = client.ask(cluster_verbs.STATUS(), ASK_S)
-        client.close()
-    except (ClientTimeout, UnreachableError, RemoteError):
-        return None
-    return answer  # type: ignore[no-any-return]
-
-
 def settle_membership(flags: argparse.Namespace, config: HostConfig, folder: Path) -> Membership:
     """Who this member is: as its directory says, as founded, or as it was added."""
     known = Membership.load(folder)
     if known is not None:
         return known
-    own = config.transport
-    founders = _founders(flags, own)
-    cluster = _digest(flags.initial_cluster_token)
-    machine = _digest(cluster, own)
-    others = [address for name, address in founders.items() if name != flags.name]
-    if flags.initial_cluster_state == "existing":
-        for address in others:
-            answer = _known_by(address)
-            if answer is not None:
-                break
-        else:
-            raise HostError("--initial-cluster-state existing: no other member answers")
-        mine = [member["id"] for member in answer["members"] if member["address"] == own]
-        if not mine:
-            raise HostError(f"--initial-cluster-state existing: no member was added with the peer URL http://{own}")
-        seeds = {m["id"]: m["address"] for m in answer["members"] if m["address"] != own}
-        membership = Membership(mine[0], answer["name"], False, True, seeds)
-        membership.save(folder)
-        return membership
-    if flags.initial_cluster_state != "new":
-        raise HostError(f"--initial-cluster-state: new or existing, not {flags.initial_cluster_state!r}")
-    for address in others:
-        answer = _known_by(address)
-        if answer is not None and any(m["id"] == machine and m["seen"] for m in answer["members"]):
-            raise HostError(
-                f"member {machine} has already been bootstrapped, and {folder} is empty: a member that has "
-                "lost its state must be removed and added again (--initial-cluster-state existing)"
-            )
-    members = {_digest(cluster, address): (name, address, "") for name, address in founders.items()}
-    write_founding(folder, members, frozenset(members))
-    membership = Membership(machine, cluster, secure=False)
-    membership.save(folder)
-    return membership
+    founders = _founders(flags, config.transport)
+    match flags.initial_cluster_state:
+        case "new":
+            return store_only.found(config, folder, founders, flags.initial_cluster_token)
+        case "existing":
+            return store_only.join(config, folder, founders)
+    raise HostError(f"--initial-cluster-state: new or existing, not {flags.initial_cluster_state!r}")
 
 
 def main() -> None:
@@ -270,8 +224,8 @@ def main() -> None:
         lock_directory(folder)
         membership = settle_membership(flags, config, folder)
         urls = flags.advertise_client_urls or flags.listen_client_urls
-        store_only = StoreOnly(peer_settings(flags, membership.seeds), urls, history_of(flags))
+        mode = store_only.StoreOnly(peer_settings(flags, membership.seeds), urls, history_of(flags))
     except HostError as error:
         print(f"etcd: {error}", file=sys.stderr)
         raise SystemExit(1) from None
-    raise SystemExit(serve(config, folder, membership, store_only))
+    raise SystemExit(serve(config, folder, membership, mode))

@@ -53,6 +53,11 @@ class Membership:
             raise HostError(f"{path} is damaged: {error}") from None
 
 
+def keyring_path(folder: Path) -> Path:
+    """The file of a data directory that holds the keys of the cluster's secrets."""
+    return folder / "identity" / "keyring"
+
+
 def lock_directory(folder: Path) -> int:
     """Make this process the only one that uses a data directory; raises :class:`HostError`."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -41,7 +41,7 @@ from transport.client import Client, ClientTimeout, Credentials, UnreachableErro
 from transport.errors import RemoteError
 
 from .config import HostConfig
-from .membership import HostError, Membership, found_cluster, lock_directory
+from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 
 #: Seconds for one step of a membership change, and for all of them.
 STEP_S, CHANGE_S = 3.0, 30.0
@@ -205,7 +205,7 @@ def restore(file: Path, config: HostConfig, recovery_key: Path | None = None) ->
         raise HostError(f"{folder} belongs to a cluster already; restore makes a new one in an empty directory")
     lock = lock_directory(folder)
     membership = found_cluster(config, folder)
-    tls.PrivateFile(folder / "identity" / "keyring").write(keyring.text().encode())
+    tls.PrivateFile(keyring_path(folder)).write(keyring.text().encode())
     for prefix in (TOKENS, ACCESS):  # old tokens must not admit anybody, and roles belong to the old authority
         store.apply(store.log_time_ms, commands.delete_range(prefix, prefix_end(prefix)))
     _forget_machines(store, membership.machine)

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from msgspec.structs import replace
 
 from fleet.records import EndpointRecord, NamedPort, StateRecord
 from fleet.service import Service
-from kernel.actor import Timer
+from kernel.actor import Ref, Timer
 from kernel.turns import Turns
 
 from .health import Health
@@ -22,12 +20,12 @@ STATUS_S_MIN = 5.0
 
 
 class Reporter:
-    """See the module docstring."""
+    """Builds the state records of one unit, and drops or delays those with nothing important in them."""
 
     def __init__(
         self,
         turns: Turns,
-        machine: Any,
+        machine: Ref,
         unit: str,
         here: Here,
         workload: Workload,
@@ -47,7 +45,7 @@ class Reporter:
         self._timer: Timer | None = None
 
     def state(self, service: Service | None, loaded: Placement | None, since: float, problem: str) -> StateRecord:
-        """What is true of the unit, in systemd's words.
+        """The unit's state, in systemd's terms.
 
         ``service``: None if its file cannot be read.  ``loaded``: the placement that it was made for.
         """
@@ -99,7 +97,7 @@ class Reporter:
         return EndpointRecord(self._unit, self._here.id, state.fence, self._here.host, ports)
 
     def forget(self) -> None:
-        """Send the next report in any case."""
+        """Send the next report even if nothing has changed."""
         self._sent = None
 
     def tell(self, state: StateRecord) -> None:

@@ -1,0 +1,92 @@
+"""Starts the actors that serve HTTP and gRPC: a voter's gateway and relay, or an agent's proxy."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from actors.agent.server import is_known
+from actors.host_actors import LIMIT, HostActors
+from gateway.agent_proxy import AgentProxy
+from gateway.policy import FleetAccess
+from gateway.relay import Relay
+from gateway.server import Gateway
+from metrics.exporter import Exporter
+from metrics.process import process_metrics
+from metrics.sample import Sample
+from transport.handshake import AGENT
+from transport.tcp import TcpNet
+
+from .config import HostConfig
+from .listeners import host_names, socket_paths
+from .membership import HostError, Membership
+
+
+@dataclass(frozen=True, slots=True)
+class ClientApi:
+    """The API that a host serves to clients."""
+
+    config: HostConfig
+    folder: Path
+    membership: Membership
+    addresses: list[tuple[str, int]]
+    #: False where only the store runs
+    has_fleet: bool
+    #: called if the listeners cannot be opened again after a restart of their actor
+    on_fatal: Callable[[BaseException], None]
+
+    async def serve(self, actors: HostActors, exporter: Exporter) -> None:
+        """Start the actors and wait until they listen; raises :class:`HostError`."""
+        config, member, loop = self.config, self.membership, asyncio.get_running_loop()
+        listening: asyncio.Future[None] = loop.create_future()
+        on_open = partial(self._on_open, listening)
+        fleet = FleetAccess(
+            actors.control, socket_paths(self.folder), host_names(config), config.locksmith_clients, config.open_keys
+        )
+        system, raft = actors.system, actors.raft
+        if member.role == AGENT:
+            system.spawn(
+                AgentProxy, loop, self.addresses, raft, actors.router, exporter, on_open, fleet, name="gateway"
+            )
+        else:
+            gateway = system.spawn(
+                Gateway,
+                loop,
+                self.addresses,
+                member.cluster,
+                member.secure,
+                raft,
+                exporter,
+                on_open,
+                fleet if self.has_fleet else None,
+                name="gateway",
+            )
+            system.spawn(
+                Relay,
+                lambda: gateway._mailbox.actor.server,  # type: ignore[union-attr]  # it may have been restarted
+                lambda agent: is_known(raft, agent),
+                name="relay",
+                limit=LIMIT,
+            )
+        await listening
+
+    def _on_open(self, listening: asyncio.Future[None], error: BaseException | None) -> None:
+        if listening.done():  # the actor was restarted
+            if error is not None:
+                self.on_fatal(error)
+        elif error is not None:
+            listening.set_exception(HostError(str(error)))
+        else:
+            listening.set_result(None)
+
+
+def make_exporter(actors: HostActors, net: TcpNet, *sources: Callable[[], Iterator[Sample]]) -> Exporter:
+    """The exporter behind ``/metrics``: actors, transport and process, then the other ``sources``."""
+
+    def net_metrics() -> Iterator[Sample]:
+        return net.metrics(actors.raft.view.names())
+
+    return Exporter(actors.system.metrics, actors.router.metrics, net_metrics, process_metrics, *sources)

@@ -1,0 +1,72 @@
+"""What a host finds out about its machine at the start, and publishes in the machine's record."""
+
+from __future__ import annotations
+
+import logging
+import os
+from pathlib import Path
+
+from actors.machine import Identity
+from fleet import version
+from fleet.cluster import cloud
+from kernel.boot_record import SlotImage
+from kernel.host_port import join_host_port
+from kernel.ports import Slots
+from runners.machine.facts import architecture, systemd_version
+from runners.slots.loader import running_hash
+
+from .config import HostConfig
+from .listeners import container_endpoint, resolve
+from .membership import Membership
+
+logger = logging.getLogger("argosy.host")
+
+#: The version that runs: that of the release in the running slot, or else the installed one.
+VERSION = os.environ.get("ARGOSY_RELEASE") or version.VERSION
+#: Where cloud-init describes the machine.
+_INSTANCE_DATA = Path("/run/cloud-init/instance-data.json")
+_KERNEL_COMMAND_LINE = Path("/proc/cmdline")
+
+
+def kernel_command_line() -> str:
+    """The kernel's command line, which names the slot and the hash of a system image."""
+    return _KERNEL_COMMAND_LINE.read_text()
+
+
+def machine_identity(
+    config: HostConfig, membership: Membership, addresses: list[tuple[str, int]], slots: Slots | None, supervisor: str
+) -> Identity:
+    """The facts that stay the same while the host runs.
+
+    ``addresses``: those of the client listeners.  ``supervisor``: what runs the processes of units.
+    """
+    image = slots.record().image(slots.running) if slots else SlotImage()
+    return Identity(
+        id=membership.machine,
+        name=config.name,
+        address=config.transport,
+        endpoint=f"http://{join_host_port(*addresses[0])}" if addresses else "",
+        host=config.advertise or resolve(config.transport)[0],
+        metadata={**_cloud_labels(), **config.metadata},
+        role=membership.role,
+        version=image.version or VERSION,
+        container_endpoint=container_endpoint(config, addresses),
+        cpus=float(len(os.sched_getaffinity(0))),
+        memory=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
+        architecture=architecture(),
+        systemd=systemd_version(),
+        supervisor=supervisor,
+        slot=slots.running if slots else "",
+        system=running_hash(kernel_command_line()) if config.efi else image.manifest,
+    )
+
+
+def _cloud_labels() -> dict[str, str]:
+    """Labels from the cloud's description of the machine; empty without cloud-init."""
+    try:
+        return cloud.labels(_INSTANCE_DATA.read_bytes())
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError) as error:
+        logger.warning("%s: the machine gets no labels from its cloud: %s", _INSTANCE_DATA, error)
+        return {}

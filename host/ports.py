@@ -1,0 +1,103 @@
+"""Builds the real ports, through which the actors of a host reach its disk, processes, containers and slots."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from actors.ports import Ports
+from runners.boot import SLOTS
+from runners.containers.port import Containers
+from runners.machine.clock import RealClock, RealRng
+from runners.processes.supervisor import make_processes
+from runners.slots.loader import running_slot
+from runners.slots.loader_port import LoaderSlots
+from runners.slots.port import HostSlots
+from runners.storage.disk import RealDisk
+from runners.storage.etcd import EtcdAccess, EtcdClient
+from runners.storage.sealing import SealedFile
+from runners.volumes.port import MachineVolumes
+from transport import tls
+from transport.tcp import TcpNet
+
+from .config import HostConfig
+from .facts import kernel_command_line
+from .membership import HostError, Membership, keyring_path
+
+
+def keyring_file(config: HostConfig, folder: Path) -> SealedFile:
+    """A voter's keyring, sealed by systemd-creds unless ``--seal-keys`` forbids it."""
+    path = keyring_path(folder)
+    unreadable = tls.PrivateFile(path.with_name("keyring.unreadable"))
+    return SealedFile(tls.PrivateFile(path), unreadable, config.seal_keys == "auto")
+
+
+class HostPorts:
+    """Owns the ports of a host.  The constructor raises :class:`HostError` if the machine lacks what is configured."""
+
+    def __init__(self, config: HostConfig, folder: Path, membership: Membership, reboot: Callable[[], None]) -> None:
+        """``reboot`` is called to boot the slot that the boot record names."""
+        loop, machine = asyncio.get_running_loop(), membership.machine
+        self._disk = RealDisk(loop, folder / "raft")
+        try:
+            self._processes = make_processes(config.supervisor, loop, folder)
+        except ValueError as error:
+            raise HostError(f"--supervisor {config.supervisor}: {error}") from None
+        #: what runs the processes of units
+        self.supervisor = self._processes.supervisor
+        prefix = f"argosy-{machine[:8]}-"
+        self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
+        self._volumes = MachineVolumes(self._containers.engine, loop)
+        self._etcd = _etcd_client(config) if config.store else None
+        self._slots = _slots(config, folder, reboot)
+
+    def for_actors(self, rng: RealRng, net: TcpNet, keyring: SealedFile | None) -> Ports:
+        """All ports, including those that the host opens earlier."""
+        return Ports(
+            clock=RealClock(),
+            rng=rng,
+            disk=self._disk,
+            net=net,
+            processes=self._processes,
+            containers=self._containers,
+            slots=self._slots,
+            keyring=keyring,
+            volumes=self._volumes,
+            etcd=self._etcd,
+        )
+
+    def close(self) -> None:
+        """Close the ports after the actors have stopped; units keep running."""
+        self._volumes.close()
+        if self._etcd is not None:
+            self._etcd.close()
+
+
+def _etcd_client(config: HostConfig) -> EtcdClient:
+    files = (config.store_ca, config.store_certificate, config.store_key)
+    for name in (*files, config.store_password):
+        if name and not os.access(name, os.R_OK):
+            raise HostError(f"--store: {name} cannot be read")
+    return EtcdClient(EtcdAccess(config.store_endpoints, *files, config.store_user, config.store_password))
+
+
+def _slots(config: HostConfig, folder: Path, reboot: Callable[[], None]) -> HostSlots | None:
+    """The system images of this machine, if it has two of them."""
+    loop = asyncio.get_running_loop()
+    if config.efi:
+        running = running_slot(kernel_command_line())
+        if not running:
+            raise HostError(f"--efi {config.efi}: this machine was not started from a system image of Argosy")
+        try:
+            return LoaderSlots(loop, folder, Path(config.efi), running, reboot)
+        except OSError as error:
+            raise HostError(f"--efi {config.efi}: {error}") from None
+    has_slots = (folder / "slots").is_dir()
+    devices = dict(zip(SLOTS, config.slot_devices, strict=False))
+    if devices and not has_slots:
+        raise HostError(
+            f"--slot-devices: {folder / 'slots'} does not exist; create it, and start this host with argosy-boot"
+        )
+    return HostSlots(loop, folder, devices, reboot) if has_slots else None

@@ -1,0 +1,84 @@
+"""A host that runs only the store, as the program ``etcd`` starts it: its settings, and how it becomes a member.
+
+Ids are derived as in etcd, from the cluster's token and a peer's address, so that the founding members need not
+talk to each other before they start.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.replica.state import PeerSettings
+from transport.client import Client, ClientTimeout, Credentials, UnreachableError
+from transport.errors import RemoteError
+
+from .config import HostConfig
+from .membership import HostError, Membership, write_founding
+
+#: Seconds that a starting member waits for the answer of another one.
+ASK_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class StoreOnly:
+    """The settings of a host that has the store and no fleet."""
+
+    settings: PeerSettings
+    urls: str  # the client URLs that this member advertises, separated by commas
+    #: a command of the store that sets how much history it keeps
+    history: list[Any] | None
+
+
+def found(config: HostConfig, folder: Path, founders: dict[str, str], token: str) -> Membership:
+    """Become a founding member of a new cluster; ``founders``: peer addresses by name.  Raises :class:`HostError`."""
+    cluster = _digest(token)
+    machine = _digest(cluster, config.transport)
+    for status in _statuses_of_others(config, founders):
+        if any(member["id"] == machine and member["seen"] for member in status["members"]):
+            raise HostError(
+                f"member {machine} has already been bootstrapped, and {folder} is empty: a member that has "
+                "lost its state must be removed and added again (--initial-cluster-state existing)"
+            )
+    members = {_digest(cluster, address): (name, address, "") for name, address in founders.items()}
+    write_founding(folder, members, frozenset(members))
+    membership = Membership(machine, cluster, secure=False)
+    membership.save(folder)
+    return membership
+
+
+def join(config: HostConfig, folder: Path, peers: dict[str, str]) -> Membership:
+    """Become the member that was added to a running cluster with this host's address.  Raises :class:`HostError`."""
+    own = config.transport
+    status = next(_statuses_of_others(config, peers), None)
+    if status is None:
+        raise HostError("--initial-cluster-state existing: no other member answers")
+    added = [member["id"] for member in status["members"] if member["address"] == own]
+    if not added:
+        raise HostError(f"--initial-cluster-state existing: no member was added with the peer URL http://{own}")
+    seeds = {member["id"]: member["address"] for member in status["members"] if member["address"] != own}
+    membership = Membership(added[0], status["name"], secure=False, wants_vote=True, seeds=seeds)
+    membership.save(folder)
+    return membership
+
+
+def _statuses_of_others(config: HostConfig, peers: dict[str, str]) -> Iterator[dict[str, Any]]:
+    """Ask the other peers for the cluster's status, one at a time; those that do not answer are skipped."""
+    for name, address in peers.items():
+        if name == config.name:
+            continue
+        try:
+            client = Client([address], Credentials())
+            status = client.ask(cluster_verbs.STATUS(), ASK_S)
+            client.close()
+        except (ClientTimeout, UnreachableError, RemoteError):
+            continue
+        yield status
+
+
+def _digest(*parts: str) -> str:
+    return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
