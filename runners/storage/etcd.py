@@ -11,18 +11,17 @@ import binascii
 import json
 import logging
 import re
+import ssl
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
-import urllib3
-from urllib3.exceptions import HTTPError, NewConnectionError
-from urllib3.exceptions import TimeoutError as TimedOut
-from urllib3.util import Timeout
-
 from kernel.errors import Grpc
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
+
+from .http_pool import HttpPool
 
 logger = logging.getLogger("argosy.etcd")
 
@@ -63,21 +62,22 @@ class EtcdClient(Etcd):
 
     def __init__(self, access: EtcdAccess) -> None:
         self._access = access
-        self._scheme = "https" if access.authority else "http"
         self._at = 0
         self._token = ""
         self._threads = ThreadPoolExecutor(_THREADS, "etcd")
-        tls: dict[str, Any] = {}
-        if access.authority:
-            tls["ca_certs"] = access.authority
-            tls |= {"cert_file": access.certificate, "key_file": access.key} if access.certificate else {}
-        timeout = Timeout(connect=CONNECT_S, read=ANSWER_S)
-        self._pool = urllib3.PoolManager(maxsize=_THREADS, timeout=timeout, retries=False, **tls)
+        self._pool = HttpPool(CONNECT_S, ANSWER_S, self._tls_context if access.authority else None)
 
     def close(self) -> None:
         """Make no more requests."""
         self._threads.shutdown(wait=False, cancel_futures=True)
-        self._pool.clear()
+        self._pool.close()
+
+    def _tls_context(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=self._access.authority)
+        context.hostname_checks_common_name = False  # only subject alternative names count, as for etcd's own clients
+        if self._access.certificate:  # without a password, OpenSSL would prompt for that of an encrypted key
+            context.load_cert_chain(self._access.certificate, self._access.key or None, password="")
+        return context
 
     # -- the port -----------------------------------------------------------------------------------
 
@@ -179,17 +179,16 @@ class EtcdClient(Etcd):
     def _post(self, endpoint: str, path: str, body: dict[str, Any]) -> tuple[int, dict[str, Any]]:
         """A result or a refusal of etcd; raises :class:`_EndpointError` for anything else."""
         headers = {"Authorization": self._token} if self._token else {}
-        url = f"{self._scheme}://{endpoint}/v3/{path}"
         try:
-            answer = self._pool.request("POST", url, body=json.dumps(body).encode(), headers=headers, redirect=False)
-        except (HTTPError, OSError) as error:
+            status, data = self._pool.post(endpoint, f"/v3/{path}", json.dumps(body).encode(), headers)
+        except (HTTPException, OSError, UnicodeError) as error:  # the last one: not a valid host name
             raise _EndpointError(f"does not answer ({_cause(error)})") from None
-        found = _from_gateway(answer.status, answer.data)
+        found = _from_gateway(status, data)
         if found is None:
-            raise _EndpointError(f"answers HTTP {answer.status}, not in etcd's JSON: {_quote(answer.data)}")
-        if answer.status >= 500:  # for example, this member has no leader
-            raise _EndpointError(f"answers HTTP {answer.status}: {_reason(found)}")
-        return answer.status, found
+            raise _EndpointError(f"answers HTTP {status}, not in etcd's JSON: {_quote(data)}")
+        if status >= 500:  # for example, this member has no leader
+            raise _EndpointError(f"answers HTTP {status}: {_reason(found)}")
+        return status, found
 
 
 def _from_gateway(status: int, data: bytes) -> dict[str, Any] | None:
@@ -208,10 +207,10 @@ def _from_gateway(status: int, data: bytes) -> dict[str, Any] | None:
 
 
 def _cause(error: BaseException) -> str:
-    """Why a request failed, in the same words each time: urllib3's own name the addresses of objects."""
-    if isinstance(error, NewConnectionError):
-        return str(error.__cause__ or "no connection")
-    return "timed out" if isinstance(error, TimedOut) else str(error)
+    """Why a request failed, as printable text that is the same for the same fault."""
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    return str(error) if isinstance(error, OSError) else repr(error)
 
 
 def _with_remedy(text: str) -> str:
