@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import shutil
 import time
 from collections.abc import Callable
 from functools import partial
@@ -20,8 +19,8 @@ from fleet.container.arguments import ImageSource
 from fleet.workloads import Event
 
 from ..container_guard import RECORD_FILE
-from ..units import logs
-from ..units.labels import folder_name, unit_name
+from ..units.kept_logs import remove_unit_folder
+from ..units.labels import unit_name
 from .engine import Engine, EngineAway, Refused, Seen
 from .engine_calls import EngineCalls
 from .fence import ContainerFence
@@ -101,10 +100,7 @@ class Containers(workloads.Containers):
 
     def forget(self, unit: str) -> None:
         self._site.secrets.drop(unit)
-        folder = self.folder(unit)
-        logs.keep(folder, self._site.base / "logs" / folder_name(unit))
-        shutil.rmtree(folder, ignore_errors=True)
-        self._loop.run_in_executor(None, logs.prune, self._site.base / "logs")
+        remove_unit_folder(self._loop, self._site.base, self.folder(unit))
         if unit not in self._open_handles():
             self._handles.pop(unit, None)
             self._calls.forget(unit)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -14,8 +13,8 @@ from pathlib import Path
 
 from ..machine import priority
 from ..shim.link import BUSY
-from ..units import logs
 from ..units.credentials import Credentials
+from ..units.kept_logs import remove_unit_folder
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE, folder_name, kill_marked, unit_name
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -120,7 +119,4 @@ class Shims:
 
     def forget(self, unit: str) -> None:
         """Remove the directory of a unit, but keep its log beside the others."""
-        folder = self.folder(unit)
-        logs.keep(folder, self.base / "logs" / folder_name(unit))
-        shutil.rmtree(folder, ignore_errors=True)
-        self.loop.run_in_executor(None, logs.prune, self.base / "logs")
+        remove_unit_folder(self.loop, self.base, self.folder(unit))

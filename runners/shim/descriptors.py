@@ -4,7 +4,7 @@ import fcntl
 import os
 import socket
 
-from .log import Spool
+from .spool import Spool
 
 
 class Descriptors:

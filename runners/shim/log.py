@@ -1,10 +1,10 @@
 """The log of a unit: lines with their time, in files that are rotated by size."""
 
 import errno
-import mmap
 import os
-import struct
 import time
+
+from kernel.atomic_file import write_atomically
 
 from .losses import FILE_NAME, Losses
 
@@ -13,8 +13,8 @@ LOG_BYTES_MAX = 10 * 1024 * 1024
 LOG_FILES_KEPT = 3
 #: Longest line that is kept in one piece, and most that is read from a unit at a time, in bytes.
 LINE_BYTES_MAX = READ_BYTES = 65536
-_USED = struct.Struct("I")
-_HALF_BYTES = LINE_BYTES_MAX + READ_BYTES
+#: Runs of the unit that can be told apart in its log.
+RUNS_MAX = 1000
 
 
 class Log:
@@ -121,54 +121,15 @@ def open_log(folder: str) -> Log:
     return Log(os.path.join(folder, "log"), losses)
 
 
-class Spool:
-    """Output that was taken from its pipe and is not in the log yet, in memory that a shim and its guard share.
-
-    Two halves in turn, each the beginning of a line and room for what is read after it, zero where nothing is; so
-    whenever the shim is killed, no byte is lost (the last lines may be in the log twice).
-    """
-
-    def __init__(self) -> None:
-        self.memory = mmap.mmap(-1, 16 + 2 * _HALF_BYTES)  # byte 0: the half in use; 1: whether the shim had begun
-
-    @property
-    def begun(self) -> bool:
-        """Whether there is something to read."""
-        return bool(self.memory[1])
-
-    @begun.setter
-    def begun(self, value: bool) -> None:
-        self.memory[1] = int(value)
-
-    def _half(self) -> tuple[int, int]:
-        """(where the half in use begins, bytes of the line in it)."""
-        half = self.memory[0]
-        return 16 + half * _HALF_BYTES, _USED.unpack_from(self.memory, 8 + 4 * half)[0]
-
-    def take(self, pipe: int, log: Log) -> bool:
-        """Copy from a pipe into the log; False once all writers have closed it.
-
-        Raises ``BlockingIOError`` if nothing waits.
-        """
-        at, used = self._half()
-        with memoryview(self.memory) as view:
-            count = os.readv(pipe, [view[at + used : at + used + READ_BYTES]])
-        if count:
-            log.feed(self.memory[at + used : at + used + count])
-            self.keep(log.partial, used + count)
-        return count > 0
-
-    def keep(self, partial: bytes, filled: int = _HALF_BYTES) -> None:
-        """All is in the log but the beginning of a line; ``filled``: bytes of the half in use that are not zero."""
-        at, _ = self._half()
-        new = 1 - self.memory[0]
-        there = 16 + new * _HALF_BYTES
-        self.memory[there : there + len(partial)] = partial
-        _USED.pack_into(self.memory, 8 + 4 * new, len(partial))
-        self.memory[0] = new
-        self.memory[at : at + filled] = bytes(filled)
-
-    def left(self) -> bytes:
-        """What may not be in the log."""
-        at, used = self._half()
-        return self.memory[at : at + used] + self.memory[at + used : at + _HALF_BYTES].rstrip(b"\0")
+def record_run(folder: str, invocation: str) -> None:
+    """Record that the following lines of the log belong to this run of the unit."""
+    path = os.path.join(folder, "runs")
+    try:
+        with open(path, "a+") as file:
+            file.write(f"{time.time():.6f} {invocation}\n")
+            file.seek(0)
+            rows = file.readlines()
+        if len(rows) > 2 * RUNS_MAX:
+            write_atomically(path, "".join(rows[-RUNS_MAX:]).encode())
+    except OSError:
+        pass  # a full disk must not stop the unit

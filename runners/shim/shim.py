@@ -10,25 +10,21 @@ import json
 import os
 import select
 import signal
-import time
 
 from kernel.atomic_file import write_atomically
 
 from ..fence import Fence, boottime
-from ..machine.processes import descendants, has_ended, parent_of, send_signal, start_time
+from ..machine.processes import descendants, parent_of, send_signal, start_time
 from . import child, notify
 from .child import EXEC, HANDLED
 from .descriptors import Descriptors
+from .foreign import POLL_S, ForeignProcesses
 from .groups import Group
 from .link import Link
-from .log import READ_BYTES, open_log
+from .log import READ_BYTES, open_log, record_run
 
-#: Runs of the unit that can be told apart in its log.
-RUNS_MAX = 1000
 #: Seconds a shim whose unit has ended waits for a host process.
 LONELY_S_MAX = 120.0
-#: Seconds between two looks at a main process that is not a child, where there are no pidfds.
-ALIEN_LOOK_S = 0.2
 #: Events kept for a host process that is away.
 EVENTS_MAX = 256
 #: Bytes of output read in one turn, so that a unit that writes a lot does not delay its fence.
@@ -47,8 +43,7 @@ class Shim:
         self.notify, self.out_read = doors.notify, doors.out_read
         self.processes: dict[int, dict] = {}  # pid -> {step, main, start}
         self.starting: dict[int, dict] = {}  # pipe of a process that is being set up -> {pid, program, text}
-        self.aliens: dict[int, int] = {}  # pidfd of a main process that is not a child of this one -> pid
-        self.polled: dict[int, str] = {}  # such a process for which there is no pidfd -> its start time
+        self.foreign = ForeignProcesses()
         self.events: list[dict] = []
         self.meta: dict = {}
         self.ends: dict[str, dict] = {}  # exit statuses of this run, by step
@@ -94,7 +89,8 @@ class Shim:
         self.processes = {pid: about for pid, about in known.items() if start_time(pid) == about["start"]}
         self.was_empty = not self.everything()
         for pid, about in self.processes.items():
-            self.watch_alien(pid, about["main"])
+            if about["main"]:
+                self.foreign.watch(pid)
         for about in [about for pid, about in known.items() if pid not in self.processes]:  # exit status unknown
             self.note_end(about["step"], about["main"], {"code": 0, "signal": 0})
             self.emit({"ev": "ended", "step": about["step"], "main": about["main"], "code": 0, "signal": 0})
@@ -105,7 +101,7 @@ class Shim:
     def run(self) -> None:
         while True:
             link = self.link
-            readers = [link.server, self.out_read, self.wake_read, self.notify, *self.starting, *self.aliens]
+            readers = [link.server, self.out_read, self.wake_read, self.notify, *self.starting, *self.foreign.pidfds]
             writers = []
             if link.client is not None:
                 readers.append(link.client)
@@ -124,7 +120,8 @@ class Shim:
             if self.notify in ready:
                 notify.receive(self.notify, self.on_notification)  # before its sender is reaped
             self.reap()
-            self.reap_aliens(ready)
+            for pid in self.foreign.take_exited(ready):
+                self.foreign_exited(pid)
             link.send()
             if link.server in ready:
                 self.greet()
@@ -140,8 +137,8 @@ class Shim:
     def patience(self) -> float:
         if self.quitting:
             return 0.05
-        if self.polled:
-            return min(ALIEN_LOOK_S, self.fence.timeout()) if self.fence.is_on else ALIEN_LOOK_S
+        if self.foreign.polled:
+            return min(POLL_S, self.fence.timeout()) if self.fence.is_on else POLL_S
         if not self.fence.is_on or (not self.processes and self.was_empty):
             return 30.0
         return self.fence.timeout()
@@ -369,29 +366,11 @@ class Shim:
         for known in self.processes.values():
             if known["main"]:
                 known.update(main=False, step="former")
-        self.watch_alien(pid, True)  # first, because it may end at any moment
+        self.foreign.watch(pid)  # first, because it may end at any moment
         self.adopt(pid, "start.0", True)
         return True
 
-    def watch_alien(self, pid: int, main: bool) -> None:
-        """Watch a main process that is not a child of this one."""
-        if main and parent_of(pid) != os.getpid() and pid not in self.aliens.values():
-            try:
-                self.aliens[os.pidfd_open(pid)] = pid
-            except (AttributeError, OSError):  # Python or the kernel has no pidfds, or it has ended
-                self.polled[pid] = start_time(pid)
-
-    def reap_aliens(self, ready: list) -> None:
-        """Notice the ends of main processes that are not children."""
-        for handle in [handle for handle in self.aliens if handle in ready]:
-            os.close(handle)
-            self.alien_ended(self.aliens.pop(handle))
-        for pid in [pid for pid, start in self.polled.items() if has_ended(pid, start)]:
-            if parent_of(pid) != os.getpid():  # otherwise it has become a child, and ``reap`` gets its exit status
-                self.alien_ended(pid)
-            del self.polled[pid]
-
-    def alien_ended(self, pid: int) -> None:
+    def foreign_exited(self, pid: int) -> None:
         """A main process that is not a child has ended; its exit status is unknown."""
         known = self.processes.pop(pid, None)
         if known is not None:  # otherwise it had become a child, and was reaped
@@ -499,26 +478,13 @@ class Shim:
             if invocation != self.meta.get("invocation"):
                 self.ends = {}
                 self.notified = {}
-                self.note_run(str(invocation))
+                record_run(".", str(invocation))
             self.meta = command["meta"]
         elif op == "quit":
             self.quitting = True
             self.signal_all(signal.SIGKILL)
             self.quit_deadline = boottime() + 0.2
         self.save()
-
-    @staticmethod
-    def note_run(invocation: str) -> None:
-        """Record that the log belongs to this run of the unit from now on."""
-        try:
-            with open("runs", "a+") as f:
-                f.write(f"{time.time():.6f} {invocation}\n")
-                f.seek(0)
-                rows = f.readlines()
-            if len(rows) > 2 * RUNS_MAX:
-                write_atomically("runs", "".join(rows[-RUNS_MAX:]).encode())
-        except OSError:
-            pass  # a full disk loses this, not the unit
 
     def emit(self, event: dict) -> None:
         """Send an event to the host process, or keep it until the host returns."""

@@ -46,8 +46,9 @@ from ..shim.notify import KEPT_FIELDS
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
 from . import paths, unit_file
 from .bus import Disconnected, SystemdError
-from .machine import Message, SystemdMachine
+from .machine import SystemdMachine
 from .manual_jobs import ManualJobs
+from .notifications import Message
 from .record import NOT_STARTED, Part, Properties, read_kept, setup_problem
 
 logger = logging.getLogger("argosy.units")
@@ -228,11 +229,11 @@ class SystemdHandle(Handle):
 
     def _watch(self, service: str) -> None:
         self._systemd.watch(service, lambda changed: self._changed(service, changed))
-        self._machine.listen(service, self._hear)
+        self._machine.notifications.listen(service, self._hear)
 
     def _unwatch(self, service: str) -> None:
         self._systemd.unwatch(service)
-        self._machine.unlisten(service)
+        self._machine.notifications.unlisten(service)
 
     def _hear(self, message: Message) -> None:
         """A process of the unit said something."""
@@ -278,7 +279,7 @@ class SystemdHandle(Handle):
             self._report(Started(part.step, part.main, part.pid))
 
     def _end_of(self, part: Part, found: Properties) -> Ended:
-        is_fenced = self._kept.fenced and part.owns(found) and self._machine.was_fenced(found)
+        is_fenced = self._kept.fenced and part.owns(found) and self._machine.fence.was_fenced(found)
         return msgspec.structs.replace(part.main_end(found), fenced=is_fenced)
 
     # -- starting ---------------------------------------------------------------------------------------
@@ -286,8 +287,8 @@ class SystemdHandle(Handle):
     async def _start(self, step: str, command: Process) -> None:
         service = paths.service_name(self._unit, step)
         if self._kept.fenced:
-            await self._machine.await_fence()
-            if self._machine.is_lease_over():
+            await self._machine.fence.wait_until_running()
+            if self._machine.fence.is_lease_over():
                 self._refuse_without_lease(step, command.main)
                 return
         stranger = await self._machine.stranger(service)

@@ -23,6 +23,8 @@ SLICE, FENCED_SLICE = "argosy.slice", "argosy-fenced.slice"
 FENCE = "argosy-fence.service"
 #: Holds the socket of sd_notify(3) for it, so that messages wait while that service is replaced.
 FENCE_SOCKET = "argosy-fence.socket"
+#: The first line of every unit file that Argosy writes begins with this.
+MARK = "# Written by Argosy"
 _GROUPS = Path("/sys/fs/cgroup")
 
 

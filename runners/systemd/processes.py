@@ -73,7 +73,7 @@ class SystemdProcesses(port.Processes):
     def set_lease(self, stop_in: float, kill_in: float) -> None:
         super().set_lease(stop_in, kill_in)
         if stop_in > 0:
-            self._machine.lease_renewed()
+            self._machine.fence.lease_renewed()
 
     def _pids(self, unit: str) -> list[int]:
         kept = read_kept(self.folder(unit), self.boot_id)

@@ -135,7 +135,7 @@ def gate_text(unit: str) -> str:
 
 
 def _file(purpose: str, unit: list[tuple[str, str]], service: list[tuple[str, str]]) -> str:
-    lines = [f"# Written by Argosy for {purpose}; changes have no effect."]
+    lines = [f"{paths.MARK} for {purpose}; changes have no effect."]
     for name, keys in (("Unit", unit), ("Service", service)):
         lines += [f"[{name}]", *(_line(key, value) for key, value in keys)]
     return "\n".join([*lines, ""])

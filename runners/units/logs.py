@@ -1,4 +1,4 @@
-"""Reads the logs of units across rotated files, and keeps the logs of units that left this machine.
+"""Reads the logs of units across rotated files.
 
 A unit's folder has ``log`` and its older parts ``log.1`` and so on (see ``shim/log.py``), each line
 with its time in front; ``runs`` says from when on which invocation wrote.  When the unit leaves, they move to a folder
@@ -9,7 +9,6 @@ reader who follows loses nothing when the log is rotated or moved (an inode woul
 from __future__ import annotations
 
 import os
-import shutil
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -19,8 +18,7 @@ from typing import BinaryIO
 
 from fleet.workloads import LogLine, LogPage
 
-from ..shim.log import LOG_BYTES_MAX, LOG_FILES_KEPT, READ_BYTES, losses_of
-from ..shim.losses import FILE_NAME as LOSSES_FILE
+from ..shim.log import LOG_FILES_KEPT, READ_BYTES, losses_of
 from ..shim.losses import utc
 
 #: The position before the first line of every log.
@@ -31,13 +29,8 @@ FILE_TIME_S = 1.0
 LINES_MAX = 100_000
 LAST_BYTES_MAX = 4 * 1024 * 1024
 BYTES_MAX = 1024 * 1024
-#: Bytes, and number, of the logs of units that left; the oldest are removed first.
-KEPT_BYTES_MAX = 256 * 1024 * 1024
-KEPT_MAX = 1000
-#: Files, and bytes, that are kept of all the stays of one unit; and rows of its ``runs``.
+#: Files that the kept log of one unit has at most.
 KEPT_FILES_MAX = 32
-KEPT_UNIT_BYTES_MAX = (LOG_FILES_KEPT + 1) * LOG_BYTES_MAX
-KEPT_RUNS_MAX = 2000
 #: An empty file in the folder of a unit whose output goes to the journal; it is as old as the unit's first start here.
 JOURNAL_FILE = "journal"
 #: What a reader is told whose position is in a part of the log that is gone.
@@ -46,16 +39,14 @@ OVERTAKEN = "lines were rotated away before they could be read"
 _TOLD = ":told"
 
 
-def _path(folder: Path, number: int) -> Path:
+def part_path(folder: Path, number: int) -> Path:
+    """A file of a log; the newest has the number 0."""
     return folder / (f"log.{number}" if number else "log")
 
 
 def parts(folder: Path) -> list[Path]:
     """The files of a log, oldest first."""
-    return [path for number in reversed(range(KEPT_FILES_MAX)) if (path := _path(folder, number)).exists()]
-
-
-# -- reading --------------------------------------------------------------------------------------------
+    return [path for number in reversed(range(KEPT_FILES_MAX)) if (path := part_path(folder, number)).exists()]
 
 
 def last(folder: Path, lines: int, since: float = 0.0, kept: Path | None = None) -> LogPage:
@@ -195,7 +186,7 @@ def _opened(folder: Path, kept: Path | None) -> Iterator[list[_Part]]:
         for place, count in [(folder, LOG_FILES_KEPT + 1), *([(kept, KEPT_FILES_MAX)] if kept else [])]:
             for number in range(count):
                 try:
-                    file = stack.enter_context(_path(place, number).open("rb"))
+                    file = stack.enter_context(part_path(place, number).open("rb"))
                 except FileNotFoundError:
                     continue
                 about = os.fstat(file.fileno())
@@ -215,7 +206,8 @@ def _end_of_last_line(file: BinaryIO, size: int) -> int:
     return 0
 
 
-def _rows_of_runs(*folders: Path | None) -> list[str]:
+def rows_of_runs(*folders: Path | None) -> list[str]:
+    """The lines of the ``runs`` files in these folders."""
     rows: list[str] = []
     for folder in filter(None, folders):
         with suppress(OSError, ValueError):
@@ -227,7 +219,7 @@ class _Runs:
     """Tells which invocation of the unit wrote a line."""
 
     def __init__(self, folder: Path, kept: Path | None) -> None:
-        rows = [row.partition(" ") for row in _rows_of_runs(kept, folder)]
+        rows = [row.partition(" ") for row in rows_of_runs(kept, folder)]
         self._times = [_number(stamp) for stamp, _, _ in rows]
         self._names = [name for _, _, name in rows]
 
@@ -240,60 +232,3 @@ class _Runs:
             return None
         at = bisect_right(self._times, time)
         return LogLine(time, text.decode("utf-8", "replace"), self._names[at - 1] if at else "")
-
-
-# -- keeping --------------------------------------------------------------------------------------------
-
-
-def keep(folder: Path, kept: Path) -> None:
-    """Move the log of a unit that leaves to ``kept``, after what is there, until :func:`prune` removes it."""
-    with suppress(OSError):  # a full disk loses the log, and readers are told that the machine has none
-        kept.mkdir(parents=True, exist_ok=True)
-        _keep(folder, kept)
-
-
-def _keep(folder: Path, kept: Path) -> None:
-    losses, earlier = losses_of(str(folder)), losses_of(str(kept))
-    new, old = ([path for path in parts(place) if path.stat().st_size] for place in (folder, kept))
-    staying = [] if losses.rotated else old  # what is kept has no gap
-    while staying and not _fits([*staying, *new]):
-        staying = staying[1:]
-    for path in set(parts(kept)) - set(staying):
-        path.unlink()
-    files = [*staying, *new]
-    for number, path in enumerate(files if new else [], 1):
-        os.replace(path, _path(kept, len(files) - number))
-    if not (kept / JOURNAL_FILE).exists() and (folder / JOURNAL_FILE).exists():
-        os.replace(folder / JOURNAL_FILE, kept / JOURNAL_FILE)
-    if losses.is_stored:  # it has its room on the disk
-        os.replace(losses.path, kept / LOSSES_FILE)
-    losses.path = earlier.path
-    losses.rotated |= earlier.rotated or staying != old
-    if earlier.dropped:
-        losses.drop(earlier.dropped, earlier.error, earlier.since)
-    if losses.is_stored or losses.rotated or len(files) > LOG_FILES_KEPT:
-        losses.save()
-    if _rows_of_runs(kept):
-        (folder / "runs").write_text("".join(f"{row}\n" for row in _rows_of_runs(kept, folder)[-KEPT_RUNS_MAX:]))
-    os.replace(folder / "runs", kept / "runs")
-
-
-def _fits(files: list[Path]) -> bool:
-    return len(files) <= KEPT_FILES_MAX and sum(path.stat().st_size for path in files) <= KEPT_UNIT_BYTES_MAX
-
-
-def prune(folder: Path) -> None:
-    """Remove the oldest kept logs until the rest is within its limits."""
-    found = []
-    for unit in folder.glob("*"):
-        try:
-            files = [path.stat() for path in unit.iterdir()] if unit.is_dir() else []
-        except OSError:
-            continue  # the unit came back or was pruned meanwhile
-        found.append((max((s.st_mtime for s in files), default=0.0), sum(s.st_size for s in files), unit))
-    total = sum(size for _, size, _ in found)
-    for done, (_, size, unit) in enumerate(sorted(found)):
-        if total <= KEPT_BYTES_MAX and len(found) - done <= KEPT_MAX:
-            return
-        shutil.rmtree(unit, ignore_errors=True)
-        total -= size

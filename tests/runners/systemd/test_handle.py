@@ -73,7 +73,11 @@ async def opened(folder: Path) -> tuple[FakeSystemd, SystemdHandle, list[Event]]
     """A handle that has said hello, and the list of its later events."""
     systemd = FakeSystemd()
     machine: Any = SimpleNamespace(
-        systemd=systemd, boot_id="boot", folder=lambda _: folder, processes=lambda *_: [], listen=lambda *_: None
+        systemd=systemd,
+        boot_id="boot",
+        folder=lambda _: folder,
+        processes=lambda *_: [],
+        notifications=SimpleNamespace(listen=lambda *_: None),
     )
     events: list[Event] = []
     handle = SystemdHandle(machine, UNIT, False, events.append)
@@ -84,7 +88,7 @@ async def opened(folder: Path) -> tuple[FakeSystemd, SystemdHandle, list[Event]]
 
 
 def test_a_unit_leaves_although_a_manual_start_waits(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         systemd, handle, events = await opened(tmp_path)
         systemd.is_start_waiting = True
         systemd.job_watchers[UNIT]()
@@ -93,7 +97,7 @@ def test_a_unit_leaves_although_a_manual_start_waits(tmp_path: Path) -> None:
         await turns()
         assert [type(event) for event in events] == [StartAsked, Lost]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(("is_start_waiting", "expected"), [(True, [StartAsked()]), (False, [])])
@@ -102,25 +106,25 @@ def test_a_new_connection_reports_only_a_missed_start_of_a_stopped_unit(
 ) -> None:
     """A request to stop would end a run that is just beginning."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         systemd, _, events = await opened(tmp_path)
         systemd.is_start_waiting = is_start_waiting
         systemd.reconnect()
         await turns()
         assert events == expected
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_missed_start_of_a_failed_unit_is_reported_once(tmp_path: Path) -> None:
     kept = Kept("boot", parts={UNIT: Part("start.0", True, 1, ended=True)})
     (tmp_path / "systemd.json").write_bytes(msgspec.json.encode(kept))
 
-    async def story() -> None:
+    async def scenario() -> None:
         systemd, _, events = await opened(tmp_path)
         systemd.is_start_waiting = True
         systemd.reconnect()
         await turns()
         assert [type(event) for event in events] == [Hello, StartAsked]
 
-    asyncio.run(story())
+    asyncio.run(scenario())

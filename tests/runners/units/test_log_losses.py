@@ -13,7 +13,7 @@ import pytest
 
 from fleet.workloads import LogPage
 from runners.shim.log import Log, open_log
-from runners.units import logs
+from runners.units import kept_logs, logs
 
 
 @pytest.fixture
@@ -90,7 +90,7 @@ def test_the_count_of_dropped_lines_outlives_the_writer_and_the_units_stay(folde
     for _ in range(2):
         with opened(folder) as log, room_for(log, 0):
             log.feed(b"lost\n")
-    logs.keep(folder, tmp_path / "kept")
+    kept_logs.keep(folder, tmp_path / "kept")
     assert logs.last(tmp_path / "kept", 10).notices[0].startswith("2 lines were dropped")
 
 
@@ -127,7 +127,7 @@ def test_every_stay_of_a_unit_is_kept(folder: Path, tmp_path: Path) -> None:
         assert texts(logs.last(folder, 100, kept=kept)) == numbers(stay * 3, stay * 3 + 3)
         page = logs.following(folder, logs.START, kept=kept)
         assert (texts(page), page.notices) == (numbers(0, stay * 3 + 3), ())
-        logs.keep(folder, kept)
+        kept_logs.keep(folder, kept)
         assert logs.following(folder, page.position, kept=kept) == LogPage(page.position, [])
 
 
@@ -135,7 +135,7 @@ def test_the_oldest_stays_are_rotated_away(folder: Path, tmp_path: Path, monkeyp
     monkeypatch.setattr(logs, "KEPT_FILES_MAX", 5)
     for stay in range(7):
         write(folder, stay, stay + 1)
-        logs.keep(folder, tmp_path / "kept")
+        kept_logs.keep(folder, tmp_path / "kept")
     page = logs.following(folder, logs.START, kept=tmp_path / "kept")
     assert texts(page) == numbers(2, 7) and "were rotated away" in page.notices[0]
 

@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 from fleet.workloads import LogPage
-from runners.shim.log import Log
-from runners.shim.shim import Shim
-from runners.units import logs
+from runners.shim.log import Log, record_run
+from runners.units import kept_logs, logs
 
 
 @pytest.fixture
@@ -82,12 +81,12 @@ def test_one_page_is_bounded(log: Log, tmp_path: Path, monkeypatch: pytest.Monke
 
 def test_lines_know_their_time_and_their_run(log: Log, tmp_path: Path) -> None:
     """What was written before a moment can be left out."""
-    Shim.note_run("one")
+    record_run(".", "one")
     log.feed(b"a\n")
     between = time.time()
     while time.time() == between:
         pass
-    Shim.note_run("two")
+    record_run(".", "two")
     log.feed(b"b\n")
     found = logs.last(tmp_path, 10).lines
     assert [(line.text, line.invocation) for line in found] == [("a", "one"), ("b", "two")]
@@ -102,7 +101,7 @@ def test_damaged_lines_are_passed_over(tmp_path: Path) -> None:
 
 def test_logs_of_units_that_are_gone_are_kept_within_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The newest stay; a unit's next log takes the place of its last."""
-    monkeypatch.setattr(logs, "KEPT_BYTES_MAX", 25_000)
+    monkeypatch.setattr(kept_logs, "KEPT_BYTES_MAX", 25_000)
     for number in range(5):
         folder = tmp_path / "units" / f"u{number}"
         folder.mkdir(parents=True)
@@ -110,8 +109,8 @@ def test_logs_of_units_that_are_gone_are_kept_within_a_limit(tmp_path: Path, mon
         os.utime(folder / "log", (number, number))
         (folder / "runs").write_text("0.5 run\n")
         os.utime(folder / "runs", (number, number))
-        logs.keep(folder, tmp_path / "kept" / f"u{number}")
-        logs.prune(tmp_path / "kept")
+        kept_logs.keep(folder, tmp_path / "kept" / f"u{number}")
+        kept_logs.prune(tmp_path / "kept")
     assert sorted(path.name for path in (tmp_path / "kept").iterdir()) == ["u3", "u4"]
     assert logs.last(tmp_path / "kept" / "u4", 5).lines[0].invocation == "run"
 
@@ -125,10 +124,10 @@ def test_one_answer_has_so_many_bytes(tmp_path: Path, monkeypatch: pytest.Monkey
 
 def test_so_many_units_that_are_gone_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Units without output, too, are only so many."""
-    monkeypatch.setattr(logs, "KEPT_MAX", 2)
+    monkeypatch.setattr(kept_logs, "KEPT_MAX", 2)
     for number in range(4):
         (tmp_path / f"u{number}").mkdir()
         (tmp_path / f"u{number}" / "log").touch()
         os.utime(tmp_path / f"u{number}" / "log", (number, number))
-    logs.prune(tmp_path)
+    kept_logs.prune(tmp_path)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["u2", "u3"]
