@@ -46,6 +46,7 @@ ADAPTERS = {
 PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
+TEST_LINES_MAX = 800
 
 
 @cache
@@ -148,6 +149,12 @@ def test_files_and_functions_stay_readable(package: str) -> None:
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                 length = (node.end_lineno or node.lineno) - node.lineno + 1
                 assert length <= FUNCTION_LINES_MAX, f"{path}:{node.lineno} {node.name}: {length} lines"
+
+
+def test_files_of_tests_stay_readable() -> None:
+    """A longer file must be split by subject."""
+    lengths = {path.relative_to(ROOT): path.read_text().count("\n") for path in (ROOT / "tests").rglob("*.py")}
+    assert {path: length for path, length in lengths.items() if length > TEST_LINES_MAX} == {}
 
 
 @pytest.mark.parametrize("package", sorted(PACKAGES))

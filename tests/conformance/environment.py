@@ -19,7 +19,7 @@ from pathlib import Path
 
 CACHE = Path(__file__).resolve().parents[2] / ".cache" / "conformance"
 #: Names the binary to test, instead of the ``etcd`` beside this interpreter.
-BINARY_VARIABLE = "ARGOSY_JUDGE_ETCD"
+BINARY_VARIABLE = "ARGOSY_TEST_ETCD"
 #: Builds the one package that comes as source only.
 BUILDER = "setuptools==80.9.0"
 #: All versions are pinned, so that only a change of ours can make a suite fail.

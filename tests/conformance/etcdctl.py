@@ -20,7 +20,7 @@ COMMAND_S = 8.0
 
 
 @dataclass(frozen=True)
-class Said:
+class CommandResult:
     """The exit status and output of a command."""
 
     status: int
@@ -58,7 +58,7 @@ class Etcdctl:
         words = [str(self._program), "--endpoints", self.server.url, *self.words(line)]
         return words, {**plain_variables(), "ETCDCTL_API": self.api}
 
-    def run(self, line: str) -> Said:
+    def run(self, line: str) -> CommandResult:
         """Run a line to its end."""
         stdin, bar, rest = line.rpartition(" | ") if re.match(r"\w[\w ]* \| ", line) else ("", "", line)
         command, variables = self.command(rest)
@@ -73,8 +73,8 @@ class Etcdctl:
                 check=False,
             )
         except subprocess.TimeoutExpired as late:
-            return Said(999, str(late.stdout or ""), f"not done within {COMMAND_S:g} s: {late.stderr!r}")
-        return Said(done.returncode, done.stdout, done.stderr)
+            return CommandResult(999, str(late.stdout or ""), f"not done within {COMMAND_S:g} s: {late.stderr!r}")
+        return CommandResult(done.returncode, done.stdout, done.stderr)
 
 
 #: etcdctl gives up after 5 s, and a slow machine needs that to check a password.
@@ -101,7 +101,7 @@ class Etcdctl3(Etcdctl):
         line = line.replace("{lease}", self.lease)
         return [*PATIENT, *(word.replace("@", self.folder) for word in shlex.split(line))]
 
-    def run(self, line: str) -> Said:
+    def run(self, line: str) -> CommandResult:
         """Run a line to its end, and remember a lease that it granted."""
         said = super().run(line)
         granted = re.search(r"lease ([0-9a-f]+) granted", said.stdout)

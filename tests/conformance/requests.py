@@ -36,7 +36,7 @@ class World:
     @property
     def folder(self) -> str:
         """The directory of the example's v2 keys."""
-        return f"/judge-{self.number}"
+        return f"/trial-{self.number}"
 
     def key(self, suffix: bytes) -> str:
         """A v3 key of the example; it sorts after every v2 path."""

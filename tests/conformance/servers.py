@@ -1,6 +1,6 @@
 """Runs Debian's etcd and ours side by side, for the differential tests.
 
-``ARGOSY_JUDGE_ETCD=/usr/bin/etcd`` puts the real one on both sides. Then nothing may differ, which validates the
+``ARGOSY_TEST_ETCD=/usr/bin/etcd`` puts the real one on both sides. Then nothing may differ, which validates the
 tests themselves.
 """
 

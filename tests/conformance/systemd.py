@@ -86,7 +86,7 @@ class Systemd:
     def __init__(self, folder: Path, out: Path) -> None:
         self._folder = folder
         self._out = out
-        self._group = HIERARCHY / f"argosy-judge-{os.getpid()}-{folder.name}"
+        self._group = HIERARCHY / f"argosy-trial-{os.getpid()}-{folder.name}"
         self._unified = folder / "unified"  # where its group is made
         self._outer: subprocess.Popen[bytes] | None = None
         self.pid = 0

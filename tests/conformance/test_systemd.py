@@ -191,7 +191,7 @@ CASES = [
     ),
     Case(
         "a-folder-while-it-runs",
-        "RuntimeDirectory=judged-a-folder-while-it-runs\nExecStart=/bin/sleep 100\nExecStopPost=/bin/sh -c '@say@ $RUNTIME_DIRECTORY'",
+        "RuntimeDirectory=tested-a-folder-while-it-runs\nExecStart=/bin/sleep 100\nExecStopPost=/bin/sh -c '@say@ $RUNTIME_DIRECTORY'",
         ("start", "stop"),
     ),
     Case(
@@ -291,7 +291,7 @@ def settled(system: Systemd | Argosy, name: str, wanted: object = None) -> objec
     """The unit's state once it has stopped changing."""
     seen: tuple[dict[str, str], float] = ({}, time.monotonic())
 
-    def look() -> list[str] | None:
+    def poll() -> list[str] | None:
         nonlocal seen
         now = system.show(name)
         if now != seen[0]:
@@ -300,7 +300,7 @@ def settled(system: Systemd | Argosy, name: str, wanted: object = None) -> objec
         still = STILL_S if wanted in (None, state) else OTHER_S
         return state if now["ActiveState"] not in MOVING and time.monotonic() - seen[1] > still else None
 
-    return wait_until(f"{name} has settled", look)
+    return wait_until(f"{name} has settled", poll)
 
 
 def prepare(system: Systemd | Argosy, case: Case, out: Path) -> None:
@@ -311,13 +311,13 @@ def prepare(system: Systemd | Argosy, case: Case, out: Path) -> None:
     (mine / "vars").write_text('# comment\nB=\'2 3\'\nC="4 \\"5"\nD=6 \\\n7\n')
     text = f"[Unit]\n{case.unit}\n[Service]\n{case.service}\n"
     text = text.replace("@say@", f">>{mine}/said echo").replace("@out@", str(mine))
-    system.submit(f"judged-{case.name}.service", text)
+    system.submit(f"tested-{case.name}.service", text)
 
 
 def play(system: Systemd | Argosy, case: Case, out: Path, before: Future[list[object]] | None = None) -> list[object]:
     """Run a case; returns the state after each action and what the unit recorded. ``before`` is systemd's result."""
     expected = before.result() if before is not None else []
-    name, mine = f"judged-{case.name}.service", out / case.name
+    name, mine = f"tested-{case.name}.service", out / case.name
     states: list[object] = []
     for action in case.actions:
         act(system, name, action)
@@ -327,7 +327,7 @@ def play(system: Systemd | Argosy, case: Case, out: Path, before: Future[list[ob
         time.sleep(0.25)  # until it has begun
         states.append(settled(system, name, expected[len(states)] if expected else None))
     said = (mine / "said").read_text().splitlines() if (mine / "said").exists() else []
-    return [*states, said, Path(f"/run/judged-{case.name}").exists()]
+    return [*states, said, Path(f"/run/tested-{case.name}").exists()]
 
 
 Played = dict[str, tuple["Future[list[object]]", "Future[list[object]]"]]
@@ -336,7 +336,7 @@ Played = dict[str, tuple["Future[list[object]]", "Future[list[object]]"]]
 @pytest.fixture(scope="module")
 def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Played]:
     """Run every case under both, several at a time, because they mostly wait."""
-    folder = Path(tempfile.mkdtemp(prefix="argosy-judge-"))  # readable by any user
+    folder = Path(tempfile.mkdtemp(prefix="argosy-trial-"))  # readable by any user
     theirs, ours = folder / "theirs", folder / "ours"
     for path in (folder, theirs, ours):
         path.mkdir(exist_ok=True)

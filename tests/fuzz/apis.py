@@ -1,4 +1,4 @@
-"""A host's HTTP and gRPC doors without a host: real requests to a real store, and no sockets, threads or time."""
+"""A host's HTTP and gRPC APIs without a host: real requests to a real store, and no sockets, threads or time."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ STATUS = ReplicaStatus(
 
 
 class Loop:
-    """As much of an event loop as the doors use; time stands still, and an exception is the caller's."""
+    """The part of an event loop that the gateway uses. Time does not pass, and exceptions reach the caller."""
 
     def __init__(self) -> None:
         self._soon: deque[tuple[Callable[..., None], tuple[Any, ...]]] = deque()
@@ -87,13 +87,13 @@ class Loop:
         return self._later[-1]
 
     def turn(self) -> None:
-        """Until nothing is left to do at once."""
+        """Run callbacks until none is ready."""
         while self._soon:
             action, args = self._soon.popleft()
             action(*args)
 
     def elapse(self) -> None:
-        """Everything that was to happen later, happens now."""
+        """Fire all pending timers now."""
         later, self._later = self._later, []
         for alarm in later:
             if not alarm.is_cancelled:
@@ -110,8 +110,8 @@ class Alarm:
         self.is_cancelled = True
 
 
-class Brain(Address):
-    """The peer of a host that has a quorum by itself, and answers at once."""
+class Peer(Address):
+    """The Raft peer of a single-member cluster; it answers at once."""
 
     def __init__(self) -> None:
         ports: Any = SimpleNamespace(disk=None, clock=SimpleNamespace(wall=lambda: NOW_MS / 1000))
@@ -160,7 +160,7 @@ class Brain(Address):
 
 
 class Control:
-    """Refuses all commands but those whose answers are looked at first."""
+    """Refuses all commands except those whose answers the gateway needs first."""
 
     def ask_back(self, command: Any, then: Callable[[Any, BaseException | None], None]) -> None:
         command = getattr(command, "command", command)  # what an administrator or a token's holder gives
@@ -171,7 +171,7 @@ class Control:
 
 
 class Faults(logging.Handler):
-    """What the host's log says went wrong: an error there is a fault of ours, whatever the client was told."""
+    """Collects logged errors: each is a defect, whatever the client was told."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
@@ -181,12 +181,12 @@ class Faults(logging.Handler):
         self.found.append(self.format(record))
 
 
-class Door(Gateway):
-    """One that serves whatever connection it is given."""
+class FuzzedGateway(Gateway):
+    """A gateway that serves any connection that it is given."""
 
     def __init__(self) -> None:
         self.turns_of_loop = Loop()
-        self.brain = Brain()
+        self.brain = Peer()
         fleet = FleetAccess(Control(), (Path("/run/argosy.sock"),), frozenset())
         super().__init__(
             self.turns_of_loop,  # type: ignore[arg-type]
@@ -210,8 +210,8 @@ class Door(Gateway):
     def after(self, seconds: float, action: Callable[[], None]) -> Any:
         return self.turns_of_loop.call_later(seconds, action)
 
-    def serve(self, client: Callable[[Door], None]) -> None:
-        """Let a client do its worst: nothing may be raised, and nothing may be left."""
+    def serve(self, client: Callable[[FuzzedGateway], None]) -> None:
+        """Serve one client: no exception may be raised, and no state may remain."""
         if self.brain.store.log_time_ms:  # somebody wrote
             self.brain.store = Store()
         outer = asyncio._get_running_loop()
@@ -230,17 +230,17 @@ class Door(Gateway):
 
 
 @cache
-def _door() -> Door:
-    return Door()
+def _gateway() -> FuzzedGateway:
+    return FuzzedGateway()
 
 
-def serve(client: Callable[[Door], None]) -> None:
-    """At a door that many clients use after each other; after a failure there is a new one."""
+def serve(client: Callable[[FuzzedGateway], None]) -> None:
+    """Serve a client with a gateway that is reused, and replaced after a failure."""
     try:
-        _door().serve(client)
+        _gateway().serve(client)
     except BaseException:
-        logging.getLogger("argosy").removeHandler(_door().faults)
-        _door.cache_clear()
+        logging.getLogger("argosy").removeHandler(_gateway().faults)
+        _gateway.cache_clear()
         raise
 
 
@@ -282,33 +282,33 @@ class Wire:
         return ("127.0.0.1", 1) if name in ("peername", "sockname") else None
 
 
-def _connect(door: Door, pieces: list[bytes]) -> None:
+def _connect(gateway: FuzzedGateway, pieces: list[bytes]) -> None:
     wire = Wire()
-    made = Connection(door.server)
+    made = Connection(gateway.server)
     wire.set_protocol(made)
     made.connection_made(wire)
     for piece in pieces:
         if not wire.is_closed:
             wire.protocol.data_received(piece)
-            door.turns_of_loop.turn()
+            gateway.turns_of_loop.turn()
     wire.is_closed = True
     wire.protocol.connection_lost(None)
 
 
 def _pieces(data: bytes) -> list[bytes]:
-    """The first byte says how long each piece of the others is; 0 is one piece."""
+    """Split the data: the first byte is the length of each piece of the rest; 0 means one piece."""
     size = (data[0] if data else 0) or len(data) or 1
     return [data[at : at + size] for at in range(1, len(data), size)]
 
 
 def http1(data: bytes) -> None:
     """Bytes on a connection."""
-    serve(lambda door: _connect(door, _pieces(data)))
+    serve(lambda gateway: _connect(gateway, _pieces(data)))
 
 
 def http2(data: bytes) -> None:
     """Frames on a connection of HTTP/2."""
-    serve(lambda door: _connect(door, [PREFACE + http2_frame(4, 0, 0, b""), *_pieces(data)]))
+    serve(lambda gateway: _connect(gateway, [PREFACE + http2_frame(4, 0, 0, b""), *_pieces(data)]))
 
 
 def http2_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -328,11 +328,11 @@ def request_head(path: str) -> bytes:
     return bytes(hpack.Encoder().encode(list(fields.items())))
 
 
-# -- requests whose form is right ----------------------------------------------------------------------
+# -- well-formed requests ------------------------------------------------------------------------------
 
 
 class Client:
-    """What a request has for its connection."""
+    """The connection object that a request needs."""
 
     client, full = "127.0.0.1", False
 
@@ -350,14 +350,14 @@ class Client:
 
 
 def ask(method: str, path: str, query: str, body: bytes, content_type: bytes, is_administrator: bool = False) -> None:
-    """One whole request, from a client that hangs up."""
+    """Send one complete request, and disconnect."""
 
-    def client(door: Door) -> None:
+    def client(gateway: FuzzedGateway) -> None:
         headers = {b"host": b"localhost", b"content-type": content_type}
         request = Request(Client(is_administrator))  # type: ignore[arg-type]
         request.take_over(method, path, query, headers, body, False, True)
-        door.server.take(request)
-        door.turns_of_loop.turn()
+        gateway.server.take(request)
+        gateway.turns_of_loop.turn()
         if not request.done and request.on_close is not None:
             request.on_close()
 

@@ -27,7 +27,7 @@ from transport.codec import FrameError, decode, encode, pack, unpack
 from transport.router import ClientIdentity, FromAgent, FromClient
 from transport.tls import IdentityError
 
-from .apis import NOW_MS, Brain
+from .apis import NOW_MS, Peer
 
 #: A value that no agent may read.
 HIDDEN = "password-of-two"
@@ -65,7 +65,7 @@ def _store() -> Store:
     return store
 
 
-class _Settled(Brain):
+class _Settled(Peer):
     """A store that is rebuilt after it was changed."""
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ class _AtOnce:
         return Wait(lambda resume: ref.ask_back(message, resume))
 
 
-class _Desk(_AtOnce, AgentServer):
+class _AgentServer(_AtOnce, AgentServer):
     pass
 
 
@@ -153,11 +153,11 @@ def _outcome(handler: Callable[[Any], Any], message: Any) -> Any:
 
 
 @cache
-def _desk() -> tuple[_Desk, _Settled]:
+def _agent_server() -> tuple[_AgentServer, _Settled]:
     brain = _Settled()
-    desk = _Desk(brain, _Keys())
-    desk._known = SimpleNamespace(items={AGENTS + b"a1": brain.store.live[AGENTS + b"a1"]})
-    return desk, brain
+    agent_server = _AgentServer(brain, _Keys())
+    agent_server._known = SimpleNamespace(items={AGENTS + b"a1": brain.store.live[AGENTS + b"a1"]})
+    return agent_server, brain
 
 
 def agent(data: bytes) -> None:
@@ -166,10 +166,10 @@ def agent(data: bytes) -> None:
         message = unpack(decode(data))
     except FrameError:
         return
-    desk, brain = _desk()
-    desk._follows._follows.clear()
-    desk._granted.clear()
-    said = repr(_outcome(desk._from_agent, FromAgent("a1", message)))
+    agent_server, brain = _agent_server()
+    agent_server._follows._follows.clear()
+    agent_server._granted.clear()
+    said = repr(_outcome(agent_server._from_agent, FromAgent("a1", message)))
     brain.check()
     assert HIDDEN not in said and str(LEASE_OF_TWO) not in said, f"an agent was told {said}"
 

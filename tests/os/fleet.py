@@ -65,7 +65,7 @@ class Fleet:
         """Wait with a long poll interval, which leaves the CPUs to the machines."""
         return wait_until(what, condition, 2 * PATIENCE_S, look_s=5.0)
 
-    def start_picture(self) -> None:
+    def start_example(self) -> None:
         """Start two load balancers on port 8080, in front of six API servers."""
         self.insist("kv", "put", "/config/db", "db1")
         for name, port in (("api@.service", "http"), ("lb@.service", "http:8080")):

@@ -16,7 +16,7 @@ from ..waiting import wait_until
 #: Seconds that anything may take on a machine that is emulated by software, on a busy host.
 PATIENCE_S = 900.0
 #: Seconds within which a machine prints something if KVM works here.
-SIGN_OF_LIFE_S = 5.0
+FIRST_OUTPUT_S = 5.0
 DISK_BYTES = 8 * 1024**3
 SUBNET = "10.79.0"
 #: The address of the operator, and of the servers for DHCP, TFTP and HTTP.
@@ -158,7 +158,7 @@ def _processor() -> str:
         words.split(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     ) as process:
         assert process.stdout is not None
-        works = select.select([process.stdout], [], [], SIGN_OF_LIFE_S)[0] and process.stdout.read(1)
+        works = select.select([process.stdout], [], [], FIRST_OUTPUT_S)[0] and process.stdout.read(1)
         process.kill()
     return (
         kvm if works else "-accel tcg -cpu qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt"

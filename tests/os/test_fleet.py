@@ -27,7 +27,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory, image: Path) -> Iterator[Fle
     with Rack.opened(tmp_path_factory.mktemp("rack")) as rack:
         made = Fleet(rack, image)
         made.form()
-        made.start_picture()
+        made.start_example()
         yield made
 
 

@@ -155,12 +155,12 @@ class Members(Server):
         """The number of the member that all running ones (or these) agree leads."""
         asked = list(self.processes if among is None else among)
 
-        def look() -> list[int]:
+        def read_once() -> list[int]:
             found = {n: self.status(n) for n in asked}
             leaders = {s.get("leader", "0") for s in found.values()}
             return [n for n, s in found.items() if leaders == {s["header"]["member_id"]}]
 
-        return wait_until("one leader", look, seconds)[0]
+        return wait_until("one leader", read_once, seconds)[0]
 
     def await_up(self, number: int) -> None:
         """Wait until a member is healthy."""
@@ -271,7 +271,7 @@ class Client:
             (action,) = rng.choices(actions, (30, 25, 22, 3, 20))
             key = rng.choice(load.keys)
             try:
-                action(rng.choice(load.doors), key)
+                action(rng.choice(load.endpoints), key)
             except Exception as error:  # an invalid answer: the test must report it
                 load.surprises.append(f"{self.name}: {action.__name__}: {error!r}")
         self.close()
@@ -282,7 +282,7 @@ class Client:
             connection.close()
         self._connections.clear()
 
-    def look(self, number: int, key: str) -> None:
+    def read_once(self, number: int, key: str) -> None:
         """Do one more read, in the caller's thread."""
         self._get(number, key)
 
@@ -400,8 +400,8 @@ class Client:
             if expected is None:
                 test = {"key": b64(key), "target": "VERSION", "version": 0}
             put = {"request_put": {"key": b64(key), "value": b64(value), "prev_kv": True}}
-            look = {"request_range": {"key": b64(key)}}
-            found = self._v3(number, "kv/txn", {"compare": [test], "success": [put], "failure": [look]})
+            read_once = {"request_range": {"key": b64(key)}}
+            found = self._v3(number, "kv/txn", {"compare": [test], "success": [put], "failure": [read_once]})
             answer = found["responses"][0]
             if found.get("succeeded"):
                 before = answer["response_put"].get("prev_kv")
@@ -453,10 +453,10 @@ class Load:
         seconds: float = 4.0,
         rest_s: float = 0.01,
         value_bytes: int = 0,
-        doors: Sequence[int] | None = None,
+        endpoints: Sequence[int] | None = None,
     ) -> None:
         self.members = members
-        self.doors = list(members.processes if doors is None else doors)
+        self.endpoints = list(members.processes if endpoints is None else endpoints)
         self.seed = random.randrange(1 << 32)
         self.prefix = "/load/"
         self.keys = [f"{self.prefix}shared/{n}" for n in range(keys)]
@@ -502,21 +502,21 @@ class Load:
             f"longest pause {self.longest_pause():.2f} s, errors {dict(self.errors)}"
         )
 
-    def judge(self, numbers: Sequence[int] | None = None) -> None:
+    def verify(self, numbers: Sequence[int] | None = None) -> None:
         """Read all keys through these members (by default all that run), then check the history."""
         readers = list(self.members.processes if numbers is None else numbers)
         assert not self.surprises, self.surprises[:10]
         for number in readers:
             for key in self.keys:
-                self._reader.look(number, key)
+                self._reader.read_once(number, key)
         self._reader.close()
         for number in readers:
-            self._judge_kept(number)
+            self._verify_kept(number)
         findings = check(self.operations)
         bad = [str(f) for f in findings if f.verdict is not Verdict.LEGAL]
         assert not bad, f"{self}\n" + "\n".join(bad)
 
-    def _judge_kept(self, number: int) -> None:
+    def _verify_kept(self, number: int) -> None:
         found = self.members.did(number, "kv/range", prefix(f"{self.prefix}own/"), 15.0).get("kvs", [])
         there = {base64.b64decode(pair["key"]).decode(): pair for pair in found}
         lost = sorted(key for key in self.kept if key not in there)

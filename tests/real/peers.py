@@ -58,7 +58,7 @@ class Peers:
     def __init__(self, folder: Path, offset: int, founders: int, more: int = 0) -> None:
         self.folder = folder
         self.founders = founders
-        self.doors = [local_cluster.HTTP + n + offset for n in range(1, founders + more + 1)]
+        self.client_ports = [local_cluster.HTTP + n + offset for n in range(1, founders + more + 1)]
         self.links = [local_cluster.TRANSPORT + n + offset for n in range(1, founders + more + 1)]
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self._seen: dict[int, int] = {}
@@ -75,7 +75,7 @@ class Peers:
 
     def start(self, number: int, existing: bool = False) -> None:
         """Start a peer, for the first time or again."""
-        client, peer = f"http://127.0.0.1:{self.doors[number]}", f"http://127.0.0.1:{self.links[number]}"
+        client, peer = f"http://127.0.0.1:{self.client_ports[number]}", f"http://127.0.0.1:{self.links[number]}"
         members = sorted({*range(self.founders), number})
         bound: list[str | Path] = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
         command: list[str | Path] = [
@@ -141,7 +141,7 @@ class Peers:
         seconds: float = ANSWER_S,
     ) -> Answer:
         """One request to a peer, on a connection of its own; raises when no answer comes."""
-        connection = HTTPConnection("127.0.0.1", self.doors[number], timeout=seconds)
+        connection = HTTPConnection("127.0.0.1", self.client_ports[number], timeout=seconds)
         try:
             connection.request(method, target, body, headers or {})
             return Answer.read(connection.getresponse(), errors="backslashreplace")
@@ -189,9 +189,9 @@ class Peers:
     def stream(self, number: int, target: str, message: Any = None, token: str = "") -> Stream:
         """An answer that does not end: v3 with a message (or documents, as bytes), v2 without."""
         if message is None:
-            return Stream(self.doors[number], "GET", target, None, {})
+            return Stream(self.client_ports[number], "GET", target, None, {})
         body = message if isinstance(message, bytes) else json.dumps(message).encode()
-        return Stream(self.doors[number], "POST", target, body, {"Authorization": token} if token else {})
+        return Stream(self.client_ports[number], "POST", target, body, {"Authorization": token} if token else {})
 
     @contextmanager
     def watch(self, number: int, *messages: dict[str, Any], token: str = "") -> Iterator[Watcher]:
@@ -222,12 +222,12 @@ class Peers:
     def leader(self) -> int:
         """The number of the peer that all agree leads."""
 
-        def look() -> list[int]:
+        def poll() -> list[int]:
             found = {n: self.status(n) for n in self.processes}
             leaders = {s.get("leader") for s in found.values()}
             return [n for n, s in found.items() if leaders == {s["header"]["member_id"]}]
 
-        return wait_until("one leader", look)[0]
+        return wait_until("one leader", poll)[0]
 
     def move_leadership(self, source: int, target: int) -> None:
         """Transfer the leadership, and wait until the target leads."""
@@ -237,12 +237,12 @@ class Peers:
 
     def mark(self) -> None:
         """Ignore what has been logged so far."""
-        self._seen = {n: self.log(n).stat().st_size for n in range(len(self.doors)) if self.log(n).exists()}
+        self._seen = {n: self.log(n).stat().st_size for n in range(len(self.client_ports)) if self.log(n).exists()}
 
     def complaints(self) -> list[str]:
         """Lines since the mark that indicate a failure."""
         found = []
-        for number in range(len(self.doors)):
+        for number in range(len(self.client_ports)):
             if self.log(number).exists():
                 said = self.log(number).read_bytes()[self._seen.get(number, 0) :].decode(errors="replace")
                 found += [f"m{number}: {line}" for line in said.splitlines() if any(w in line for w in BROKEN)]

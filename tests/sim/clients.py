@@ -217,7 +217,7 @@ class Client:
             self._ask(call, KeepAlive([self._lease]), 2.5)
         else:
             lease, self._lease = self._lease, 0
-            self._cluster.watchtower.given_back.add(lease)
+            self._cluster.checker.given_back.add(lease)
             self._write("lease_revoke", b"", (lease,), ["lease_revoke", [lease]])
 
     def _work_lock(self) -> None:
@@ -305,7 +305,7 @@ class Client:
             call.outcome = LOST
             call.returned = FOREVER
         else:
-            self._cluster.watchtower.accuse(f"{call} was answered with {error!r}")
+            self._cluster.checker.record_violation(f"{call} was answered with {error!r}")
 
     def _understand(self, call: Call, answer: Any) -> None:
         """Translate the answer into the model's output."""
@@ -314,7 +314,7 @@ class Client:
             call.revision, found = answer
             call.output = self._seen[call.key] = _first(found)
         elif kind == "keep_alive":
-            self._cluster.watchtower.lease_kept(call, answer.get(str(call.arguments[0]), 0))
+            self._cluster.checker.lease_kept(call, answer.get(str(call.arguments[0]), 0))
             if not answer.get(str(call.arguments[0]), 0) and self._lease == call.arguments[0]:
                 self._lease = 0
         elif kind == "lease_grant":

@@ -35,7 +35,7 @@ from . import invariants, linearizability
 from .clients import Client, History
 from .disk import StepwiseDisk
 from .etcd import EtcdCluster, SimEtcd
-from .invariants import Violation, Watcher, Watchtower
+from .invariants import InvariantChecker, Violation, Watcher
 from .linearizability import Verdict
 from .nemesis import Nemesis
 from .options import Options, draw
@@ -71,7 +71,7 @@ class Outcome:
     revision: int
     state_hash: int
     leaders: int
-    lives: int
+    incarnations: int
     checked: dict[str, int] = field(default_factory=dict)
 
 
@@ -183,7 +183,7 @@ class _Probe:
             if future.error is not None:
                 again(f"read failed: {future.error}")
             elif not future.value:
-                self._cluster.watchtower.accuse(f"{self.machine} does not show its own write")
+                self._cluster.checker.record_violation(f"{self.machine} does not show its own write")
             else:
                 self.passed = True
 
@@ -215,7 +215,7 @@ class SimCluster:
         self.etcd = EtcdCluster(self.world) if external else None
         self.history = History()
         self.leading: dict[str, int] = {}
-        self.watchtower = Watchtower(self, white_box)
+        self.checker = InvariantChecker(self, white_box)
         self._raft_class = raft_class
         self._watchers = {name: Watcher(self, name) for name in self.names}
         first = snapshot.dump(Meta(0, 0, self.config), Store())
@@ -238,18 +238,18 @@ class SimCluster:
             if isinstance(error, DiskError):  # the right answer to a disk that fails
                 self._nemesis.ends(machine.name)
             elif isinstance(error, RemovedError):
-                self.watchtower.removed(machine.name, error.index)
+                self.checker.removed(machine.name, error.index)
                 self._nemesis.ends(machine.name)
             else:
-                self.watchtower.accuse(f"{machine.name} gives up: {error}")
+                self.checker.record_violation(f"{machine.name} gives up: {error}")
 
         def failed(error: BaseException) -> None:
-            self.watchtower.accuse(f"the peer on {machine.name} failed: {error!r}")
+            self.checker.record_violation(f"the peer on {machine.name} failed: {error!r}")
 
         assert machine.net is not None
         system = System(machine.name, {"loop": dispatcher, "pool": dispatcher}, fatal)
         router = ObservedRouter(system, machine.net, dispatcher, machine.name)
-        router.on_send = self.watchtower.on_send
+        router.on_send = self.checker.on_send
         machine.net.on_link(router.link_changed)
         ports = Ports(machine, machine, machine.disk, machine.net, None)
         self.leading[machine.name] = 0
@@ -300,13 +300,13 @@ class SimCluster:
                 self.world.on_step = self._on_step
                 self._safety()
                 self._liveness()
-                self._judge()
+                self._verify()
                 return self._outcome()
         except Exception as error:
             raise SimFailure(self._report(error)) from error
 
     def _on_step(self) -> None:
-        self.watchtower.look()
+        self.checker.check_step()
         self._nemesis.on_step()
 
     def _safety(self) -> None:
@@ -338,7 +338,7 @@ class SimCluster:
             raise Violation(f"after {AGREE_WITHIN_S} s without faults: {self._summary()}")
         self._demand_writes(self.names, 3.0)
         if not world.run_until(self._leases_gone, LEASES_GONE_WITHIN_S):
-            left = sorted(self.watchtower.chronicle.store.leases)
+            left = sorted(self.checker.reference.store.leases)
             raise Violation(f"leases {left} outlive their time by far")
         if not world.run_until(lambda: self._agreed() and self._watched(), 3.0):
             raise Violation(f"the peers do not agree at the end: {self._summary()}")
@@ -363,13 +363,13 @@ class SimCluster:
         """Every machine that was taken out must become a voter again within a bound."""
         if self.etcd is not None:
             return
-        chronicle = self.watchtower.chronicle
+        reference = self.checker.reference
         whole = frozenset(self.names)
         tried = 0
 
         def press() -> None:
             nonlocal tried
-            config = chronicle.config
+            config = reference.config
             for name in sorted(whole - config.voters):
                 change = "promote" if name in config.learners else "add_learner"
                 self.change_member(change, name, through=self.names[tried % self.size])
@@ -378,7 +378,7 @@ class SimCluster:
                 self.world.call_later(0.5, press)
 
         press()
-        back = self.world.run_until(lambda: chronicle.config.voters == whole, AGREE_WITHIN_S)
+        back = self.world.run_until(lambda: reference.config.voters == whole, AGREE_WITHIN_S)
         if not back:
             raise Violation(f"the machines are not all voters again: {self._summary()}")
 
@@ -387,7 +387,7 @@ class SimCluster:
         probes = [_Probe(self, name) for name in names]
 
         def missing() -> list[str]:
-            voters = self.watchtower.chronicle.config.voters
+            voters = self.checker.reference.config.voters
             return [p.machine for p in probes if p.machine in voters and not p.passed]
 
         self.world.run_until(lambda: not missing(), seconds)
@@ -410,15 +410,15 @@ class SimCluster:
         return (
             len(leaders) == 1
             and {(p.raft.term, p.raft.leader) for p in peers} == {(leaders[0].raft.term, leaders[0].machine)}
-            and logs[0].applied == self.watchtower.chronicle.last
+            and logs[0].applied == self.checker.reference.last
         )
 
     def _watched(self) -> bool:
         """Whether every watch has seen the last revision; a watch restarts when its peer gets a snapshot."""
-        return {watcher.last for watcher in self._watchers.values()} == {self.watchtower.chronicle.store.revision}
+        return {watcher.last for watcher in self._watchers.values()} == {self.checker.reference.store.revision}
 
     def _leases_gone(self) -> bool:
-        return not self.watchtower.chronicle.store.leases
+        return not self.checker.reference.store.leases
 
     def _summary(self) -> str:
         parts = []
@@ -437,32 +437,32 @@ class SimCluster:
 
     # -- final checks ---------------------------------------------------------------------------
 
-    def _judge(self) -> None:
+    def _verify(self) -> None:
         """Check everything that can only be known at the end."""
-        chronicle = self.watchtower.chronicle
-        truth = list(chronicle.store.dump())
+        reference = self.checker.reference
+        truth = list(reference.store.dump())
         for name in self.names:
             if list(self.peer(name).store.dump()) != truth:
                 raise Violation(f"the store of {name} differs from the true one at the end")
         calls = self.history.calls
         completed = self.history.completed()
-        invariants.check_answers(completed, chronicle)
-        invariants.check_never(calls, chronicle)
-        invariants.check_fences(calls, chronicle)
+        invariants.check_answers(completed, reference)
+        invariants.check_never(calls, reference)
+        invariants.check_fences(calls, reference)
         invariants.check_revisions(completed)
         invariants.check_holders(calls)
-        self.watchtower.check_leases()
+        self.checker.check_leases()
         for watcher in self._watchers.values():
-            if watcher.last != chronicle.store.revision:
+            if watcher.last != reference.store.revision:
                 raise Violation(f"the watch on {watcher.machine} ended at {watcher.last}")
         operations = self.history.operations()
-        operations += invariants.lease_ends(calls, chronicle)
+        operations += invariants.lease_ends(calls, reference)
         for finding in linearizability.check(operations):
             if finding.verdict is not Verdict.LEGAL:
                 raise Violation(str(finding))
 
     def _outcome(self) -> Outcome:
-        chronicle = self.watchtower.chronicle
+        reference = self.checker.reference
         return Outcome(
             seed=self.seed,
             size=self.size,
@@ -471,12 +471,12 @@ class SimCluster:
             virtual_s=self.world.now,
             calls=len(self.history.calls),
             acknowledged=len(self.history.completed()),
-            entries=chronicle.last,
-            revision=chronicle.store.revision,
-            state_hash=chronicle.store.hash,
-            leaders=len(self.watchtower.leaders),
-            lives=sum(machine.life for machine in self.world.machines.values()),
-            checked=dict(self.watchtower.checked),
+            entries=reference.last,
+            revision=reference.store.revision,
+            state_hash=reference.store.hash,
+            leaders=len(self.checker.leaders),
+            incarnations=sum(machine.life for machine in self.world.machines.values()),
+            checked=dict(self.checker.checked),
         )
 
     def _report(self, error: BaseException) -> str:

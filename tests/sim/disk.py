@@ -20,7 +20,7 @@ class StepwiseDisk(SimDisk):
         super().__init__(machine)
         self._rng = rng
         self._error_rate = error_rate
-        self._broken_life = 0  # the incarnation of the machine in which an operation failed
+        self._broken_incarnation = 0  # the incarnation of the machine in which an operation failed
 
     def _start(self) -> None:
         if not self._queue:
@@ -41,7 +41,7 @@ class StepwiseDisk(SimDisk):
             if machine.life != life or not machine.alive:
                 return
             if position == fails_at:
-                self._broken_life = life
+                self._broken_incarnation = life
                 world.note(f"the disk of {machine.name} fails")
                 finish(DiskError(f"{machine.name}: input/output error"))
             elif position < len(operations):
@@ -61,7 +61,7 @@ class StepwiseDisk(SimDisk):
 
     def _draw_failure(self, operations: int) -> int:
         """The position at which this batch fails; -1 if it does not."""
-        if self._broken_life == self._machine.life:
+        if self._broken_incarnation == self._machine.life:
             return 0
         if self._machine.world.healed or not operations or not self._error_rate:
             return -1

@@ -169,7 +169,7 @@ class Fleet:
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
         role = "agent" if machine.name in self.agents else "voter"
-        identity = Identity(machine.name, machine.name, machine.name, "http://door", machine.name, {}, role, "sim")
+        identity = Identity(machine.name, machine.name, machine.name, "http://host", machine.name, {}, role, "sim")
         identity = replace(identity, **self._about.get(machine.name, {}))
 
         def fatal(error: BaseException) -> None:
@@ -182,9 +182,9 @@ class Fleet:
         ports, identity, fatal = self._ports(machine)
         dispatcher = SimDispatcher(machine)
         seeds = {member: address for member, (_, address, _) in self.members.items()}
-        company = boot_agent(Environment("cluster", ports, dispatcher, dispatcher, None, fatal), identity, seeds)
-        machine.net.on_link(company.router.link_changed)  # type: ignore[union-attr]
-        return company
+        booted = boot_agent(Environment("cluster", ports, dispatcher, dispatcher, None, fatal), identity, seeds)
+        machine.net.on_link(booted.router.link_changed)  # type: ignore[union-attr]
+        return booted
 
     def _boot(self, machine: SimMachine) -> HostActors:
         if not machine.disk.list():
@@ -194,9 +194,9 @@ class Fleet:
             machine.disk.install(name, data)
         dispatcher = SimDispatcher(machine)
         ports, identity, fatal = self._ports(machine)
-        company = boot(Environment("cluster", ports, dispatcher, dispatcher, None, fatal), identity, self.settings)
-        machine.net.on_link(company.router.link_changed)  # type: ignore[union-attr]
-        return company
+        booted = boot(Environment("cluster", ports, dispatcher, dispatcher, None, fatal), identity, self.settings)
+        machine.net.on_link(booted.router.link_changed)  # type: ignore[union-attr]
+        return booted
 
     def _check(self) -> None:
         if self.books.violations:

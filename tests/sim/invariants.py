@@ -99,7 +99,7 @@ def durable_log(files: dict[str, bytes]) -> DurableLog:
 # -- the reference log ------------------------------------------------------------------------------
 
 
-class Chronicle:
+class ReferenceLog:
     """Every committed entry, in order, and the store that results from them."""
 
     def __init__(self, config: Config, clock: Callable[[], float], tick: Callable[[], int]) -> None:
@@ -195,14 +195,14 @@ class _View:
         self.revision = 0
 
 
-class Watchtower:
+class InvariantChecker:
     """Checks every invariant that can be checked while the run goes on."""
 
     def __init__(self, cluster: SimCluster, white_box: bool = True) -> None:
         self._cluster = cluster
         self._white_box = white_box
         self._views = [_View(name) for name in cluster.names]
-        self.chronicle = Chronicle(cluster.config, lambda: cluster.world.now, cluster.history.tick)
+        self.reference = ReferenceLog(cluster.config, lambda: cluster.world.now, cluster.history.tick)
         self.leaders: dict[int, tuple[str, int]] = {}  # term -> (machine, incarnation)
         self._votes: dict[tuple[str, int], str] = {}
         self._terms_spoken: dict[str, int] = dict.fromkeys(cluster.names, 0)
@@ -216,19 +216,19 @@ class Watchtower:
 
     def removed(self, name: str, index: int) -> None:
         """Check that a machine which exits as removed at an index really was removed there."""
-        configs = self.chronicle.configs
-        decided = index <= len(self.chronicle.entries)
+        configs = self.reference.configs
+        decided = index <= len(self.reference.entries)
         if not decided or name in next(c for at, c in reversed(configs) if at <= index).everyone:
-            self.accuse(f"{name} was told that it is no member as of {index}, which is not so")
+            self.record_violation(f"{name} was told that it is no member as of {index}, which is not so")
 
-    def accuse(self, what: str) -> None:
+    def record_violation(self, what: str) -> None:
         """Record a violation where an exception would be swallowed; it is raised at the next step."""
         if self._accusation is None:
             self._accusation = what
 
     # -- every step -------------------------------------------------------------------------
 
-    def look(self) -> None:
+    def check_step(self) -> None:
         """Called after every step; examines only what changed."""
         if self._accusation is not None:
             raise Violation(self._accusation)
@@ -241,7 +241,7 @@ class Watchtower:
             raft = peer.raft
             log = raft.log
             if raft is not view.raft:
-                self._new_life(view, raft)
+                self._new_incarnation(view, raft)
             mark = (raft.term, raft.role, log.commit, log.applied, log.snapshot_index)
             if mark != view.mark:
                 view.mark = mark
@@ -254,12 +254,12 @@ class Watchtower:
         watched, self.watched = self.watched, []
         for machine, event in watched:
             at = event.revision - 2
-            events = self.chronicle.events
+            events = self.reference.events
             if at >= len(events) or events[at] != event:
                 raise Violation(f"the watch on {machine} shows {event}, which did not happen")
         self.checked["watched"] += len(watched)
 
-    def _new_life(self, view: _View, raft: Raft) -> None:
+    def _new_incarnation(self, view: _View, raft: Raft) -> None:
         view.raft = raft
         view.mark = None
         view.commit = view.applied = raft.log.snapshot_index
@@ -302,31 +302,31 @@ class Watchtower:
         self._cluster.world.note(f"{name} leads in term {raft.term}")
         if not self._white_box:
             return
-        log, chronicle = raft.log, self.chronicle
-        for index in range(max(log.snapshot_index, 1), chronicle.last + 1):
-            if chronicle.commit_terms[index - 1] >= raft.term:
+        log, reference = raft.log, self.reference
+        for index in range(max(log.snapshot_index, 1), reference.last + 1):
+            if reference.commit_terms[index - 1] >= raft.term:
                 break  # the late winner of a past term need not know later entries
-            if log.term(index) != chronicle.entries[index - 1][0]:
+            if log.term(index) != reference.entries[index - 1][0]:
                 raise Violation(f"{name} leads in term {raft.term} without the committed entry {index}")
 
     def _check_commit(self, view: _View, raft: Raft) -> None:
         """Committed entries never change and are the same everywhere; new ones are recorded."""
-        log, chronicle, name = raft.log, self.chronicle, view.machine
+        log, reference, name = raft.log, self.reference, view.machine
         if log.snapshot_index > view.commit:
             self.checked["installed"] += 1
-            known = log.snapshot_index <= chronicle.last
-            if not known or chronicle.entries[log.snapshot_index - 1][0] != log.snapshot_term:
+            known = log.snapshot_index <= reference.last
+            if not known or reference.entries[log.snapshot_index - 1][0] != log.snapshot_term:
                 raise Violation(f"{name} has a snapshot of {log.snapshot_index}, not committed so")
         low = max(view.commit, log.snapshot_index) + 1
         fresh = False
         for index, entry in log.slice_bounded(low, log.commit + 1, 1 << 62):
-            if index <= chronicle.last:
-                if chronicle.entries[index - 1] != entry:
+            if index <= reference.last:
+                if reference.entries[index - 1] != entry:
                     raise Violation(
-                        f"entry {index} is committed on {name} as {entry}, elsewhere as {chronicle.entries[index - 1]}"
+                        f"entry {index} is committed on {name} as {entry}, elsewhere as {reference.entries[index - 1]}"
                     )
-            elif index == chronicle.last + 1:
-                chronicle.append(entry, raft.term)
+            elif index == reference.last + 1:
+                reference.append(entry, raft.term)
                 fresh = True
             else:
                 raise Violation(f"{name} commits {index}, nobody has committed {index - 1}")
@@ -334,12 +334,12 @@ class Watchtower:
             self._unsampled += 1
             if self._unsampled >= COMMITS_SAMPLED:
                 self._unsampled = 0
-                self._check_majority(name, raft, chronicle.last)
+                self._check_majority(name, raft, reference.last)
 
     def _check_majority(self, name: str, raft: Raft, index: int) -> None:
         """An entry that a peer considers committed is on the disks of a majority, even after a power cut."""
         self.checked["commits"] += 1
-        term = self.chronicle.entries[index - 1][0]
+        term = self.reference.entries[index - 1][0]
         holders = [
             other
             for other in self._cluster.names
@@ -352,12 +352,12 @@ class Watchtower:
 
     def _check_state(self, name: str, applied: int, store: Store, revision: int) -> None:
         """At an equal index the state is equal, on every peer and in the reference store."""
-        chronicle = self.chronicle
-        if applied > chronicle.last:
+        reference = self.reference
+        if applied > reference.last:
             if self._white_box:
-                raise Violation(f"{name} applied {applied}, committed is {chronicle.last}")
+                raise Violation(f"{name} applied {applied}, committed is {reference.last}")
             return
-        expected = (chronicle.revisions[applied], chronicle.hashes[applied])
+        expected = (reference.revisions[applied], reference.hashes[applied])
         if (store.revision, store.hash) != expected:
             raise Violation(
                 f"{name} at index {applied}: revision and hash are "
@@ -385,7 +385,7 @@ class Watchtower:
         self._terms_spoken[name] = max(self._terms_spoken[name], term)
         first = self._votes.setdefault((name, term), candidate)
         if first != candidate:
-            self.accuse(f"{name} votes in term {term} for {first} and for {candidate}")
+            self.record_violation(f"{name} votes in term {term} for {first} and for {candidate}")
         if not self._white_box:
             return
         self.checked["votes"] += 1
@@ -394,7 +394,9 @@ class Watchtower:
             return
         state = durable.hard_state
         if state.term < term or (state.term == term and state.vote != candidate):
-            self.accuse(f"{name} speaks of its vote for {candidate} in term {term}, but on its disk is {tuple(state)}")
+            self.record_violation(
+                f"{name} speaks of its vote for {candidate} in term {term}, but on its disk is {tuple(state)}"
+            )
 
     def _check_ack(self, name: str, message: Message) -> None:
         if not self._white_box:
@@ -406,27 +408,29 @@ class Watchtower:
         index, log = message.index, peer.raft.log
         if log.snapshot_index <= index <= log.last_index:
             term = log.term(index)
-        elif index <= self.chronicle.last:
-            term = self.chronicle.entries[index - 1][0] if index else 0
+        elif index <= self.reference.last:
+            term = self.reference.entries[index - 1][0] if index else 0
         else:
-            self.accuse(f"{name} acknowledges entry {index}, which it does not have")
+            self.record_violation(f"{name} acknowledges entry {index}, which it does not have")
             return
         durable = self._durable(name)
         if durable is None:
             return
         if not durable.holds(index, term):
-            self.accuse(
+            self.record_violation(
                 f"{name} acknowledges entry {index} of term {term} to {message.to}, but on its "
                 f"disk are a snapshot of {durable.base} and {len(durable.entries)} entries"
             )
         elif durable.hard_state.term < message.term:
-            self.accuse(f"{name} acknowledges in term {message.term}, but on its disk is {tuple(durable.hard_state)}")
+            self.record_violation(
+                f"{name} acknowledges in term {message.term}, but on its disk is {tuple(durable.hard_state)}"
+            )
 
     def _durable(self, name: str) -> DurableLog | None:
         try:
             return durable_log(durable_files(self._cluster.world.machines[name].disk))
         except DamagedLogError as error:
-            self.accuse(f"a power cut now would leave {name} with a log it cannot read: {error}")
+            self.record_violation(f"a power cut now would leave {name} with a log it cannot read: {error}")
             return None
 
     # -- leases -------------------------------------------------------------------------------------
@@ -440,10 +444,10 @@ class Watchtower:
     def check_leases(self) -> None:
         """No lease ended early, unless its owner revoked it."""
         rate = 1.0 + self._cluster.options.faults.clock_rate_spread
-        for lease, ended in self.chronicle.revoked_at.items():
+        for lease, ended in self.reference.revoked_at.items():
             if lease in self.given_back:
                 continue
-            for since, ttl_ms in (self.chronicle.granted[lease], self._kept.get(lease, (0.0, 0))):
+            for since, ttl_ms in (self.reference.granted[lease], self._kept.get(lease, (0.0, 0))):
                 if ended < since + ttl_ms / 1000 / rate - 0.001:
                     raise Violation(
                         f"lease {lease} of {ttl_ms} ms was promised at {since:.4f} and ended at {ended:.4f}"
@@ -476,7 +480,7 @@ class Watcher:
 
     def _answered(self, number: int, future: Any) -> None:
         if future.error is not None:
-            self._cluster.watchtower.accuse(f"the watch on {self.machine} ends: {future.error!r}")
+            self._cluster.checker.record_violation(f"the watch on {self.machine} ends: {future.error!r}")
         elif number == self._asked and not self.last:
             self.last = future.value.revision
 
@@ -484,12 +488,14 @@ class Watcher:
         """Events of a watch, in the peer's turn; those of an older watch may still come."""
         if number != self._asked:
             return
-        tower = self._cluster.watchtower
+        checker = self._cluster.checker
         for event in events:
             if self.last and event.revision != self.last + 1:
-                tower.accuse(f"the watch on {self.machine} shows revision {event.revision} after {self.last}")
+                checker.record_violation(
+                    f"the watch on {self.machine} shows revision {event.revision} after {self.last}"
+                )
             self.last = event.revision
-            tower.watched.append((self.machine, event))
+            checker.watched.append((self.machine, event))
 
 
 class _Subscription:
@@ -507,12 +513,12 @@ class _Subscription:
 # -- at the end ---------------------------------------------------------------------------------------
 
 
-def check_answers(calls: list[Call], chronicle: Chronicle) -> None:
+def check_answers(calls: list[Call], reference: ReferenceLog) -> None:
     """Every answer matches the reference store at the revision that the answer names.
 
     No acknowledged write is lost, and no read returns a value that never existed.
     """
-    store = chronicle.store
+    store = reference.store
     events = {event.revision: event for event in store.events}
     for call in calls:
         if not call.revision:
@@ -553,25 +559,25 @@ def _check_change(call: Call, events: dict[int, Event], value: bytes | None) -> 
         raise Violation(f"{call} was acknowledged as revision {call.revision}, which did {made}")
 
 
-def check_never(calls: list[Call], chronicle: Chronicle) -> None:
+def check_never(calls: list[Call], reference: ReferenceLog) -> None:
     """A write that failed with the guarantee that it never happens is not in the log."""
     for call in calls:
         if call.outcome != "never" or call.command is None:
             continue
         wrote = {"put": 0, "cas": 1}.get(call.kind)
-        if wrote is not None and call.arguments[wrote] in chronicle.terms_of_values:
+        if wrote is not None and call.arguments[wrote] in reference.terms_of_values:
             raise Violation(f"{call} failed with {call.error!r}, but it is in the log")
-        if call.kind == "acquire" and call.command[3]["reason"] in chronicle.texts:
+        if call.kind == "acquire" and call.command[3]["reason"] in reference.texts:
             raise Violation(f"{call} failed with {call.error!r}, but it is in the log")
-        if call.kind == "lease_grant" and call.arguments[0] in chronicle.granted:
+        if call.kind == "lease_grant" and call.arguments[0] in reference.granted:
             raise Violation(f"{call} failed with {call.error!r}, but it is in the log")
 
 
-def check_fences(calls: list[Call], chronicle: Chronicle) -> None:
+def check_fences(calls: list[Call], reference: ReferenceLog) -> None:
     """A write bound to a term is in the log with this term, or not at all."""
     for call in calls:
         if call.term:
-            term = chronicle.terms_of_values.get(call.arguments[0], call.term)
+            term = reference.terms_of_values.get(call.arguments[0], call.term)
             if term != call.term:
                 raise Violation(f"{call} is in the log with term {term}")
 
@@ -632,9 +638,9 @@ def check_holders(calls: list[Call]) -> None:
                 raise Violation(f"{sorted(holding)} hold the lock {group} at event {at:g}")
 
 
-def lease_ends(calls: list[Call], chronicle: Chronicle) -> Iterator[Operation]:
+def lease_ends(calls: list[Call], reference: ReferenceLog) -> Iterator[Operation]:
     """The ends of leases as operations of the register: each deletes the values attached to it."""
-    for lease, event in sorted(chronicle.revoked.items()):
+    for lease, event in sorted(reference.revoked.items()):
         writes = [c for c in calls if c.kind == "put" and c.arguments[1:] == (lease,)]
         for key in sorted({c.key for c in writes}):
             doomed = frozenset(c.arguments[0] for c in writes if c.key == key)

@@ -107,7 +107,7 @@ class Nemesis:
     def _do_member(self) -> None:
         """An operator takes a machine out of the store, or moves one a step back into it."""
         name = self._one()
-        config = self._cluster.watchtower.chronicle.config
+        config = self._cluster.checker.reference.config
         if name in config.voters:
             change = "remove" if len(config.voters) > 2 else "promote"
         else:

@@ -88,7 +88,7 @@ def _arguments(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=1, help="processes to run seeds in")
     parser.add_argument("--twice", action="store_true", help="run each seed twice and compare")
     parser.add_argument("--external", action="store_true", help="etcd keeps the log and has the only vote")
-    parser.add_argument("--black-box", action="store_true", help="judge only what clients see and what is committed")
+    parser.add_argument("--black-box", action="store_true", help="check only what clients see and what is committed")
     return parser.parse_args(argv)
 
 
@@ -159,7 +159,7 @@ def main(argv: list[str]) -> int:
     print(
         f"{len(results)} seeds of size {options.size}, {len(failing)} failed; "
         f"{sum(o.acknowledged for o in good)} answers, {sum(o.entries for o in good)} entries, "
-        f"{sum(o.leaders for o in good)} leaders, {sum(o.lives for o in good)} lives, "
+        f"{sum(o.leaders for o in good)} leaders, {sum(o.incarnations for o in good)} incarnations, "
         f"{sum(o.virtual_s for o in good):.0f} virtual seconds"
     )
     if failing:

@@ -18,7 +18,7 @@ from .fleet import FleetFailure, play
 from .run import PLAIN_EVERY, _seeds
 
 
-def judge(job: tuple[int, int, int, bool, bool]) -> tuple[int, str]:
+def run_job(job: tuple[int, int, int, bool, bool]) -> tuple[int, str]:
     """Run one seed; returns it with its report, which is empty on success."""
     seed, size, agents, keep, external = job
     try:
@@ -45,7 +45,7 @@ def main(argv: list[str]) -> int:
     console = Console()
     failed: dict[int, str] = {}
     with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs))) as pool:
-        results = pool.imap_unordered(judge, jobs)
+        results = pool.imap_unordered(run_job, jobs)
         with Progress(console=console, disable=not console.is_terminal) as progress:
             for count, (seed, report) in enumerate(progress.track(results, len(jobs), description="seeds"), 1):
                 if report:

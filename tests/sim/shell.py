@@ -31,7 +31,7 @@ class Shell:
         self.fleet = Fleet(1, size, world)
         self.fleet.start()
         self.fleet.do("cluster.status")
-        #: Stands between client and host, to play another version of either.
+        #: Sits between client and host, to imitate another version of either.
         self.relay: Callable[[str, dict[str, Any]], Any] = self.ask
 
     def send(self, message: Any) -> Any:

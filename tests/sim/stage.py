@@ -23,7 +23,7 @@ RestartSec=100ms
 """
 
 #: Virtual seconds between two polls of a condition.
-LOOK_S = 0.05
+POLL_S = 0.05
 
 
 class Stage:
@@ -105,7 +105,7 @@ class Stage:
         end = self.world.now + seconds
         while not condition():
             assert self.world.now < end, self.fleet.report(f"not so; running: {self.homes()}")
-            self.world.run_until(noted, LOOK_S)
+            self.world.run_until(noted, POLL_S)
 
     def why(self, unit: str) -> str:
         return str(self.fleet.do("unit.why", unit=f"{unit}.service")["reason"])

@@ -1,6 +1,7 @@
-"""The gRPC door of three real hosts and an agent: etcd's v3 API for clients that speak protobuf.
+"""The gRPC API of three real hosts and an agent: etcd's v3 API for clients that use protobuf.
 
-What each call means is tested at the JSON gateway and by etcdctl; here is what only this door does.
+The semantics of each call are tested through the JSON gateway and etcdctl; these tests cover what is specific to
+gRPC.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ Stub = Callable[..., Any]
 
 
 class Client:
-    """A client made of the table of methods."""
+    """A client built from the table of methods."""
 
     def __init__(self, address: str) -> None:
         self.channel = grpc.insecure_channel(address, options=[("grpc.max_receive_message_length", -1)])
@@ -87,7 +88,7 @@ def grpc_port(cluster: Cluster, number: int) -> int:
 def watching(
     one: Client, *requests: dict[str, Any]
 ) -> Iterator[tuple[Queue[Any], Callable[[dict[str, Any] | None], None]]]:
-    """A watch stream: what it says, and how to say more (None ends our half)."""
+    """A watch stream: its responses, and a function that sends a request (None closes the sending side)."""
     asked: Queue[dict[str, Any] | None] = Queue()
     for message in requests:
         asked.put(message)
@@ -113,7 +114,7 @@ def watching(
 
 
 def test_grpc_is_served_on_its_own_port_and_on_the_http_port(cluster: Cluster) -> None:
-    """Both ports of every machine; what one door writes the other reads."""
+    """Both ports of every machine serve the same keyspace."""
     for number in (1, 2, 3):
         for port in (grpc_port(cluster, number), cluster.client_port(number)):
             with client(f"127.0.0.1:{port}") as one:
@@ -140,7 +141,7 @@ def test_health_and_metrics(cluster: Cluster) -> None:
 
 
 def test_a_refusal_has_its_code_and_changes_nothing(cluster: Cluster) -> None:
-    """Codes and sentences as etcd has them; a request that is too large; a method that is none."""
+    """Codes and messages are etcd's, also for an oversized request and an unknown method."""
     with client(f"127.0.0.1:{grpc_port(cluster, 2)}") as one:
         with pytest.raises(grpc.RpcError) as refused:
             one.put("", "1")
@@ -161,7 +162,7 @@ def test_a_refusal_has_its_code_and_changes_nothing(cluster: Cluster) -> None:
 
 
 def test_a_refused_stream_keeps_the_connection_open(cluster: Cluster) -> None:
-    """A token that is none, while authentication is on; and calls that are not as the protocol has them."""
+    """An invalid token while authentication is on, and calls that violate the protocol."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one, client(f"unix:{cluster.admin_socket(1)}") as operator:
         auth = {name: operator.call("etcdserverpb.Auth", name) for name in SERVICES["etcdserverpb.Auth"]}
         auth["UserAdd"]({"name": "root", "password": "p"}, timeout=CALL_S)
@@ -199,7 +200,7 @@ def test_a_refused_stream_keeps_the_connection_open(cluster: Cluster) -> None:
 
 
 def test_a_stream_carries_several_watches_and_either_side_can_end_it(cluster: Cluster) -> None:
-    """Created, fed, canceled one by one; our half's end is the stream's end; a watch that may not be is canceled."""
+    """Watches are created and canceled one by one; an invalid one is canceled; a half-close ends the stream."""
     with client(f"127.0.0.1:{grpc_port(cluster, 3)}") as one, client(f"127.0.0.1:{grpc_port(cluster, 1)}") as other:
         create = {"create_request": {"key": b64("/watch/"), "range_end": b64("/watch0")}}
         with watching(one, create, {"create_request": {"key": b64("z"), "range_end": b64("a")}}) as (said, ask):
@@ -255,13 +256,13 @@ def test_large_answers_and_keepalives(cluster: Cluster) -> None:
 
 
 def test_the_grpc_listener_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
-    """A call that waits then is told; the next one is answered."""
+    """A pending call fails, and the next one is answered."""
     with client(f"127.0.0.1:{grpc_port(cluster, 1)}") as one:
         with watching(one, {"create_request": {"key": b64("/k")}}) as (said, _):
             assert said.get(timeout=CALL_S)["created"]
             cluster.ask("actor.kill", path="m1/gateway")
             assert isinstance(said.get(timeout=CALL_S), grpc.RpcError)
-        wait_until("the door to answer again", lambda: _answers(one))
+        wait_until("the listener to answer again", lambda: _answers(one))
 
 
 def _answers(one: Client) -> bool:
@@ -272,7 +273,7 @@ def _answers(one: Client) -> bool:
 
 
 def test_the_http_port_falls_back_to_http1(cluster: Cluster) -> None:
-    """The preface may come in pieces; what only begins like it is answered as HTTP/1.1."""
+    """The HTTP/2 preface may arrive in pieces; a request that only begins like it is answered as HTTP/1.1."""
     with socket.create_connection(("127.0.0.1", cluster.client_port(1)), timeout=CALL_S) as raw:
         raw.sendall(b"P")
         raw.sendall(b"UT /v2/keys/grpc/p?value=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
@@ -287,7 +288,7 @@ def test_the_http_port_falls_back_to_http1(cluster: Cluster) -> None:
 
 
 def test_grpc_has_every_method_of_the_json_gateway() -> None:
-    """The two doors serve the same; numbers of fields are unique; unions name fields that exist."""
+    """Both APIs have the same methods, field numbers are unique, and unions name existing fields."""
     from gateway.v3.request import ALIASES, PATHS
 
     assert set(BY_PATH) == set(PATHS) - set(ALIASES)

@@ -1,4 +1,4 @@
-"""The web page, asked as a browser asks, and in a real one: it shows what is, and changes nothing."""
+"""The web page, through HTTP and in a real browser: it shows the cluster's state and changes nothing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SLEEP = "[Service]\nExecStart=/bin/sleep 1000\n"
 
 @pytest.fixture(scope="module")
 def shown(cluster: Cluster) -> Iterator[Cluster]:
-    """Two units that run, one that fails, one that is nowhere, and two timers, of which one is stopped."""
+    """Two running units, a failing one, an unplaced one, and two timers, of which one is stopped."""
     cluster.submit("calm@", SLEEP)
     cluster.submit("broken", "[Service]\nExecStart=/bin/false\n")
     cluster.submit("homeless", SLEEP + "[X-Fleet]\nMachineMetadata=planet=mars\n")
@@ -51,7 +51,7 @@ def get(cluster: Cluster, path: str, **headers: str) -> Answer:
 
 
 def test_the_page_is_self_contained(cluster: Cluster) -> None:
-    """All that it names is there, and nothing is inline or of another host."""
+    """Every resource that it references is served, and none is inline or from another host."""
     page = get(cluster, "/")
     assert page.status == 200 and page.headers["content-type"].startswith("text/html")
     assert "default-src 'none'" in page.headers["content-security-policy"]
@@ -64,27 +64,27 @@ def test_the_page_is_self_contained(cluster: Cluster) -> None:
 
 
 def test_the_page_shows_the_state_of_the_cluster(shown: Cluster) -> None:
-    """Machines, units with those in trouble first, and nothing that changes while nothing happens."""
-    look = wait_until("a calm look", lambda: _look(shown))
-    assert sorted(m["name"] for m in look["machines"]) == ["m1", "m2", "m3"]
-    assert look["cluster"]["leader"] == shown.leader()
-    rows = {row["unit"]: row for row in look["units"]}
-    assert look["units"][0]["unit"] == "broken.service" and look["units"][1]["unit"] == "homeless.service"
+    """It lists machines and units, those in trouble first, and is stable while nothing happens."""
+    overview = wait_until("a stable overview", lambda: _overview(shown))
+    assert sorted(m["name"] for m in overview["machines"]) == ["m1", "m2", "m3"]
+    assert overview["cluster"]["leader"] == shown.leader()
+    rows = {row["unit"]: row for row in overview["units"]}
+    assert overview["units"][0]["unit"] == "broken.service" and overview["units"][1]["unit"] == "homeless.service"
     assert rows["calm@1.service"]["active"] == "active" and rows["calm@1.service"]["machine"]
-    assert (look["wanted"], look["units_in_all"], look["counts"]["active"]) == (5, 6, 3)
+    assert (overview["wanted"], overview["units_in_all"], overview["counts"]["active"]) == (5, 6, 3)
     first = get(shown, "/ui/v1/overview")
     again = get(shown, "/ui/v1/overview", If_None_Match=first.headers["etag"])
     assert (again.status, again.text) == (304, "")
 
 
-def _look(cluster: Cluster) -> Any:
-    look = get(cluster, "/ui/v1/overview").json()
-    settled = not look["trouble"] and look["units_in_all"] == 6 and "activating" not in look["counts"]
-    return look if settled else None
+def _overview(cluster: Cluster) -> Any:
+    overview = get(cluster, "/ui/v1/overview").json()
+    settled = not overview["trouble"] and overview["units_in_all"] == 6 and "activating" not in overview["counts"]
+    return overview if settled else None
 
 
 def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
-    """One unit; the past from a revision on."""
+    """The details of one unit, and events from a revision on."""
     why = get(shown, "/ui/v1/unit?name=homeless.service").json()
     assert why["reason"] == "no machine qualifies" and "planet" in why["machines"]["m1"]
     past = get(shown, "/ui/v1/events").json()
@@ -122,7 +122,7 @@ def _browser() -> str:
 
 
 def _shown_by_browser(cluster: Cluster, folder: Path) -> str:
-    """What the page has become after a few seconds; nothing may have been complained of."""
+    """The DOM after a few seconds; the browser must have logged no error."""
     done = subprocess.run(
         [
             _browser(),
@@ -151,7 +151,7 @@ def _shown_by_browser(cluster: Cluster, folder: Path) -> str:
 
 
 def test_a_browser_renders_the_page(shown: Cluster, tmp_path: Path) -> None:
-    """In Chromium: cards of machines with their units in their colours, the homeless one apart, what happened."""
+    """Chromium shows machine cards with coloured units, the unplaced unit separately, and the events."""
 
     def seen() -> str:
         dom = _shown_by_browser(shown, tmp_path)
@@ -173,7 +173,7 @@ def test_a_browser_renders_the_page(shown: Cluster, tmp_path: Path) -> None:
 
 
 class Control:
-    """Answers verbs when it is told to."""
+    """A fake control actor that answers on demand."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, Callable[[Any, BaseException | None], None]]] = []
@@ -188,22 +188,22 @@ class Control:
 
 
 def test_concurrent_requests_share_one_snapshot() -> None:
-    """Those who ask while a look is under way, or just after it, share it."""
+    """Requests during or just after the collection of a snapshot share it."""
     control, now, got = Control(), [100.0], []
-    look = OverviewCache(control, lambda: now[0])
+    cache = OverviewCache(control, lambda: now[0])
     for _ in range(3):
-        look.get(lambda body, tag: got.append(tag))
+        cache.get(lambda body, tag: got.append(tag))
     assert len(control.asked) == len(PARTS) and not got
     control.answer()
-    look.get(lambda body, tag: got.append(tag))
+    cache.get(lambda body, tag: got.append(tag))
     assert len(set(got)) == 1 and len(got) == 4 and not control.asked
     now[0] += LOOK_S
-    look.get(lambda body, tag: got.append(tag))
+    cache.get(lambda body, tag: got.append(tag))
     assert len(control.asked) == len(PARTS)
 
 
 def test_unavailable_parts_are_named_and_rows_are_limited() -> None:
-    """Without a leader the rest is shown; those in trouble are never cut off."""
+    """Without a leader the other parts are shown; rows in trouble are never truncated."""
     row = {
         "machine": "m1",
         "desired": "launched",

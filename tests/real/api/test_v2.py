@@ -160,7 +160,7 @@ def test_a_write_on_one_host_is_read_on_the_others(cluster: Cluster) -> None:
     written = _put(cluster, 1, "/message", "hello").json()["node"]
     for number in (2, 3):
         read = partial(cluster.http, number, "GET", "/v2/keys/message")
-        wait_until(f"the key at door {number}", partial(_shows, read, written))
+        wait_until(f"the key on host {number}", partial(_shows, read, written))
 
 
 def test_quorum_read_sees_every_acknowledged_write(cluster: Cluster) -> None:

@@ -19,12 +19,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield made
 
 
-@pytest.mark.parametrize("door", ["transport", "http"])
-def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, door: str) -> None:
+@pytest.mark.parametrize("route", ["transport", "http"])
+def test_the_command_runs_for_each_change(cluster: Cluster, tmp_path: Path, route: str) -> None:
     """Each change once and in order, also those made while a command ran; a failing command does not end the watch."""
-    key, out = f"/watched/{door}", tmp_path / "out"
+    key, out = f"/watched/{route}", tmp_path / "out"
     script = f'sleep 0.05; echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE" >> {out}; exit 3'
-    more = {"ARGOSY_ENDPOINT": f"http://127.0.0.1:{cluster.client_port(1)}"} if door == "http" else {}
+    more = {"ARGOSY_ENDPOINT": f"http://127.0.0.1:{cluster.client_port(1)}"} if route == "http" else {}
     where = [] if more else ["--context", str(cluster.context)]
     first = cluster.json("kv", "put", f"{key}/first", "x")["revision"]
     watcher = subprocess.Popen(

@@ -116,7 +116,7 @@ async def _watched(peers: Peers) -> dict[int, list[list[tuple[int, str]]]]:
         kind = _v2 if number // KEYS % 2 else _v3
         async with gate:
             transport, watch = await loop.create_connection(
-                lambda: _Watch(*kind(number % KEYS)), "127.0.0.1", peers.doors[0]
+                lambda: _Watch(*kind(number % KEYS)), "127.0.0.1", peers.client_ports[0]
             )
             transports.append(transport)
             await asyncio.wait_for(watch.stands, 20)
@@ -126,7 +126,7 @@ async def _watched(peers: Peers) -> dict[int, list[list[tuple[int, str]]]]:
         await asyncio.gather(*(open_(number) for number in range(WATCHERS)))
         for round_ in range(ROUNDS):
             shares = [list(range(start, KEYS, WRITING)) for start in range(WRITING)]
-            await asyncio.gather(*(_write(peers.doors[n % 3], share, round_) for n, share in enumerate(shares)))
+            await asyncio.gather(*(_write(peers.client_ports[n % 3], share, round_) for n, share in enumerate(shares)))
         await asyncio.wait_for(asyncio.gather(*(watch.heard_all for watch in watches)), 20)
         assert not any(watch.ended for watch in watches)
         seen: dict[int, list[list[tuple[int, str]]]] = {}
@@ -277,7 +277,7 @@ def _asks() -> dict[str, tuple[bytes, bytes]]:
 
 def _flood(flood: Flood) -> None:
     """Write; the fast readers read."""
-    connection = HTTPConnection("127.0.0.1", flood.peers.doors[flood.other], timeout=20)
+    connection = HTTPConnection("127.0.0.1", flood.peers.client_ports[flood.other], timeout=20)
     for number in range(VALUES):
         value = f"{number:08}".ljust(VALUE_BYTES, "x")
         put = json.dumps({"key": b64(f"/flood/{number % 50}"), "value": b64(value)})
@@ -294,9 +294,9 @@ def flood(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Flood]:
         leader = peers.leader()
         made = Flood(peers, (leader + 1) % 3, (leader + 2) % 3)
         try:
-            for door, (ask, head) in _asks().items():
-                made.fast[door] = Reader(peers.doors[made.served], ask, head)
-                made.slow[door] = Reader(peers.doors[made.served], ask, head)
+            for api, (ask, head) in _asks().items():
+                made.fast[api] = Reader(peers.client_ports[made.served], ask, head)
+                made.slow[api] = Reader(peers.client_ports[made.served], ask, head)
             made.note_memory()
             for reader in made.fast.values():
                 reader.start()
@@ -321,10 +321,10 @@ def _assert_whole(flood: Flood, reader: Reader) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("door", ["v3", "v2"])
-def test_a_slow_reader_slows_nobody(flood: Flood, door: str) -> None:
+@pytest.mark.parametrize("api", ["v3", "v2"])
+def test_a_slow_reader_slows_nobody(flood: Flood, api: str) -> None:
     """The fast readers get every event, in order, while the slow ones have read none."""
-    reader = flood.fast[door]
+    reader = flood.fast[api]
     assert len(reader.seen) == VALUES, str(flood)
     _assert_whole(flood, reader)
 
@@ -337,10 +337,10 @@ def test_a_slow_reader_costs_a_bounded_buffer(flood: Flood) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("door", ["v3", "v2"])
-def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, door: str) -> None:
+@pytest.mark.parametrize("api", ["v3", "v2"])
+def test_a_slow_reader_catches_up_or_gets_an_error(flood: Flood, api: str) -> None:
     """It gets all that it missed in order, or a prefix of it and then an error that it lagged."""
-    reader = flood.slow[door]
+    reader = flood.slow[api]
     if len(reader.seen) < VALUES:
         assert reader.was_told, f"cut off without a word: {flood}"
     _assert_whole(flood, reader)

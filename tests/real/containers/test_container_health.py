@@ -70,12 +70,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, engine: EngineHere) -> Ite
 def checked(cluster: Cluster, name: str) -> str:
     """The health of a unit, once a check of it has ended."""
 
-    def look() -> str:
+    def poll() -> str:
         health = str(cluster.row(name)["health"])
         reason = cluster.ask("unit.why", unit=name)
         return health if health != "none" and "not checked yet" not in json.dumps(reason) else ""
 
-    return wait_until(f"a check of {name}", look)
+    return wait_until(f"a check of {name}", poll)
 
 
 def is_announced(cluster: Cluster, name: str) -> bool:

@@ -79,12 +79,12 @@ class Unit:
         return [event for event in list(self.events) if isinstance(event, kind)]
 
     def await_(self, kind: type[E], count: int = 1) -> E:
-        def look() -> list[E] | None:
+        def poll() -> list[E] | None:
             found = self.seen(kind)
             return found if len(found) >= count else None
 
         try:
-            return wait_until(f"{kind} of {self.name}", look)[count - 1]
+            return wait_until(f"{kind} of {self.name}", poll)[count - 1]
         except AssertionError as error:
             raise AssertionError(f"{error}; events: {self.events}") from None
 

@@ -21,7 +21,7 @@ MORE_ACTORS = ("desk", "electorate", "relay", "secret-keys", "volume-operations"
 
 
 @pytest.fixture(scope="module")
-def picture(cluster: Cluster) -> Iterator[Traffic]:
+def served(cluster: Cluster) -> Iterator[Traffic]:
     """Six API servers behind two load balancers, and a client that never stops asking."""
     session = ClientSession(str(cluster.context), "", 60.0)
     application.submit(Stage(session), session)
@@ -91,36 +91,36 @@ def _change_database(cluster: Cluster, client: Traffic, address: str) -> None:
 
 
 @pytest.mark.parametrize("name", OWN_ACTORS)
-def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, picture: Traffic, name: str) -> None:
+def test_a_host_actor_is_killed_on_every_machine(cluster: Cluster, served: Traffic, name: str) -> None:
     """The actor restarts on each machine, the leader's last. No request fails, no unit is touched, and it works."""
-    pids = _begin(cluster, picture)
+    pids = _begin(cluster, served)
     leader = cluster.leader()
     for machine in sorted(cluster.names(), key=lambda m: m == leader):
         _kill(cluster, f"{machine}/{name}")
     cluster.await_whole()
-    _serves(cluster, picture, pids)
+    _serves(cluster, served, pids)
     for number in range(1, 4):
         value = f"{name} {number}"
         assert cluster.http(number, "PUT", "/v2/keys/after", {"value": value}).status in (200, 201)
         assert cluster.http(number, "GET", "/v2/keys/after?quorum=true").json()["node"]["value"] == value
     granted = cluster.ask("lock.acquire", machine="m1", group=name)
     cluster.ask("lock.release", machine="m1", group=name, token=granted["token"])
-    _change_database(cluster, picture, f"after-{name}.example")
+    _change_database(cluster, served, f"after-{name}.example")
     cluster.start("api@9")  # placement, starts and announcements still work
     cluster.destroy("api@9")
 
 
-def test_unit_actors_are_killed(cluster: Cluster, picture: Traffic) -> None:
+def test_unit_actors_are_killed(cluster: Cluster, served: Traffic) -> None:
     """A unit's supervisor finds its running process again: same pid, same counter, still announced."""
-    pids = _begin(cluster, picture)
+    pids = _begin(cluster, served)
     for unit, (machine, _, _) in sorted(pids.items()):
         _kill(cluster, f"{machine}/units/{unit}")
-    _serves(cluster, picture, pids)
+    _serves(cluster, served, pids)
 
 
-def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: Traffic) -> None:
+def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, served: Traffic) -> None:
     """Clients notice nothing when every actor of the leader's host is killed at the same time."""
-    pids = _begin(cluster, picture)
+    pids = _begin(cluster, served)
     leader = cluster.leader()
     before = _actors(cluster)
     mine = [path for path in before if path.startswith(f"{leader}/")]
@@ -136,4 +136,4 @@ def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, picture: 
         ),
     )
     cluster.await_whole()
-    _serves(cluster, picture, pids)
+    _serves(cluster, served, pids)

@@ -60,7 +60,7 @@ def test_rolling_restart_under_load(members: Members) -> None:
             members.await_up(number)
             members.leader()
             load.await_more(30)
-    load.judge()
+    load.verify()
 
 
 def test_leader_is_killed_three_times_under_load(members: Members) -> None:
@@ -74,7 +74,7 @@ def test_leader_is_killed_three_times_under_load(members: Members) -> None:
             members.start(leader)
             members.await_up(leader)
             load.await_more(30)
-    load.judge()
+    load.verify()
 
 
 def test_all_are_killed_at_once_under_load(members: Members) -> None:
@@ -87,7 +87,7 @@ def test_all_are_killed_at_once_under_load(members: Members) -> None:
         for number in range(3):
             members.await_up(number)
         load.await_more(50)
-    load.judge()
+    load.verify()
 
 
 class _Asker:
@@ -152,7 +152,7 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
         load.await_more(50)
         members.pause(leader)
         asleep = time.monotonic()
-        load.doors = others  # those that asked the leader already wait for it
+        load.endpoints = others  # those that asked the leader already wait for it
         wait_until("a leader elsewhere", lambda: members.leader(others) in others)
         elected = time.monotonic()
         for number in others:
@@ -160,7 +160,7 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
         waited = time.monotonic() - elected
         load.await_more(50)
         early = _reads(members, leader, key, 20, 15.0)  # they are queued in its sockets when it resumes
-        load.doors = [leader, *others]
+        load.endpoints = [leader, *others]
         wait_until("five seconds to pass", lambda: time.monotonic() >= asleep + 5.0)
         members.resume(leader)
         woken = time.monotonic()
@@ -178,7 +178,7 @@ def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
     assert "before" not in seen, [(a.text, a.returned - woken) for a in early + late if a.value() == "before"][:3]
     assert seen.count("after") >= 10, [asker.text for asker in early + late][:10]
     members.leader()
-    load.judge()
+    load.verify()
     assert waited < 1.5, "a follower waited for the old leader's answer"
 
 
@@ -194,12 +194,12 @@ def test_members_are_replaced_under_load(folder: Path) -> None:
             assert old < 3
             _add(members, current[-1], new, current)
             current.append(new)
-            load.doors = list(current)
+            load.endpoints = list(current)
             load.await_more(20)
             _remove(members, next(n for n in current if n != old), old)
             load.await_more(20)  # the one that was removed still answers, or says why not
             current.remove(old)
-            load.doors = list(current)
+            load.endpoints = list(current)
             members.stop(old)
             members.leader(current)
             load.await_more(20)
@@ -208,7 +208,7 @@ def test_members_are_replaced_under_load(folder: Path) -> None:
         voters = {members.id_of(n) for n in current}
         assert all(set(members.voters(n)) == voters for n in current)
         load.__exit__()
-        load.judge()
+        load.verify()
         members.assert_unbroken()
 
 
@@ -229,29 +229,29 @@ def test_a_removed_member_knows_it(members: Members) -> None:
     wait_until("the member to know that it was removed", knows)
 
 
-def _add(members: Members, door: int, new: int, beside: list[int]) -> None:
+def _add(members: Members, member: int, new: int, beside: list[int]) -> None:
     """Add a voting member."""
     url = f"http://127.0.0.1:{members.peer_ports[new]}"
     body = json.dumps({"peerURLs": [url]}).encode()
 
     def added() -> bool:
-        answer = members.call(door, "POST", "/v2/members", body)
+        answer = members.call(member, "POST", "/v2/members", body)
         assert answer.status in (201, 409), answer.text  # 409: an earlier attempt did it
         return True
 
     wait_until("the member to be added", added)
     members.start(new, beside)
-    wait_until(f"member {new} to vote (see {members.folder})", lambda: url in members.voters(door).values())
+    wait_until(f"member {new} to vote (see {members.folder})", lambda: url in members.voters(member).values())
     members.await_up(new)
     members.id_of(new)
 
 
-def _remove(members: Members, door: int, old: int) -> None:
+def _remove(members: Members, member: int, old: int) -> None:
     """Remove a member."""
     ident = f"{int(members.id_of(old)):x}"
 
     def removed() -> bool:
-        answer = members.call(door, "DELETE", f"/v2/members/{ident}")
+        answer = members.call(member, "DELETE", f"/v2/members/{ident}")
         return answer.status in (204, 404, 410)
 
     wait_until(f"member {old} to be removed", removed)
@@ -289,7 +289,7 @@ class _Disks:
         words = ["mount", "-o", f"remount,size={megabytes}m", str(self.folders[number])]
         subprocess.run(words, check=True, timeout=10)
 
-    def make_room(self, number: int) -> None:
+    def free_space(self, number: int) -> None:
         """Free the space again."""
         (self.folders[number] / "filler").unlink()
 
@@ -297,9 +297,9 @@ class _Disks:
 class _Filler:
     """Writes large values to a few keys in sequence, and records the outcomes."""
 
-    def __init__(self, members: Members, door: int) -> None:
+    def __init__(self, members: Members, member: int) -> None:
         self._members = members
-        self._door = door
+        self._member = member
         self._count = 0
         self.acknowledged: dict[str, int] = {}
 
@@ -308,7 +308,7 @@ class _Filler:
         self._count += 1
         key = f"/fill/{self._count % 8}"
         try:
-            answer = self._members.put(self._door, key, f"{self._count:08d}" + "x" * LARGE, seconds)
+            answer = self._members.put(self._member, key, f"{self._count:08d}" + "x" * LARGE, seconds)
         except OSError as error:
             return repr(error)
         if answer.status not in (200, 201):
@@ -324,12 +324,12 @@ class _Filler:
                 return
         raise AssertionError("60 MB were written, and no disk is full")
 
-    def judge(self, door: int) -> None:
+    def verify(self, member: int) -> None:
         """Assert that each key has its last acknowledged value, or a later one whose outcome is unknown."""
-        found = self._members.did(door, "kv/range", prefix("/fill/"), 15.0).get("kvs", [])
+        found = self._members.did(member, "kv/range", prefix("/fill/"), 15.0).get("kvs", [])
         there = {_decoded(kv["key"]): int(_decoded(kv["value"])[:8]) for kv in found}
         lost = {key: number for key, number in self.acknowledged.items() if there.get(key, 0) < number}
-        assert not lost, f"member {door}: acknowledged and lost: {lost}, there is {there}"
+        assert not lost, f"member {member}: acknowledged and lost: {lost}, there is {there}"
 
 
 @pytest.fixture
@@ -378,7 +378,7 @@ def _assert_reads(members: Members, numbers: Sequence[int], key: str, value: str
         assert [asker.value() for asker in asked] == [value] * 4, f"member {number}: {[a.text for a in asked]}"
 
 
-def _write_of_each_door(members: Members, number: int, seconds: float = 12.0) -> list[str]:
+def _write_by_each_api(members: Members, number: int, seconds: float = 12.0) -> list[str]:
     """Write through a member by v2 and by v3; returns the error message of each, if any."""
     put = json.dumps({"key": b64("/probe/v3"), "value": b64("p")}).encode()
     with ThreadPoolExecutor(2) as pool:
@@ -403,7 +403,7 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
     started = members.processes[full].pid
     disks.fill(full)
     filler = _Filler(members, others[0])
-    with Load(members, doors=others, seconds=8.0, clients=4) as load:
+    with Load(members, endpoints=others, seconds=8.0, clients=4) as load:
         load.await_more(20)
         filler.until(lambda: _is_full(members, full))
         load.await_more(50)  # the others keep working
@@ -411,21 +411,21 @@ def test_one_disk_is_full(cramped: Members, disks: _Disks, who: str) -> None:
         assert members.leader(others) != full
         asked = _reads(members, full, "/read/me", 4, 8.0)
         assert '"value":"1"' in members.call(full, "GET", "/v2/keys/read/me").text  # a plain read
-        said = _write_of_each_door(members, full)
+        said = _write_by_each_api(members, full)
         for asker in asked:
             asker.join()
         assert {asker.value() for asker in asked} == {"1"}, asked[0].text
         assert all(not text or _names_the_disk(text) for text in said), said
         load.await_more(20)
-        disks.make_room(full)
+        disks.free_space(full)
         wait_until("the disk to be used again", lambda: not _is_full(members, full))
         assert _alarms(members, full) == []
-        load.doors = [0, 1, 2]
+        load.endpoints = [0, 1, 2]
         load.await_more(50)
     assert members.processes[full].pid == started and members.processes[full].poll() is None
     for number in range(3):
-        filler.judge(number)
-    load.judge()
+        filler.verify(number)
+    load.verify()
     _assert_one_hash(members)
 
 
@@ -462,7 +462,7 @@ def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
         )
         assert members.processes[full].pid == started and members.processes[full].poll() is None
         for number in range(3):
-            filler.judge(number)
+            filler.verify(number)
         _assert_one_hash(members)
         members.assert_unbroken()
 
@@ -481,7 +481,7 @@ def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> N
         except AssertionError:
             said = members.log(0)[before:]
             assert "Traceback" not in said, said
-        disks.make_room(0)
+        disks.free_space(0)
         if members.processes[0].poll() is not None:
             members.start(0)
         members.await_up(0)
@@ -504,7 +504,7 @@ def test_all_disks_are_full(cramped: Members, disks: _Disks) -> None:
         filler.until(lambda: all(_is_full(members, n) for n in range(3)))
         load.stopping.set()
     with ThreadPoolExecutor(6) as pool:
-        writes = [pool.submit(_write_of_each_door, members, n) for n in range(3)]
+        writes = [pool.submit(_write_by_each_api, members, n) for n in range(3)]
         asked = [asker for n in range(3) for asker in _reads(members, n, "/read/me", 4, 8.0)]
         for asker in asked:
             asker.join()
@@ -517,14 +517,14 @@ def test_all_disks_are_full(cramped: Members, disks: _Disks) -> None:
     assert all(map(_names_the_disk, said)), said
     assert all("NOSPACE" in _alarms(members, n) for n in range(3))
     for number in range(3):
-        disks.make_room(number)
+        disks.free_space(number)
     wait_until("a write", lambda: members.put(0, "/read/me", "2").status == 200)
     wait_until("all alarms to end", lambda: not any(_alarms(members, n) for n in range(3)))
     assert {n: process.pid for n, process in members.processes.items()} == pids
     _assert_reads(members, range(3), "/read/me", "2")
     for number in range(3):
-        filler.judge(number)
-    load.judge()
+        filler.verify(number)
+    load.verify()
     _assert_one_hash(members)
 
 
@@ -611,7 +611,7 @@ def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
             members.start(victim)
             members.await_up(victim)
             load.await_more(20)
-        load.judge()
+        load.verify()
         _assert_one_hash(members)
         members.assert_unbroken()
 
@@ -628,22 +628,22 @@ def test_a_follower_that_was_away_gets_a_snapshot(folder: Path) -> None:
             leader = members.leader()
             away = (leader + 1) % 3
             rest = [n for n in range(3) if n != away]
-            load.doors = rest
+            load.endpoints = rest
             members.stop(away)
-            fillers = [_Filler(members, door) for door in rest]
+            fillers = [_Filler(members, member) for member in rest]
             with ThreadPoolExecutor(2) as pool:  # more than the 16 MB that are kept for such a follower
                 list(pool.map(lambda f: [f.write() for _ in range(200)], fillers))
             load.await_more(50)
             members.start(away)
             members.await_up(away)
-            load.doors = [0, 1, 2]
+            load.endpoints = [0, 1, 2]
             load.await_more(50)
             revision = members.status(leader)["header"]["revision"]
             load.await_more(30)
         raft = members.home(away) / "raft"
         fresh = [p for p in raft.glob("wal-*.log") if p.read_bytes()[:16] == wal.FRESH_MAGIC]
         assert fresh, f"it came back without a snapshot: {sorted(p.name for p in raft.iterdir())}"
-        load.judge()
+        load.verify()
         _assert_one_hash(members)
         asked = {"revision": revision}
         found = [members.did(n, "maintenance/hashkv", asked) for n in range(3)]
@@ -654,9 +654,9 @@ def test_a_follower_that_was_away_gets_a_snapshot(folder: Path) -> None:
 LEASES, PUTS_PER_TXN = 10_000, 100
 
 
-def _grant(members: Members, door: int, first: int, count: int, ttl_s: int) -> None:
+def _grant(members: Members, member: int, first: int, count: int, ttl_s: int) -> None:
     """Leases ``first`` up to ``first + count``, each with a key; the first may end before the last is granted."""
-    connection = HTTPConnection("127.0.0.1", members.client_ports[door], timeout=20)
+    connection = HTTPConnection("127.0.0.1", members.client_ports[member], timeout=20)
     try:
         for lease in range(first, first + count):
             body = json.dumps({"ID": lease, "TTL": ttl_s}).encode()
@@ -710,5 +710,5 @@ def test_ten_thousand_leases_end_together(members: Members) -> None:
     for number in range(3):
         assert "count" not in members.did(number, "kv/range", count)
         wait_until("no lease to be left", lambda: members.metric(number, "argosy_store_leases") == 0)
-    load.judge()
+    load.verify()
     _assert_one_hash(members)

@@ -80,7 +80,7 @@ class Victim:
                 self.cluster.close()
             time.sleep(self.random.uniform(0.05, 0.6))
 
-    def suffer(self, kills: int) -> None:
+    def kill_repeatedly(self, kills: int) -> None:
         """Kill the host at random moments, but let it renew its lease in time: without one its units must stop.
 
         The time of a restart is measured, so that a slow machine has enough of it.
@@ -109,7 +109,7 @@ class Victim:
         try:
             self.prepare()
             operator.start()
-            self.suffer(kills)
+            self.kill_repeatedly(kills)
         except BaseException as error:
             self.problem = error
         finally:

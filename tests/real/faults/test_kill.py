@@ -90,7 +90,7 @@ def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
     index = cluster.http(1, "GET", "/v2/keys/past?quorum=true").index
     for name in cluster.names():
         cluster.await_new_host(name, cluster.kill_host(name))
-        reply = wait_until("the door to open", partial(cluster.http, int(name[1:]), "GET", "/v2/keys/past"))
+        reply = wait_until("the listener to open", partial(cluster.http, int(name[1:]), "GET", "/v2/keys/past"))
         assert reply.status == 200, reply.text
         assert {n["key"]: n["value"] for n in reply.json()["node"]["nodes"]} == written
         assert reply.index >= index

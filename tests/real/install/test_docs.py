@@ -223,7 +223,7 @@ class Machines:
         return not others or bool(re.search(rf"^{name} .* lost |NO QUORUM", said, re.M))
 
     def _said(self, name: str, text: str) -> str:
-        log = self.folder / "look.log"
+        log = self.folder / "poll.log"
         self.start(name, text, log).wait(COMMAND_S)
         return log.read_text(errors="replace")
 

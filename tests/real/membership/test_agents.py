@@ -193,7 +193,7 @@ def test_an_agent_survives_the_restart_of_the_actors_that_serve_it(hosts: AgentH
     for path in (*paths, "h4/raft", "h4/gateway", "h4/machine", "h4/control"):
         assert hosts.argosy("actor", "kill", path).returncode == 0, path
     wait_until(
-        "the door to answer",
+        "the API to answer",
         lambda: request(hosts.port(4), "PUT", "/v2/keys/agents/killed", {"value": "x"}).status in (200, 201),
     )
     hosts.submit("later", "MachineID=h4")

@@ -120,7 +120,7 @@ def test_the_socket_reopens_when_its_actor_restarts(cluster: Cluster) -> None:
 
     before = restarts()
     cluster.ask("actor.kill", path="m3/gateway")
-    wait_until("another life of the door", lambda: restarts() > before)
+    wait_until("a restart of the gateway", lambda: restarts() > before)
     wait_until("the socket", answers)
 
 

@@ -103,7 +103,7 @@ def three(_three: Guarded) -> Iterator[Guarded]:
     """Peers with authentication on, and fresh tokens."""
     with undisturbed(_three.peers):
         for number in range(3):  # what was changed at one peer is known at all of them
-            wait_until("the book of users", partial(_three.token, *AL, number))
+            wait_until("the user", partial(_three.token, *AL, number))
         _three.tokens = {"root": _three.token(*ROOT), "al": _three.token(*AL)}
         yield _three
 
@@ -180,8 +180,8 @@ def test_anonymous_callers_cannot_change_users_or_roles(two: Guarded) -> None:
     """Not even where a guest may write every key."""
     assert two.admin("PUT", "auth/users/root", {"user": "root", "password": ROOT[1]}).status == 201
     assert two.admin("PUT", "auth/enable").status == 200
-    book = {"enabled": False, "revision": 9, "secret": "", "users": {}, "roles": {}}
-    message = {"leader": {"key": b64("/_argosy/auth")}, "value": b64(json.dumps(book))}
+    auth_state = {"enabled": False, "revision": 9, "secret": "", "users": {}, "roles": {}}
+    message = {"leader": {"key": b64("/_argosy/auth")}, "value": b64(json.dumps(auth_state))}
     two.refused("election/proclaim", message, "")
     assert two.admin("GET", "auth/enable", login=ROOT).json() == {"enabled": True}
 
@@ -194,7 +194,7 @@ def _v3_holds_to_it(two: Guarded) -> None:
     """v2's guest may read below / through v3 too, and nothing else."""
     peers = two.peers
     for number in range(3):
-        wait_until("the book", partial(_is_guarded, peers, number))
+        wait_until("the users and roles", partial(_is_guarded, peers, number))
         assert "kvs" in peers.did(number, "kv/range", {"key": b64("/app/x")})
         two.refused("kv/put", {"key": b64("/app/x"), "value": ""}, "", number)
         two.refused("kv/range", {"key": b64("app")}, "", number)
@@ -402,10 +402,10 @@ def test_an_open_stream_enforces_permissions(three: Guarded) -> None:
             ({"Authorization": "x"}, 401, 16),
             ({}, 400, 3),
         ):
-            with OpenRequest(peers.doors[0], "/v3/watch", *map(": ".join, first.items())) as denied:
+            with OpenRequest(peers.client_ports[0], "/v3/watch", *map(": ".join, first.items())) as denied:
                 denied.send(create("/other"))
                 assert (denied.message()["code"], denied.status) == (code, status)
-        with OpenRequest(peers.doors[0], "/v3/watch", f"Authorization: {token}") as watch:
+        with OpenRequest(peers.client_ports[0], "/v3/watch", f"Authorization: {token}") as watch:
             watch.send(create("/app/"))
             assert watch.message()["result"]["created"]
             watch.send(create("/other"))

@@ -97,11 +97,11 @@ def test_idle_connections_do_not_exhaust_file_descriptors(tmp_path: Path) -> Non
     unit.write_text("[Service]\nExecStart=/bin/sh -c 'ulimit -n; exec sleep 999'\n")
     with Hosts.at_free_ports(tmp_path, 1, "prlimit", "--nofile=300:1024", "--") as hosts:
         hosts.found()
-        door, link = hosts.port(1), int(hosts.address(1).rpartition(":")[2])
+        http_port, link = hosts.port(1), int(hosts.address(1).rpartition(":")[2])
         with ExitStack() as stack:
-            for port in [door] * 1100 + [link] * 300:
+            for port in [http_port] * 1100 + [link] * 300:
                 stack.enter_context(socket.create_connection(("127.0.0.1", port), timeout=60))
-            assert request(door, "PUT", "/v2/keys/a", {"value": "1"}, 60).status == 201
+            assert request(http_port, "PUT", "/v2/keys/a", {"value": "1"}, 60).status == 201
             assert len(list(Path(f"/proc/{hosts.running[1].pid}/fd").iterdir())) < 900
             hosts.ok("unit", "submit", str(unit))
             hosts.ok("unit", "start", "limit")

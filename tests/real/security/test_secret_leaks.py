@@ -74,7 +74,7 @@ def basic(password: str) -> str:
 
 
 @dataclass(frozen=True)
-class Keeper:
+class HostWithSecrets:
     """A machine that holds every kind of secret, and the secrets themselves."""
 
     cluster: Cluster
@@ -97,7 +97,7 @@ class Keeper:
 
 
 @pytest.fixture(scope="module")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostWithSecrets]:
     """The machine."""
     with running(tmp_path_factory.mktemp("keeper"), 1) as cluster:
         cluster.submit("u", "[Service]\nExecStart=/bin/sleep inf\n")
@@ -120,32 +120,32 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
             "a user's token": session,
             "a token to join": joining[1],
         }
-        yield Keeper(cluster, secrets, ".".join([f"{joining[0]}x", *joining[1:]]))
+        yield HostWithSecrets(cluster, secrets, ".".join([f"{joining[0]}x", *joining[1:]]))
 
 
 @pytest.mark.thorough
-def test_no_listing_shows_a_secret(keeper: Keeper) -> None:
+def test_no_listing_shows_a_secret(host: HostWithSecrets) -> None:
     """This holds for tables and for JSON."""
     for listing in LISTINGS:
         for options in ([], ["--json"]):
-            done = keeper.cluster.argosy(*listing.split(), *options)
+            done = host.cluster.argosy(*listing.split(), *options)
             assert done.returncode == 0, f"{listing}: {done.stderr}"
-            keeper.assert_kept(f"argosy {listing}", done.stdout + done.stderr)
+            host.assert_kept(f"argosy {listing}", done.stdout + done.stderr)
     for key in ("/_argosy/auth", "/_argosy/secrets/word"):
-        assert keeper.cluster.ok("kv", "get", key) == "(not shown)\n"
+        assert host.cluster.ok("kv", "get", key) == "(not shown)\n"
 
 
-def test_no_page_shows_a_secret(keeper: Keeper) -> None:
+def test_no_page_shows_a_secret(host: HostWithSecrets) -> None:
     """Not even to the root user."""
     for page in PAGES:
-        answer = ask(keeper.cluster, "GET", page, Authorization=basic(PASSWORD))
+        answer = ask(host.cluster, "GET", page, Authorization=basic(PASSWORD))
         assert answer.status == 200, f"{page}: {answer.text}"
-        keeper.assert_kept(page, answer.text)
+        host.assert_kept(page, answer.text)
 
 
-def test_no_error_message_shows_a_secret(keeper: Keeper) -> None:
+def test_no_error_message_shows_a_secret(host: HostWithSecrets) -> None:
     """Whatever is wrong with a request that has one."""
-    cluster, user = keeper.cluster, {"name": "root", "password": WRONG}
+    cluster, user = host.cluster, {"name": "root", "password": WRONG}
     answers = {
         "a wrong password": ask(cluster, "GET", "/v2/keys/x", Authorization=basic(WRONG)),
         "a wrong password for a token": ask(cluster, "POST", "/v3/auth/authenticate", user),
@@ -153,27 +153,27 @@ def test_no_error_message_shows_a_secret(keeper: Keeper) -> None:
         "a user of another name": ask(
             cluster, "PUT", "/v2/auth/users/al", {"user": "bo", "password": PASSWORD}, Authorization=basic(PASSWORD)
         ),
-        "a token of a wrong kind": ask(cluster, "GET", "/v2/keys/x", Authorization=keeper.secrets["a user's token"]),
+        "a token of a wrong kind": ask(cluster, "GET", "/v2/keys/x", Authorization=host.secrets["a user's token"]),
         "a token with a letter more": ask(
-            cluster, "POST", "/v3/kv/range", {"key": "AA=="}, Authorization=keeper.secrets["a user's token"] + "x"
+            cluster, "POST", "/v3/kv/range", {"key": "AA=="}, Authorization=host.secrets["a user's token"] + "x"
         ),
     }
     for what, answer in answers.items():
         assert answer.status >= 400, what
-        keeper.assert_kept(what, answer.text)
+        host.assert_kept(what, answer.text)
     for args in ({"name": "a/b", "value": SECRET.encode()}, {"name": "x", "value": SECRET}):
         with pytest.raises(RemoteError) as refused:
             cluster.ask("secret.set", **args)
-        keeper.assert_kept(f"secret.set {args['name']}", str(refused.value))
+        host.assert_kept(f"secret.set {args['name']}", str(refused.value))
     place = cluster.home / "stranger"
-    join = ["--join", cluster.transport(1), "--transport", "127.0.0.1:1", "--token", keeper.wrong_token]
+    join = ["--join", cluster.transport(1), "--transport", "127.0.0.1:1", "--token", host.wrong_token]
     done = run_argosy(cluster.home, "start", "--data-dir", str(place), "--name", "stranger", *join)
     assert done.returncode == 1
-    keeper.assert_kept("argosy start --join", done.stdout + done.stderr)
+    host.assert_kept("argosy start --join", done.stdout + done.stderr)
 
 
-def test_no_log_has_a_secret(keeper: Keeper) -> None:
+def test_no_log_has_a_secret(host: HostWithSecrets) -> None:
     """The last test: whatever the others did is in the host's log as well."""
-    log = (keeper.cluster.dir / "m1" / "host.log").read_text()
+    log = (host.cluster.dir / "m1" / "host.log").read_text()
     assert "host m1 is up" in log
-    keeper.assert_kept("host.log", log)
+    host.assert_kept("host.log", log)

@@ -93,18 +93,18 @@ def test_a_unit_accesses_only_its_declared_keys_through_every_api(hosts: ClosedH
     assert about.st_uid == Path(f"/proc/{hosts.pid(f'{name}.service')}").stat().st_uid
 
     own = f"/services/{name}/1"
-    for door in (1, 2):
-        assert hosts.ask(door, token, "GET", "/v2/keys/config?recursive=true").status == 200
-        assert hosts.ask(door, token, "PUT", f"/v2/keys{own}?value=x").status in (200, 201)
-        assert hosts.ask(door, token, "POST", "/v3/kv/range", key("/config/", "/config0")).json()["count"] == "1"
-        assert hosts.ask(door, token, "POST", "/v3/kv/put", {**key(own), "value": "eA=="}).status == 200
+    for number in (1, 2):
+        assert hosts.ask(number, token, "GET", "/v2/keys/config?recursive=true").status == 200
+        assert hosts.ask(number, token, "PUT", f"/v2/keys{own}?value=x").status in (200, 201)
+        assert hosts.ask(number, token, "POST", "/v3/kv/range", key("/config/", "/config0")).json()["count"] == "1"
+        assert hosts.ask(number, token, "POST", "/v3/kv/put", {**key(own), "value": "eA=="}).status == 200
         for method, path in (
             ("GET", "/v2/keys/private/a"),
             ("GET", "/v2/keys/?recursive=true"),
             ("GET", "/v2/keys/private?wait=true&recursive=true"),
             ("PUT", "/v2/keys/config/a?value=x"),
         ):
-            assert hosts.ask(door, token, method, path).status == 401, path
+            assert hosts.ask(number, token, method, path).status == 401, path
         put = {"request_put": {**key("/config/a"), "value": "eA=="}}
         for path, message in (
             ("kv/range", key("/private/a")),
@@ -115,7 +115,7 @@ def test_a_unit_accesses_only_its_declared_keys_through_every_api(hosts: ClosedH
             ("lock/lock", {"name": b64("/private")}),
             ("watch", {"create_request": key("/private/a")}),
         ):
-            answer = hosts.ask(door, token, "POST", f"/v3/{path}", message)
+            answer = hosts.ask(number, token, "POST", f"/v3/{path}", message)
             assert answer.status == 403 and "Keys=" in answer.text, path
 
 
@@ -134,18 +134,18 @@ def test_grpc_asks_for_the_token_as_well(hosts: ClosedHosts) -> None:
 
 def test_without_a_token_no_key_is_accessible(hosts: ClosedHosts) -> None:
     """Neither are leases, locks or watches; health, members and the fleet's states stay readable."""
-    for door in (1, 2):
+    for number in (1, 2):
         for method in ("GET", "PUT", "DELETE"):
-            refused = hosts.ask(door, "", method, "/v2/keys/config/a")
+            refused = hosts.ask(number, "", method, "/v2/keys/config/a")
             assert refused.status == 401 and "open-keys = false" in refused.text
         for path in ("kv/range", "kv/put", "kv/deleterange", "watch", "lock/lock", "election/leader"):
             message = {"create_request": key("/config/a")} if path == "watch" else {}
-            assert hosts.ask(door, "", "POST", f"/v3/{path}", message).status == 403, path
+            assert hosts.ask(number, "", "POST", f"/v3/{path}", message).status == 403, path
         for path in ("lease/grant", "lease/revoke", "lease/keepalive", "lease/leases", "kv/compaction"):
-            assert hosts.ask(door, "", "POST", f"/v3/{path}", {}).status == 403, path
+            assert hosts.ask(number, "", "POST", f"/v3/{path}", {}).status == 403, path
         for path in ("/health", "/version", "/v2/members", "/fleet/v1/state", "/metrics"):
-            assert hosts.ask(door, "", "GET", path).status == 200, path
-        assert hosts.ask(door, "", "POST", "/v3/cluster/member/list", {}).status == 200
+            assert hosts.ask(number, "", "GET", path).status == 200, path
+        assert hosts.ask(number, "", "POST", "/v3/cluster/member/list", {}).status == 200
 
 
 def test_the_command_line_uses_the_token_of_its_unit(hosts: ClosedHosts) -> None:

@@ -19,14 +19,14 @@ from runners.units import listeners
 PROXY = """
 import socket, time
 open("/proc/self/comm", "w").write("docker-proxy")
-door = socket.create_server(("127.0.0.1", 0))
-print(door.getsockname()[1], flush=True)
+listener = socket.create_server(("127.0.0.1", 0))
+print(listener.getsockname()[1], flush=True)
 time.sleep(1000)
 """
 
 
-def inode(door: socket.socket) -> str:
-    return str(os.fstat(door.fileno()).st_ino)
+def inode(listener: socket.socket) -> str:
+    return str(os.fstat(listener.fileno()).st_ino)
 
 
 @pytest.mark.parametrize(
@@ -38,16 +38,16 @@ def test_the_socket_that_answers_is_found(at: str, asked: str) -> None:
     if ":" in at and not socket.has_dualstack_ipv6():
         pytest.skip("this machine has no IPv6")
     family = socket.AF_INET6 if ":" in at else socket.AF_INET
-    with socket.create_server((at, 0), family=family, dualstack_ipv6=at == "::") as door:
-        port = door.getsockname()[1]
-        assert listeners.listening(asked, port) == {inode(door)}
+    with socket.create_server((at, 0), family=family, dualstack_ipv6=at == "::") as listener:
+        port = listener.getsockname()[1]
+        assert listeners.listening(asked, port) == {inode(listener)}
     assert not listeners.listening(asked, port)
 
 
 def test_the_owner_of_a_socket_is_found() -> None:
     """The owner is a process of the unit, a foreign process, or an engine that listens for containers."""
-    with socket.create_server(("127.0.0.1", 0)) as door:
-        sockets = frozenset({inode(door)})
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        sockets = frozenset({inode(listener)})
         assert listeners.stranger(sockets, [os.getpid()]) == ""
         assert listeners.stranger(sockets, []).startswith(f"process {os.getpid()} (")
     with subprocess.Popen([sys.executable, "-c", PROXY], stdout=subprocess.PIPE, text=True) as proxy:
@@ -65,8 +65,8 @@ def test_a_container_answers_on_its_published_ports(tmp_path: Path) -> None:
         instance = Instance("web.service", "c" * 64, 1, frozenset(published))
         return await Processes(loop, tmp_path)._prober.run(Probe("tcp", f":{port}", {}, 10.0, instance=instance))
 
-    with socket.create_server(("127.0.0.1", 0)) as door:
-        port = door.getsockname()[1]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
         well, told = asyncio.run(ask(port, set()))
         assert (well, told) == (False, f"port {port} is not published by this container: PublishPort= does that")
         well, told = asyncio.run(ask(port, {port}))

@@ -56,7 +56,7 @@ class Screen:
         os.write(self.handle, text.encode())
 
     def await_(self, pattern: str) -> str:
-        def look() -> str | None:
+        def poll() -> str | None:
             if select.select([self.handle], [], [], 0)[0]:
                 try:
                     self.text += os.read(self.handle, 65536).decode("utf-8", "replace")
@@ -66,7 +66,7 @@ class Screen:
             return found.group(0) if found else None
 
         try:
-            return wait_until(f"{pattern!r} on the screen", look)
+            return wait_until(f"{pattern!r} on the screen", poll)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.text!r}") from None
 

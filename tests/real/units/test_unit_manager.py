@@ -86,7 +86,7 @@ class Host:
         self.processes.set_lease(1000, 1000)
         ports = Ports(RealClock(), RealRng(), None, None, self.processes, containers)  # type: ignore[arg-type]
         self.owner = self.system.spawn(Owner, self, name="machine")
-        here = Here("m1", "m1", "127.0.0.1", self.processes.boot_id, "http://door")
+        here = Here("m1", "m1", "127.0.0.1", self.processes.boot_id, "http://host")
         self.unit = self.system.spawn(UnitManager, "u.service", here, self.owner, ports, name="units/u.service")
 
     @property
@@ -113,13 +113,13 @@ class Host:
 
 
 async def until(condition: Callable[[], Any], seconds: float, what: Callable[[], str]) -> Any:
-    async def look() -> Any:
+    async def poll() -> Any:
         while not (found := condition()):
             await asyncio.sleep(0.01)
         return found
 
     try:
-        return await asyncio.wait_for(look(), seconds)
+        return await asyncio.wait_for(poll(), seconds)
     except TimeoutError:
         raise AssertionError(what()) from None
 
@@ -135,7 +135,7 @@ def test_a_container_leaves_a_machine_that_never_had_an_engine(base: Path, monke
     """Nothing of it can run there, so it is not waited for."""
     monkeypatch.setattr(EngineCalls, "patience_s", 0.1)
 
-    async def story() -> None:
+    async def scenario() -> None:
         engine = Containers(f"unix://{base}/none.sock", asyncio.get_running_loop(), base, "m1", "c")
         host = Host(base, "[Container]\nImage=a\n", containers=engine)
         await until(lambda: any(report.problem for report in host.reports), 15, lambda: f"{host.reports}")
@@ -144,13 +144,13 @@ def test_a_container_leaves_a_machine_that_never_had_an_engine(base: Path, monke
         await host.end()
         engine.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_restart_while_the_store_is_asked_is_not_forgotten(base: Path) -> None:
     """An automatic restart asks again after a change of leases; meanwhile an operator wants another."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host = Host(base, "[Service]\nExecStart=/bin/false\nRestart=always\nRestartSec=100ms\nStartLimitBurst=0\n")
         await until(lambda: host.reports and host.reports[-1].restarts, 10, lambda: "no restart")
         host.allowed = None
@@ -165,43 +165,43 @@ def test_a_restart_while_the_store_is_asked_is_not_forgotten(base: Path) -> None
         await until(lambda: host.reports[-1].run == 1 and host.reports[-1].restarts, 10, lambda: str(host.reports[-2:]))
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_permission_lost_during_the_condition_checks_is_requested_again(base: Path) -> None:
     """The conditions are checked only once."""
 
-    async def story() -> None:
-        looks: list[Callable[[Any], None]] = []
+    async def scenario() -> None:
+        checks: list[Callable[[Any], None]] = []
 
         def hanging(made: Processes) -> Processes:
-            made.unmet = lambda wanted, host, done: looks.append(done)  # type: ignore[method-assign]
+            made.unmet = lambda wanted, host, done: checks.append(done)  # type: ignore[method-assign]
             return made
 
         host = Host(base, f"[Unit]\nConditionPathExists=/\n{SLEEP}", hanging)
-        await until(lambda: looks, 10, lambda: "no look")
+        await until(lambda: checks, 10, lambda: "no check")
         host.unit.offer(LeaseState(False))
         host.allowed = False
         host.unit.offer(LeaseState(True))
         await asyncio.sleep(0.2)
-        assert len(looks) == 1
-        looks[0](None)
+        assert len(checks) == 1
+        checks[0](None)
         await asyncio.sleep(0.5)
         assert not any(report.sub == "running" for report in host.reports)
         host.allowed = True
         host.unit.offer(LeaseState(True))
-        await until(lambda: len(looks) == 2, 10, lambda: "no second look")
-        looks[1](None)
+        await until(lambda: len(checks) == 2, 10, lambda: "no second check")
+        checks[1](None)
         await host.until("running")
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_unit_that_is_placed_here_again_while_it_leaves_has_not_failed(base: Path) -> None:
     """Its shim was told to end, and is not to run anything more."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host = Host(base, SLEEP)
         await host.until("running")
         host.unit.offer(Assign(None))
@@ -214,7 +214,7 @@ def test_a_unit_that_is_placed_here_again_while_it_leaves_has_not_failed(base: P
         assert not any(report.active == "failed" for report in host.reports)
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
@@ -227,7 +227,7 @@ def test_a_unit_that_is_placed_here_again_while_it_leaves_has_not_failed(base: P
 def test_a_fenced_unit_starts_again(content: str, base: Path) -> None:
     """Also if its end looks like a success, or leaves something behind."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host = Host(base, content)
         first = (await host.until("running")).pid
         await asyncio.sleep(0.3)
@@ -242,13 +242,13 @@ def test_a_fenced_unit_starts_again(content: str, base: Path) -> None:
         await until(lambda: host.reports[-1].sub in ("dead", "failed"), 10, lambda: str(host.reports[-1]))
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_changing_on_partition_replaces_the_shim(base: Path) -> None:
     """A unit that was not fenced and now is obeys the lease."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         keep = f"{SLEEP}[X-Argosy]\nOnPartition=keep\n"
         host = Host(base, keep)
         await host.until("running")
@@ -263,13 +263,13 @@ def test_changing_on_partition_replaces_the_shim(base: Path) -> None:
         await until(lambda: not host.reports[-1].pid, 10, lambda: str(host.reports[-1]))
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_invalid_notifications_are_ignored(base: Path) -> None:
     """They crash neither the shim, the supervisor nor the host, also not after a restart."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         says = "import os, socket, time; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(chr(0) + os.environ['NOTIFY_SOCKET'][1:]); "
         words = "'READY=1\\nMAINPID=\\u00b2\\nWATCHDOG_USEC=' + '9' * 400 + '\\nEXTEND_TIMEOUT_USEC=' + '9' * 400"
         program = base / "unit.py"
@@ -284,13 +284,13 @@ def test_invalid_notifications_are_ignored(base: Path) -> None:
         assert (await again.until("running")).pid == pid
         await again.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_stop_completes_while_the_host_is_down(base: Path) -> None:
     """A stopped unit starts on request; one that exited by itself gets the result that it would have had."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host = Host(base / "a", SLEEP)
         await host.until("running")
         host.place(launched=False)
@@ -313,13 +313,13 @@ def test_a_stop_completes_while_the_host_is_down(base: Path) -> None:
         assert (await again.until("auto-restart")).result == "timeout"
         await again.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_stop_commands_run_once_though_the_host_restarts(base: Path) -> None:
     """While it waits for its restart."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         marks = base / "marks"
         content = (
             "[Service]\nRestart=always\nRestartSec=60s\nExecStart=/bin/sh -c 'sleep 0.2'\n"
@@ -335,13 +335,13 @@ def test_stop_commands_run_once_though_the_host_restarts(base: Path) -> None:
         assert marks.read_text().split() == ["s", "x"]
         await again.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_there_is_one_shim_though_its_supervisor_dies_while_it_starts(base: Path) -> None:
     """The restarted supervisor finds that shim."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host = Host(base, SLEEP)
         await until(lambda: host.actor.workload.runner is not None, 5, lambda: "no handle")
         host.unit.kill()
@@ -355,7 +355,7 @@ def test_there_is_one_shim_though_its_supervisor_dies_while_it_starts(base: Path
         assert (await again.until("running")).pid == first
         await again.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def _is_shim(process: Path, folder: Path) -> bool:
@@ -385,7 +385,7 @@ async def _setting_up(base: Path) -> tuple[Host, list[int]]:
 def test_a_process_in_setup_dies_with_its_shim(base: Path) -> None:
     """If its guard dies, too: it must neither be taken for the shim nor run its program later, without a fence."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host, family = await _setting_up(base)
         for process in family[:2]:  # the guard first
             os.kill(process, signal.SIGKILL)
@@ -393,13 +393,13 @@ def test_a_process_in_setup_dies_with_its_shim(base: Path) -> None:
         await until(lambda: not any(map(alive, family)), 10, lambda: f"one of {family} is left")
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_process_that_is_set_up_while_its_shim_dies_runs_all_the_same(base: Path) -> None:
     """Its guard adopts it and enforces the fence."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         host, family = await _setting_up(base)
         os.kill(family[1], signal.SIGKILL)
         await until(
@@ -417,4 +417,4 @@ def test_a_process_that_is_set_up_while_its_shim_dies_runs_all_the_same(base: Pa
         os.close(reader)
         await host.end()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -110,13 +110,13 @@ def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
     assert ask(cluster, 1, "pre-reboot", "bb", "y")[0] == 200, "another group"
     assert ask(cluster, 3, "steady-state", "bb", "z") == (200, {}), "it holds nothing"
     assert group(cluster, "z")["holders"][0]["machine"] == "aa"
-    door = cluster.client_port(2)
+    http_port = cluster.client_port(2)
     key = "/v2/keys/coreos.com/updateengine/rebootlock/groups/z/semaphore"
-    node = request(door, "GET", key).json()["node"]
+    node = request(http_port, "GET", key).json()["node"]
     assert json.loads(node["value"]) == {"semaphore": 0, "max": 1, "holders": ["aa"]}
     changed = '{"semaphore": 1, "max": 1, "holders": []}'  # as locksmithctl unlock does
     swap = f"{key}?prevIndex={node['modifiedIndex']}&value={quote(changed)}"
-    assert request(door, "PUT", swap).status == 401, "locksmith-clients is not set"
+    assert request(http_port, "PUT", swap).status == 401, "locksmith-clients is not set"
     assert cluster.administer(2, "PUT", swap).status == 200
     assert ask(cluster, 3, "pre-reboot", "bb", "z") == (200, {})
     assert ask(cluster, 1, "steady-state", "bb", "z") == (200, {})
@@ -131,8 +131,8 @@ def test_fleet_lock_and_locksmith_share_the_lock(cluster: Cluster) -> None:
     assert ask(cluster, 1, "pre-reboot", "aa", "z", **{"fleet-lock-protocol": "no"})[1]["kind"] == "missing_header"
     assert ask(cluster, 1, "pre-reboot", "aa", "no/such")[0] == 400
     assert ask(cluster, 1, "pre-reboot", "", "z")[0] == 400
-    assert request(door, "GET", "/v1/pre-reboot").status == 405
-    assert request(door, "POST", "/v1/pre-reboot", b"{").status == 400
+    assert request(http_port, "GET", "/v1/pre-reboot").status == 405
+    assert request(http_port, "POST", "/v1/pre-reboot", b"{").status == 400
 
 
 def test_locksmiths_clients_take_locks_of_their_own(cluster: Cluster) -> None:

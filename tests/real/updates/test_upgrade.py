@@ -1,4 +1,4 @@
-"""A cluster of the previous version is carried over machine by machine, with its units running."""
+"""A cluster of the previous version is upgraded machine by machine, with its units running."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class MixedCluster(Cluster):
         place = ("--dir", str(self.dir))
         offset = ("--port-offset", str(self.offset))
         self.by_previous("up", "--machines", "3", *place, *offset, "--detach", "--no-default")
-        # nobody starts a host again but the test
+        # only the test restarts hosts
         watcher = int((self.dir / "up.pid").read_text())
         signal_process(watcher, signal.SIGKILL)
         wait_until("the watcher to be gone", lambda: not Path(f"/proc/{watcher}").exists())
@@ -171,7 +171,7 @@ def start_with_a_secret(cluster: MixedCluster, name: str, machine: str) -> Calla
 
 
 def read_by_name(port: int) -> int:
-    """Read a key at a door whose machine has a name that only its clients know; the status."""
+    """Read a key under a host name that only the clients know; returns the HTTP status."""
     connection = HTTPConnection("127.0.0.1", port, timeout=10)
     connection.request("GET", "/v2/keys/kept", headers={"Host": "brain.example"})
     status = connection.getresponse().status

@@ -102,11 +102,11 @@ def test_leases_with_many_keys_end_in_several_entries() -> None:
 
 
 def test_a_claim_that_waits_for_the_store_polls_with_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    may_claim, looks = UnitStates._may_claim, []
+    may_claim, polls = UnitStates._may_claim, []
 
     def counted(states: UnitStates, *claim: Any) -> bool:
-        states._revisions_known = len(looks) > 10
-        looks.append(world.now)
+        states._revisions_known = len(polls) > 10
+        polls.append(world.now)
         return may_claim(states, *claim)
 
     monkeypatch.setattr(UnitStates, "_may_claim", counted)
@@ -114,7 +114,7 @@ def test_a_claim_that_waits_for_the_store_polls_with_backoff(monkeypatch: pytest
         stage = Stage(world, 1)
         stage.put(web="")
         stage.do("unit.start", "web")
-    assert looks[10] - looks[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
+    assert polls[10] - polls[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
 
 
 def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,7 +22,7 @@ FOUND = {
     0: "a unit ended by its fence stayed failed when the lease was back",
     1: "two units announcing one key kept a machine from writing any state",
     55: "a restarted host took a second lease and lost the first, with its alive key",
-    88: "a restarted supervisor went on with the placement of its first life",
+    88: "a restarted supervisor went on with the placement of its first incarnation",
     159: "a unit that the fence had ended stayed so when its shim was lost before the lease came back",
     317: "a host that had stood still restarted a unit in the moment before it saw that its lease was over",
     31049: "a shim slept over the end of the short lease that followed a planned restart",

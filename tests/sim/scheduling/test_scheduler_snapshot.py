@@ -21,7 +21,7 @@ def _filled(sets: dict[str, set[str]]) -> dict[str, set[str]]:
     return {key: set(members) for key, members in sets.items() if members}
 
 
-def told(view: View) -> dict[str, Any]:
+def decision_inputs(view: View) -> dict[str, Any]:
     """The parts of a snapshot on which decisions depend."""
     state = view.placements
     return {
@@ -76,7 +76,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
         view = original(self)
         if was_kept:
             seen.count += 1
-            kept, anew = told(view), told(View(self.items, self._spec, view.now))
+            kept, anew = decision_inputs(view), decision_inputs(View(self.items, self._spec, view.now))
             seen.differences += [
                 f"{what}: kept {kept[what]}, anew {value}" for what, value in anew.items() if kept[what] != value
             ]

@@ -110,7 +110,7 @@ def test_operators_are_limited_to_their_units() -> None:
     ],
 )
 def test_other_arguments_grant_no_access_to_units(verb: str, args: dict[str, Any]) -> None:
-    """``unit.records`` showed all files to an operator who named a unit where it does not look."""
+    """``unit.records`` must not show all files to an operator who names a unit in an argument that it ignores."""
     assert _refusal(OPERATOR, verb, **args)
 
 
@@ -131,7 +131,7 @@ def test_one_instance_is_not_its_template() -> None:
     ],
 )
 def test_a_change_to_nothing_is_a_change(verb: str, args: dict[str, Any]) -> None:
-    """``argosy release policy --no-block-users`` counted as a look."""
+    """``argosy release policy --no-block-users`` must not count as a read."""
     assert "needs an administrator" in _refusal(READER, verb, **args)
     definition = COMMANDS[verb]
     assert definition.logs(definition.read(Command(verb, args)))
@@ -190,7 +190,7 @@ def test_operators_run_no_commands_inside_units_of_root() -> None:
 
 
 def test_operators_cannot_roll_back_to_a_version_with_other_rights(office: Office) -> None:
-    """What an administrator took from a unit stays taken."""
+    """A privilege that an administrator removed from a unit stays removed."""
     bob = office.root("access.grant", name="bob", role="operator", units=["api"], request=b"key")["certificate"]
     wide, narrow = PLAIN + "[X-Argosy]\nKeys=/ write\n", PLAIN + "[X-Argosy]\nKeys=/api/ read\n"
     for content in (wide, narrow):
@@ -241,7 +241,7 @@ def test_arguments_of_newer_clients_are_ignored() -> None:
 
 
 class Authority(Signer):
-    """It reads what it signed."""
+    """A fake certificate authority that can read what it signed."""
 
     def holder(self, certificate: bytes, request: bytes) -> tuple[str, str]:
         role, _, name = certificate.decode().partition(" ")
@@ -249,7 +249,7 @@ class Authority(Signer):
 
 
 class Office:
-    """A fleet, and people who ask its hosts."""
+    """A fleet, and users who send commands to its hosts."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -290,7 +290,7 @@ def office() -> Iterator[Office]:
 
 
 def test_access_is_granted_used_and_revoked(office: Office) -> None:
-    """On all hosts, and for good: a new grant does not bring an old certificate back."""
+    """Revocation applies on all hosts and is permanent: a new grant does not revive an old certificate."""
     bob = office.root("access.grant", name="bob", role="reader", request=b"key")["certificate"]
     assert office.client(bob, "unit.list", machine=1) == []
     with pytest.raises(Forbidden):
@@ -364,7 +364,7 @@ def test_the_founding_certificate_needs_no_record_and_can_be_revoked(office: Off
 
 
 def test_the_audit_log_says_who_did_what_from_where(office: Office) -> None:
-    """Never a secret or a file's content, and nothing of commands that were wrong; and all hosts have it."""
+    """It has no secrets, file contents or invalid commands, and all hosts have it."""
     founder = b"client administrator"
     office.root("secret.set", name="db", value=b"hunter2")
     office.client(founder, "unit.submit", files=[{"name": "a.service", "content": PLAIN}])

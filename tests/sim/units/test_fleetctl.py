@@ -1,4 +1,4 @@
-"""fleetctl 1.0 against the door of a simulated host: each command sends its requests and waits as fleet's client did."""
+"""fleetctl 1.0 against the API of a simulated host: each command sends its requests and waits as fleetctl did."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kernel.sim import Faults, World
 
 from ..stage import Stage
 
-#: Seconds between two looks of fleetctl at a unit, and for which it waits until a started unit is active.
+#: fleetctl's poll interval, and how long it waits for a started unit to become active, in seconds.
 POLL_S, ACTIVE_S = 0.25, 2.0
 #: Virtual seconds after which a wait without a limit counts as endless.
 FOREVER_S = 60.0
@@ -48,7 +48,7 @@ def _is_global(unit: dict[str, Any]) -> bool:
 
 @dataclass
 class Sent:
-    """A request as the door reads it, and its answer."""
+    """A request as the gateway reads it, and its answer."""
 
     method: str
     path: str
@@ -235,7 +235,7 @@ def test_a_unit_is_submitted_loaded_started_stopped_and_destroyed(stage: Stage, 
 
 @pytest.mark.parametrize("delay_s", [0.0, 0.5])
 def test_restart_stops_and_starts_however_fast_the_machine_is(stage: Stage, fleetctl: Fleetctl, delay_s: float) -> None:
-    """Whether fleetctl looks before the unit has stopped or afterwards."""
+    """It does not matter whether fleetctl polls before or after the unit has stopped."""
     assert fleetctl.start("web.service", SERVE) == 0
     fleetctl.delay_s = delay_s
     assert fleetctl.restart("web.service") == 0
@@ -267,7 +267,7 @@ def test_replace_takes_the_new_file_and_the_state_that_was_ordered(stage: Stage,
 
 
 def test_a_unit_whose_process_has_ended_is_launched(stage: Stage, fleetctl: Fleetctl) -> None:
-    """So start ends, and stop and restart do not pass it over."""
+    """So start returns, and stop and restart do not skip it."""
     assert fleetctl.start("job.service", JOB) == 1, "fleetctl wants it active"
     assert fleetctl.units("job.service")[0]["currentState"] == "launched"
     assert fleetctl.restart("job.service") == 0
@@ -277,7 +277,7 @@ def test_a_unit_whose_process_has_ended_is_launched(stage: Stage, fleetctl: Flee
 
 
 def test_a_global_unit_is_on_every_machine(stage: Stage, fleetctl: Fleetctl) -> None:
-    """fleetctl waits for what is ordered of it, not for its machines."""
+    """fleetctl waits for its desired state, not for its machines."""
     name = "all.service"
     stage.fleet.books.everywhere.add(name)
     assert fleetctl.start(name, EVERYWHERE) == 0

@@ -21,7 +21,7 @@ FILE = "[Service]\nExecStart=/bin/serve\n"
 COUNT = 3 * EDIT_BATCH + 1
 
 
-class SlowLook:
+class SlowClock:
     """A clock by which everything that a host does takes 50 ms."""
 
     def __init__(self, clock: Any) -> None:
@@ -78,8 +78,8 @@ def test_nothing_is_started_if_the_last_of_many_units_is_refused(monkeypatch: py
 
 def test_a_command_that_waits_for_many_units_leaves_time_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """The longer a poll of its units takes, the less often the host polls, however much changes meanwhile."""
-    looks: list[str] = []
-    monkeypatch.setattr(units, "_start_failure", lambda fleet, unit: looks.append(unit) or "")
+    polls: list[str] = []
+    monkeypatch.setattr(units, "_start_failure", lambda fleet, unit: polls.append(unit) or "")
     world = World(1, Faults())
     with world:
         fleet = Fleet(1, 1, world)
@@ -87,14 +87,14 @@ def test_a_command_that_waits_for_many_units_leaves_time_for_others(monkeypatch:
         fleet.do("unit.submit", files=[{"name": "nowhere.service", "content": FILE + "[X-Fleet]\nMachineID=none\n"}])
         host = fleet.machines[0].host
         mirror = host.control._mailbox.actor.fleet
-        monkeypatch.setattr(mirror, "_clock", SlowLook(mirror._clock))
+        monkeypatch.setattr(mirror, "_clock", SlowClock(mirror._clock))
         host.control.ask(Command("unit.start", {"units": ["nowhere.service"]}), block=False)
         world.run(1.0)
-        looks.clear()
+        polls.clear()
         for number in range(100):
             host.raft.ask(Propose(["put", ORDERS + b"m9", Orders({"n": str(number)}).dump()]), block=False)
             world.run(0.02)
-        assert 4 <= len(looks) <= 25
+        assert 4 <= len(polls) <= 25
 
 
 def test_a_list_of_machines_reads_their_records_once(monkeypatch: pytest.MonkeyPatch) -> None:

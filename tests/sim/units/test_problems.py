@@ -1,4 +1,4 @@
-"""What a machine knows to be wrong reaches the status; a job that has done its work is not wrong."""
+"""A machine's problems reach the status, and a completed job is not a problem."""
 
 from __future__ import annotations
 

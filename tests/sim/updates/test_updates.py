@@ -1,4 +1,4 @@
-"""Machines that renew themselves, with every actor of a host, in the simulator (behaviours L7 to L17, U4, U5, R1, R2)."""
+"""Machines that update themselves, with every actor of a host, in the simulator."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ FAST = {"soak": 1.0, "waves": [50, 100], "canaries": 1}
 WEB = "Restart=always\n[X-Argosy]\nHealthCheck=tcp://:PORT\nPort=http\n"
 
 
-def yard(world: World, folder: Path, size: int = 3) -> tuple[Stage, Publisher]:
-    """Machines with slots, and the founding units on them."""
+def updatable(world: World, folder: Path, size: int = 3) -> tuple[Stage, Publisher]:
+    """Machines with slots, and units that run on them."""
     made: list[Publisher] = []
     stage = Stage(world, 1, size, before=lambda fleet: made.append(Publisher(fleet, folder)))
     [publisher] = made
@@ -44,7 +44,7 @@ def yard(world: World, folder: Path, size: int = 3) -> tuple[Stage, Publisher]:
 
 def rolling(world: World, folder: Path) -> tuple[Stage, Publisher]:
     """The same, and version 2.0 is being rolled out."""
-    stage, publisher = yard(world, folder)
+    stage, publisher = updatable(world, folder)
     publisher.publish("2.0", 1)
     stage.fleet.do("release.rollout", version="2.0", plan=FAST)
     return stage, publisher
@@ -62,7 +62,7 @@ def states(stage: Stage) -> dict[str, Any]:
 
 def test_a_version_reaches_one_machine_at_a_time_without_downtime(world: World, tmp_path: Path) -> None:
     """At most one is away, five of six instances always run, the lock is free at the end."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     world.run(5)
     assert set(publisher.versions().values()) == {"factory"}, "published is not rolled out"
@@ -92,7 +92,7 @@ def test_a_version_reaches_one_machine_at_a_time_without_downtime(world: World, 
 
 
 def test_agents_update_themselves(world: World, tmp_path: Path) -> None:
-    """They order their own drain and reboot, get the pieces from voters and from each other, and come back."""
+    """They order their own drain and reboot, get the chunks from voters and from each other, and come back."""
     made: list[Publisher] = []
     stage = Stage(world, 1, 3, before=lambda fleet: made.append(Publisher(fleet, tmp_path)), agents=2)
     stage.fleet.do("release.policy", policy={"commit_after": 2.0, "drain_limit": 30.0, "trial_limit": 20.0})
@@ -106,8 +106,8 @@ def test_agents_update_themselves(world: World, tmp_path: Path) -> None:
 def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     world: World, tmp_path: Path, version: str
 ) -> None:
-    """It crashes at its start, or a required check fails: back by itself, never again by itself, the rollout halted."""
-    stage, publisher = yard(world, tmp_path)
+    """After a crash at the start or a failed required check it rolls back, is not retried, and halts the rollout."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish(version, 1)
     stage.fleet.do("release.rollout", version=version, plan={**FAST, "failures_max": 1})
     stage.wait(lambda: stage.fleet.do("release.status").get("halted"), 300)
@@ -131,7 +131,7 @@ def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
 
 def test_a_floor_is_never_skipped(world: World, tmp_path: Path) -> None:
     """From the first version through the second to the third, though the third was asked for."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     for number, floor in ((1, 0), (2, 1), (3, 2)):
         publisher.publish(f"v{number}", number, floor)
     stage.fleet.do("release.rollout", version="v3", plan={**FAST, "soak": 0.0})
@@ -142,8 +142,8 @@ def test_a_floor_is_never_skipped(world: World, tmp_path: Path) -> None:
 
 
 def test_no_lock_is_taken_outside_the_window_or_while_blocked(world: World, tmp_path: Path) -> None:
-    """One that comes after the grant gives the lock back, and units come back."""
-    stage, publisher = yard(world, tmp_path)
+    """A blocker that appears after the grant releases the lock, and the units return."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.fleet.do("release.policy", policy={"windows": ["2031-01-01 00:00 UTC for 1h"]})
     stage.fleet.do("release.rollout", version="2.0", plan=FAST)
@@ -173,7 +173,7 @@ def test_no_lock_is_taken_outside_the_window_or_while_blocked(world: World, tmp_
 
 def test_a_machine_whose_lock_was_revoked_does_not_reboot(world: World, tmp_path: Path) -> None:
     """An operator releases it by force in the middle of the drain."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.put(slow="[X-Fleet]\nGlobal=yes\n[Service]\nTimeoutStopSec=60s")
     stage.fleet.do("release.rollout", version="2.0", plan=FAST)
@@ -191,9 +191,9 @@ def test_a_machine_whose_lock_was_revoked_does_not_reboot(world: World, tmp_path
 
 
 def test_an_updater_that_is_killed_at_any_moment_resumes(world: World, tmp_path: Path) -> None:
-    """And so does the whole host process: L7."""
+    """The same holds when the whole host process is killed."""
     stage, publisher = rolling(world, tmp_path)
-    crashes: Counter[str] = Counter()  # a version that ends three times on a machine is bad for it, and rightly so
+    crashes: Counter[str] = Counter()  # a version that crashes three times on a machine rightly counts as bad there
 
     def disturb() -> bool:
         machine = world.random.choice([m for m in stage.fleet.machines if m.alive] or [None])
@@ -235,7 +235,7 @@ def _page(stage: Stage) -> str:
 @pytest.mark.thorough
 def test_a_holder_that_never_returns_is_overdue_and_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """Its machine is lost; the page and the status say so; nobody else is granted the lock."""
-    stage, _ = yard(world, tmp_path)
+    stage, _ = updatable(world, tmp_path)
     stage.fleet.do("lock.acquire", machine="m3", reason="by hand", wait=0.0)
     stage.fleet.machines[2].crash()
     world.run(60)
@@ -249,7 +249,7 @@ def test_a_holder_that_never_returns_is_overdue_and_keeps_the_lock(world: World,
 
 def test_the_lock_is_kept_until_the_machine_is_healthy(world: World, tmp_path: Path) -> None:
     """A required check fails for half a minute after the reboot; the version is kept all the same."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     stage.fleet.do("release.policy", policy={"trial_limit": 120.0})
     publisher.sick = {"m1", "m2", "m3"}
     publisher.publish("2.0", 1)
@@ -266,7 +266,7 @@ def test_the_lock_is_kept_until_the_machine_is_healthy(world: World, tmp_path: P
 
 
 def test_a_machine_that_stays_unhealthy_keeps_the_lock(world: World, tmp_path: Path) -> None:
-    """Also after it went back to the old version: another one in its place would be the next to fall."""
+    """This holds after a rollback too: the next machine to update would fail the same way."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: bool(_holders(stage)), 120)
     publisher.sick = {"m1", "m2", "m3"}
@@ -283,7 +283,7 @@ def test_a_machine_that_stays_unhealthy_keeps_the_lock(world: World, tmp_path: P
 
 def test_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: World, tmp_path: Path) -> None:
     """The machine loses power in its drain, the window closes meanwhile: its lock is free soon after it is back."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.put(pinned="[X-Fleet]\nGlobal=yes\n[Service]\nTimeoutStopSec=60s\nExecStop=/bin/slow")
     stage.fleet.do("release.rollout", version="2.0", plan=FAST)
@@ -304,10 +304,10 @@ def test_an_update_that_is_pending_at_boot_does_not_pin_the_lock(world: World, t
 def test_a_drain_that_does_not_finish_is_canceled(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The machine takes units again, then the lock is free; nothing is started anew, and the next attempt comes later."""
+    """The machine accepts units again before the lock is released; nothing reboots, and it retries later."""
     from runners.sim.processes import SimHandle
 
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     original = SimHandle.kill
     stuck = True
 
@@ -339,7 +339,7 @@ def test_a_drain_that_does_not_finish_is_canceled(
 
 def test_a_machine_that_an_operator_drained_stays_drained(world: World, tmp_path: Path) -> None:
     """The machine is updated as well, and is as empty afterwards."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.fleet.do("machine.drain", machine="m2", reason="by hand", deadline_s=20, no_block=True)
     stage.wait(lambda: not [u for u, where in stage.fleet.books.running.items() if "m2" in where], 60)
@@ -372,11 +372,11 @@ def _page_of(machine: Any) -> str:
     return Exporter(machine.host.system.metrics).render().decode()
 
 
-# -- found by looking for ways to break it ---------------------------------------------------------------
+# -- edge cases ------------------------------------------------------------------------------------------
 
 
 def test_an_invalid_plan_is_refused_and_a_stored_one_crashes_no_host(world: World, tmp_path: Path) -> None:
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     for plan in ({"canaries": 1.5}, {"waves": [50.5, 100]}, {"canaries": True}, {"waves": "100"}, {"soak": "1"}):
         with pytest.raises(FleetFailure):
@@ -398,8 +398,8 @@ def test_an_invalid_plan_is_refused_and_a_stored_one_crashes_no_host(world: Worl
 
 
 def test_a_version_that_never_started_is_not_kept(world: World, tmp_path: Path) -> None:
-    """The updater dies between the order and the reboot; and where no launcher switches slots nothing is done at all."""
-    stage, publisher = yard(world, tmp_path)
+    """The updater dies between the order and the reboot; without a launcher that switches slots, nothing is done."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("crash", 1)
     [port] = [publisher.ports["m1"]]
     port.write(_statement(stage))
@@ -424,8 +424,8 @@ def _statement(stage: Stage) -> Any:
 
 
 def test_the_updater_does_not_adopt_a_foreign_lock(world: World, tmp_path: Path) -> None:
-    """An operator holds it for the canary: it is not given back, and not used."""
-    stage, publisher = yard(world, tmp_path)
+    """An operator holds it for the canary: it is neither released nor used."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     token = stage.fleet.do("lock.acquire", machine="m2", reason="by hand", wait=0.0)["token"]
     stage.fleet.do("release.rollout", version="2.0", plan={**FAST, "canaries": 0, "waves": [100]})
@@ -441,7 +441,7 @@ def test_the_updater_does_not_adopt_a_foreign_lock(world: World, tmp_path: Path)
 
 def test_only_the_release_that_was_named_is_taken(world: World, tmp_path: Path) -> None:
     """It expires before a machine has it: an older one that nobody rolled out is not taken in its place."""
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("withdrawn", 1)
     publisher.publish("2.0", 2)
     stage.fleet.do("lock.set-max", max=0)
@@ -457,8 +457,8 @@ def test_only_the_release_that_was_named_is_taken(world: World, tmp_path: Path) 
 
 
 def test_an_acknowledged_or_forgotten_failure_blocks_no_machine(world: World, tmp_path: Path) -> None:
-    """resume goes on past the machines that failed; forget lets one try again; a removed machine does not count."""
-    stage, publisher = yard(world, tmp_path)
+    """resume skips the machines that failed; forget lets one try again; a removed machine does not count."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.sick = {"m1", "m2", "m3"}
     publisher.publish("2.0", 1)
     stage.fleet.do("release.rollout", version="2.0", plan={**FAST, "failures_max": 1})
@@ -478,7 +478,7 @@ def test_keys_that_changed_twice_while_a_machine_was_away_reach_it(world: World,
     from fleet.updates import release
     from runners.slots import artefact
 
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("1.0", 1)
     world.run(5)
     stage.fleet.machines[2].crash()
@@ -497,7 +497,7 @@ def test_keys_that_changed_twice_while_a_machine_was_away_reach_it(world: World,
 
 
 def test_the_quorum_is_checked_again_before_the_reboot(world: World, tmp_path: Path) -> None:
-    """Another voter is lost during the drain: the update is called off, the majority stays."""
+    """Another voter is lost during the drain: the update is canceled, and the majority remains."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: bool(_holders(stage)), 120)
     [holder] = _holders(stage)
@@ -511,8 +511,8 @@ def test_the_quorum_is_checked_again_before_the_reboot(world: World, tmp_path: P
 
 
 def test_a_release_is_offered_when_all_of_it_can_be_fetched(world: World, tmp_path: Path) -> None:
-    """Pieces first; and a name that is used again means the newest."""
-    stage, publisher = yard(world, tmp_path)
+    """Chunks are stored first, and a reused name refers to the newest release."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     first = _statement(stage)
     made = replace(first, sequence=2, manifest="ab" * 32)
@@ -528,16 +528,16 @@ def test_a_release_is_offered_when_all_of_it_can_be_fetched(world: World, tmp_pa
 
 
 def test_waiting_for_a_lock_has_a_timeout(world: World, tmp_path: Path) -> None:
-    """A time that is no number is refused."""
-    stage, _ = yard(world, tmp_path)
+    """A timeout that is not a number is refused."""
+    stage, _ = updatable(world, tmp_path)
     for wait in (float("nan"), -1.0, 1e9):
         with pytest.raises(FleetFailure, match="seconds from 0 to 86400"):
             stage.fleet.do("lock.acquire", machine="x", wait=wait, seconds=2.0)
 
 
 def test_lost_signing_keys_stop_updates_with_a_message(world: World, tmp_path: Path) -> None:
-    """And nothing else; the machine is seen."""
-    stage, publisher = yard(world, tmp_path)
+    """Nothing else stops, and the machine stays visible."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     world.run(5)
     machine = stage.fleet.machines[1]
@@ -555,8 +555,8 @@ def test_lost_signing_keys_stop_updates_with_a_message(world: World, tmp_path: P
 
 @pytest.mark.thorough
 def test_two_machines_never_reboot_at_once_even_if_they_crash(world: World, tmp_path: Path) -> None:
-    """Nothing is reaped: who died holding is overdue and holds, until an operator takes the machine out."""
-    stage, publisher = yard(world, tmp_path, size=5)
+    """A holder that died is overdue and keeps the lock, until an operator removes the machine."""
+    stage, publisher = updatable(world, tmp_path, size=5)
     publisher.publish("2.0", 1)
     publisher.lost = True  # no machine comes back from a reboot
     stage.fleet.do("release.rollout", version="2.0", plan={**FAST, "canaries": 5, "failures_max": 5})
@@ -579,9 +579,9 @@ def test_two_machines_never_reboot_at_once_even_if_they_crash(world: World, tmp_
 def test_users_and_metrics_block_only_their_machine(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Somebody is logged in on one; a query that gives something stops everybody; after the grant it gives the lock back."""
+    """A login blocks one machine, and a query with a result blocks all; after the grant it releases the lock."""
     monkeypatch.setattr(updater, "DRAIN_RETRY_S", 10.0)
-    stage, publisher = yard(world, tmp_path)
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.fleet.do("release.policy", policy={"block_queries": ["http://prometheus:9090 bad"]})
     stage.fleet.do("release.rollout", version="2.0", plan={**FAST, "canaries": 3})
@@ -607,7 +607,7 @@ def test_users_and_metrics_block_only_their_machine(
 
 
 def test_without_a_quorum_no_lock_is_granted_and_no_machine_reboots(world: World, tmp_path: Path) -> None:
-    """Asking fails in its time, the status says that it is stale; an update that has begun goes no further."""
+    """Requests time out, the status is marked as stale, and an update in progress does not advance."""
     stage, publisher = rolling(world, tmp_path)
     stage.wait(lambda: "draining" in states(stage).values(), 60)
     [holder] = _holders(stage)
@@ -640,8 +640,8 @@ def test_without_a_quorum_no_lock_is_granted_and_no_machine_reboots(world: World
     ],
 )
 def test_a_tampered_release_changes_no_slot(world: World, tmp_path: Path, code: str, change: dict[str, Any]) -> None:
-    """Written past the checks of the door, straight into the store: each machine refuses by itself, with the reason."""
-    stage, publisher = yard(world, tmp_path)
+    """The release bypasses the API's checks and is written to the store: each machine refuses it with the reason."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("1.0", 1)
     signed = {**to_builtins(_statement(stage)), "sequence": 2, "version": "2.0", **change}
     if signed["expires"] < signed["created"]:
@@ -702,8 +702,8 @@ def _slots_of(home: Path) -> dict[str, bytes]:
 
 
 def test_machines_follow_channels_and_locks_of_their_own(world: World, tmp_path: Path) -> None:
-    """As their metadata say, also when an operator changes them; who follows another channel is not waited for."""
-    stage, publisher = yard(world, tmp_path)
+    """Their metadata selects them, also after a change; machines of another channel are not waited for."""
+    stage, publisher = updatable(world, tmp_path)
     publisher.publish("1.0", 1)
     publisher.publish("9.0", 9, channel="beta")
     stage.fleet.do("machine.metadata", machine="m3", metadata={"update-channel": "beta", "reboot-group": "rack2"})
@@ -712,7 +712,7 @@ def test_machines_follow_channels_and_locks_of_their_own(world: World, tmp_path:
     )
     stage.fleet.do("release.rollout", version="1.0", plan={**FAST, "canaries": 2, "waves": [100]})
     stage.wait(lambda: [publisher.versions()[name] for name in ("m1", "m2", "m3")] == ["1.0", "1.0", "factory"], 300)
-    stage.fleet.do("lock.acquire", machine="somebody")  # of the default group, which is none of m3's business
+    stage.fleet.do("lock.acquire", machine="somebody")  # of the default group, to which m3 does not belong
     stage.fleet.do("release.rollout", version="9.0", channel="beta", plan=FAST)
     stage.wait(lambda: publisher.versions()["m3"] == "9.0", 300)
     stage.wait(lambda: states_of(stage, "beta") == {"m3": "idle"}, 60)
@@ -738,7 +738,7 @@ def states_of(stage: Stage, channel: str) -> dict[str, Any]:
 
 
 def _rows(stage: Stage, channel: str) -> list[dict[str, Any]]:
-    """What machines say that name a channel, whether there can be such a one or not."""
+    """The rows of machines that name a channel, whether or not it is valid."""
     store = stage.fleet.machines[0].host.raft.view.store
     said = [json.loads(item.value) for key, item in store.live.items() if key.startswith(UPDATES)]
     return [row for row in said if row["channel"] == channel]

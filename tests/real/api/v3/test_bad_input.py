@@ -50,7 +50,7 @@ WRONG: tuple[dict[str, Any], ...] = (
 @pytest.mark.parametrize("path", sorted(PATHS))
 def test_bad_bodies_are_refused_with_a_message(peers: Peers, path: str) -> None:
     """No request hangs or breaks a peer; the JSON of an error gives its code in three ways."""
-    connection = HTTPConnection("127.0.0.1", peers.doors[0], timeout=ANSWER_S)
+    connection = HTTPConnection("127.0.0.1", peers.client_ports[0], timeout=ANSWER_S)
     try:
         for body in BAD:
             connection.request("POST", f"/v3{path}", body)

@@ -17,18 +17,18 @@ def _lease(peers: Peers, ttl: int = 60) -> str:
 def _await_claims(peers: Peers, name: str, count: int) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = []
 
-    def look() -> bool:
+    def poll() -> bool:
         found[:] = peers.keys(0, f"{name}/")
         return len(found) == count
 
-    wait_until(f"{count} claims of {name}", look)
+    wait_until(f"{count} claims of {name}", poll)
     return found
 
 
 def _raw_lock(peers: Peers, number: int, message: Any) -> socket.socket:
     """A lock request whose answer nobody reads."""
     body = json.dumps(message).encode()
-    raw = socket.create_connection(("127.0.0.1", peers.doors[number]), timeout=ANSWER_S)
+    raw = socket.create_connection(("127.0.0.1", peers.client_ports[number]), timeout=ANSWER_S)
     raw.sendall(b"POST /v3/lock/lock HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
     return raw
 

@@ -34,7 +34,7 @@ def test_a_member_is_added_joins_is_promoted_and_removed(peers: Peers) -> None:
     assert member()["isLearner"]
     peers.start(3, existing=True)
     wait_until("the member to vote", lambda: member().get("clientURLs") and not member().get("isLearner"))
-    wait_until("its door to be open", partial(peers.is_healthy, 3))
+    wait_until("its client port to be open", partial(peers.is_healthy, 3))
     assert peers.did(3, "kv/range", {"key": b64("member/before")})["kvs"][0]["mod_revision"] == str(before)
     with peers.watch(3, create("member/")) as watch:
         watch.created()

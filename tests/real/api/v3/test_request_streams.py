@@ -23,14 +23,14 @@ from ...peers import SOON_S, Background, OpenRequest, Peers, b64, create, text
 def opened(peers: Peers) -> Iterator[Callable[..., OpenRequest]]:
     """Opens requests to the first peer."""
     with ExitStack() as stack:
-        yield lambda path, *headers: stack.enter_context(OpenRequest(peers.doors[0], path, *headers))
+        yield lambda path, *headers: stack.enter_context(OpenRequest(peers.client_ports[0], path, *headers))
 
 
 Opened = Callable[..., OpenRequest]
 
 
 def test_a_stream_of_requests_is_answered_as_it_comes(peers: Peers, opened: Opened) -> None:
-    """A watch is created, hears an event and is canceled, all in one chunked body."""
+    """A watch is created, gets an event and is canceled, all in one chunked body."""
     watch = opened("/v3/watch")
     watch.send(create("u/"))
     assert watch.message()["result"]["created"] and watch.status == 200
@@ -73,7 +73,7 @@ _NESTED = st.recursive(
 def test_documents_are_the_same_however_they_are_cut(
     said: list[Any], blank: str, ascii_only: bool, data: st.DataObject
 ) -> None:
-    """The splitter against the decoder of the whole."""
+    """The splitter agrees with a decoder of the whole body."""
     whole = blank.join(json.dumps(one, ensure_ascii=ascii_only) for one in said).encode()
     cuts = sorted(data.draw(st.sets(st.integers(0, len(whole)), max_size=20)))
     splitter, found = Splitter(), []
@@ -86,7 +86,7 @@ def test_documents_are_the_same_however_they_are_cut(
 
 
 def test_watches_outlive_the_request_body(peers: Peers, opened: Opened) -> None:
-    """The last chunk ends the requests, not the answers; hanging up ends both."""
+    """The last chunk ends the requests but not the responses; closing the connection ends both."""
     watch = opened("/v3/watch")
     watch.send(create("half/"))
     watch.end()
@@ -107,7 +107,7 @@ def _watchers(peers: Peers) -> int:
     "broken", [b"nope", b"[]", b"7", b'"x"', b"{]}", b'{"create_request":1}', b"\xff", b'{"a":' * 40]
 )
 def test_a_broken_document_ends_an_open_stream(peers: Peers, opened: Opened, broken: bytes) -> None:
-    """The first one is an answer with etcd's status and code; a later one is the last message."""
+    """A broken first document gives etcd's status and code; a later one gives a final error message."""
     first = opened("/v3/watch")
     first.send(broken)
     assert first.message()["code"] == 2 and first.status == 500
@@ -124,7 +124,7 @@ def test_a_broken_document_ends_an_open_stream(peers: Peers, opened: Opened, bro
 
 
 def test_a_body_that_ends_within_a_document_is_broken(opened: Opened) -> None:
-    """As etcd has it: unexpected end."""
+    """The error is etcd's: unexpected end."""
     watch = opened("/v3/watch")
     watch.send(b'{"create_request":')
     watch.end()
@@ -132,7 +132,7 @@ def test_a_body_that_ends_within_a_document_is_broken(opened: Opened) -> None:
 
 
 def test_a_document_that_is_too_large_is_refused(peers: Peers, opened: Opened) -> None:
-    """By a limit with a name, before it is whole; what is below it is served."""
+    """It is refused before it is complete, with the name of the limit; a smaller one is served."""
     watch = opened("/v3/watch")
     watch.send({"create_request": {"key": b64(b"x" * 1_000_000)}})
     assert watch.message()["result"]["created"]
@@ -149,7 +149,7 @@ def test_a_document_that_is_too_large_is_refused(peers: Peers, opened: Opened) -
 
 
 def test_a_client_that_never_reads_is_not_read_either(peers: Peers, opened: Opened) -> None:
-    """Requests without end, answers that nobody takes: the peer lets them wait, not itself."""
+    """If a client sends endless requests and reads no answers, the peer stops reading and is not blocked."""
     watch = opened("/v3/watch")
     watch.send(create("deaf/"))
     assert watch.message()["result"]["created"]
@@ -165,7 +165,7 @@ def test_a_client_that_never_reads_is_not_read_either(peers: Peers, opened: Open
 
 @pytest.mark.parametrize("path", ["watch", "lease/keepalive"])
 def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: str) -> None:
-    """Documents without end that ask for nothing: others are answered meanwhile; a whole body has a limit."""
+    """Other clients are served during an endless stream of empty documents; a complete body has a size limit."""
     stream = opened(f"/v3/{path}")
     Background(lambda: [stream.send(b'{"ID":"7"}' * 20_000) for _ in range(10)])  # perhaps it is not read to its end
     for _ in range(40):
@@ -176,7 +176,7 @@ def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: 
 
 
 def test_garbage_behind_an_open_watch_ends_it(peers: Peers, opened: Opened) -> None:
-    """What is not HTTP any more closes the connection, and nothing of the watch is left."""
+    """Bytes that are not HTTP close the connection and remove the watch."""
     open_now = _watchers(peers)
     for garbage in (b"zz\r\n", b"0\r\n\r\nnot HTTP\r\n\r\n"):
         watch = opened("/v3/watch")
@@ -188,7 +188,7 @@ def test_garbage_behind_an_open_watch_ends_it(peers: Peers, opened: Opened) -> N
 
 
 def test_pipelined_requests(peers: Peers, opened: Opened) -> None:
-    """An open body waits for its turn; what comes after it is answered after it."""
+    """A request with an open body waits for its turn, and later requests are answered after it."""
     raw = opened("/v3/lease/keepalive")
     raw.send({"ID": "7"})
     assert raw.message()["result"]["ID"] == "7"
@@ -206,7 +206,7 @@ def test_pipelined_requests(peers: Peers, opened: Opened) -> None:
 
 
 def test_keepalives_are_answered_as_they_come(peers: Peers, opened: Opened) -> None:
-    """In order, on a body that stays open; its end is the end of the answer."""
+    """They are answered in order while the body stays open; the end of the body ends the response."""
     lease = peers.did(0, "lease/grant", {"TTL": 30})["ID"]
     alive = opened("/v3/lease/keepalive", "Connection: close")
     for _ in range(3):
