@@ -13,11 +13,11 @@ from transport.client import Client, ClientTimeout, UnreachableError
 from transport.context import Context
 from transport.errors import RemoteError
 
-#: Seconds between two looks at a certificate; the time of the context file says when the last one was.
+#: Seconds between checks of a certificate; the context file's modification time records the last one.
 CHECK_S = 86_400.0
-#: Seconds that a voter has to sign, and to say who votes.
+#: Seconds to wait for a signature, and for the list of voters.
 SIGN_S, VOTERS_S = 5.0, 1.0
-#: Days before the end from which on it is said that a certificate cannot be renewed.
+#: A failed renewal is reported if the certificate expires within this many days.
 WARN_DAYS = 60
 
 
@@ -49,7 +49,7 @@ def _voters(client: Client, known: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _renew(client: Client, context: Context) -> Context:
-    """Renew the certificate after a third of its time."""
+    """Renew the certificate after a third of its lifetime."""
     identity = context.identity
     if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < CHECK_S:
         return context

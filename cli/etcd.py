@@ -190,7 +190,7 @@ def _founders(flags: argparse.Namespace, own: str) -> dict[str, str]:
 
 
 def settle_membership(flags: argparse.Namespace, config: HostConfig, folder: Path) -> Membership:
-    """Who this member is: as its directory says, as founded, or as it was added."""
+    """This member's identity: from its directory, as a founding member, or as a member that was added."""
     known = Membership.load(folder)
     if known is not None:
         return known
@@ -204,7 +204,7 @@ def settle_membership(flags: argparse.Namespace, config: HostConfig, folder: Pat
 
 
 def main() -> None:
-    """The entrance."""
+    """Entry point."""
     flags = parse(sys.argv[1:], dict(os.environ))
     if flags.version:
         print(f"etcd Version: {ETCD_VERSION['etcdserver']}\nArgosy Version: {VERSION}")

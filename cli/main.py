@@ -1,4 +1,4 @@
-"""The command line: finds the command, which loads what it needs and asks a host."""
+"""The entry point of ``argosy``: finds the command, and imports only that one."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ class RootGroup(click.Group):
     """The groups and commands of :data:`COMMANDS`, each loaded when it is asked for."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """All of them, in the order of the help."""
+        """The names of all commands, in the order of the help."""
         return " ".join(SECTIONS.values()).split()
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """One of them; None for an unknown name."""
+        """Import a command; None for an unknown name."""
         if cmd_name not in COMMANDS:
             return None
         module, name = COMMANDS[cmd_name]
@@ -63,7 +63,7 @@ class RootGroup(click.Group):
         return found
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List them by what they are for."""
+        """List the commands by section."""
         width = max(map(len, COMMANDS))
         for title, names in SECTIONS.items():
             with formatter.section(title):

@@ -1,4 +1,4 @@
-"""From a command line to a host and back: context, endpoints, exit statuses."""
+"""The command line's connection to a cluster: context, endpoints, errors and exit statuses."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from transport.local import MACHINE_SOCKET, LocalClient
 from .output.terminal import terminal_of
 
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
-#: Seconds of a command's time that are kept to find out why there was no answer.
+#: Seconds of a command's timeout that are reserved to find out why there was no answer.
 STATUS_S = 1.0
 
 
 def default_context() -> Path:
-    """Where a user's context lies unless told otherwise."""
+    """The default path of the user's context file."""
     base = os.environ.get("XDG_CONFIG_HOME") or os.path.join(os.path.expanduser("~"), ".config")
     return Path(base) / "argosy" / "context.toml"
 
@@ -37,19 +37,19 @@ def _own_host() -> str:
 
 
 def warn(text: str) -> None:
-    """Print a sentence on standard error."""
+    """Print a message on standard error."""
     print(f"argosy: {text}", file=sys.stderr, flush=True)
 
 
 def die(text: str, status: int) -> NoReturn:
-    """Print a sentence on standard error, and exit."""
+    """Print a message on standard error, and exit."""
     warn(text)
     raise SystemExit(status)
 
 
 @dataclass(slots=True)
 class ClientSession:
-    """One run of the command line."""
+    """The connection of one run of the command line."""
 
     context: str = ""
     endpoint: str = ""
@@ -59,7 +59,7 @@ class ClientSession:
     endpoints: list[str] = field(default_factory=list)
 
     def client(self) -> Client | LocalClient:
-        """The link, opened once."""
+        """The client, which is created on first use."""
         if self._client is None:
             self.endpoints, context = self._where()
             scheme, _, path = self.endpoints[0].partition("://")
@@ -72,7 +72,7 @@ class ClientSession:
         return self._client
 
     def twin(self) -> ClientSession:
-        """The same, over a link of its own."""
+        """A session with the same settings and a connection of its own."""
         return ClientSession(self.context, self.endpoint, self.timeout)
 
     def _where(self) -> tuple[list[str], Context | None]:
@@ -91,7 +91,7 @@ class ClientSession:
 
     @property
     def is_http(self) -> bool:
-        """Whether the endpoint is an HTTP door (inside a unit): keys only."""
+        """Whether the endpoint is the HTTP API (inside a unit), which serves only keys."""
         return self.endpoint.startswith(("http://", "https://"))
 
     def call(self, command: Command, timeout: float | None = None) -> Any:
@@ -105,7 +105,7 @@ class ClientSession:
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
         """Like :meth:`call`, for scripts that name the verb by a string."""
         if self.is_http:
-            die(f"{self.endpoint} is an HTTP door, which serves keys only; give a transport endpoint", USAGE)
+            die(f"{self.endpoint} is an HTTP endpoint, which serves keys only; give a transport endpoint", USAGE)
         wait = timeout if timeout is not None else self.timeout
         try:
             answer = self.try_ask(verb, wait - min(STATUS_S, wait / 5), **args)
@@ -124,7 +124,7 @@ class ClientSession:
         return answer
 
     def _refresh(self) -> None:
-        """Once in a run, after an answer: the link stands."""
+        """Update the context file, once per run and only after an answer has shown that the connection works."""
         context, self._stale = self._stale, None
         if context is not None and isinstance(self._client, Client):
             from .context_renewal import refresh
@@ -154,7 +154,7 @@ class ClientSession:
 
 
 def print_json(value: Any) -> None:
-    """Stable JSON for programs."""
+    """Print a value as JSON for programs."""
     print(json.dumps(value, indent=2, default=_plain))
 
 
@@ -165,7 +165,7 @@ def _plain(value: Any) -> Any:
 
 
 def follow(show: Callable[[], None], again: bool, interval: float = 1.0) -> None:
-    """Show once, or again and again until Ctrl-C (``--watch``)."""
+    """Show once, or repeatedly until Ctrl-C (``--watch``)."""
     terminal = terminal_of(sys.stdout)
     while True:
         if again and terminal is not None:

@@ -1,6 +1,6 @@
-"""Who gives a command: the holder of a certificate or token, or a user whom the kernel names.
+"""Identifies the caller of a command: the holder of a certificate or token, or a user whom the kernel names.
 
-Access is looked up for each command, so whoever loses it is refused at once, also on links that are open.
+Access is looked up for each command, so a revocation takes effect at once, also on open connections.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from transport.router import ClientIdentity
 
 from .command import Command
 
-#: The name in the certificate that a cluster is founded with, an administrator's.
+#: The name in the administrator's certificate that a cluster is bootstrapped with.
 FOUNDER = "administrator"
-#: What a token begins with; its name and its secret follow.
+#: The prefix of an access token; its name and its secret follow.
 TOKEN_PREFIX = "argosy-access"  # noqa: S105 - not a secret
 ADMINISTRATOR = Access(Role.ADMINISTRATOR, math.inf)
 
-#: How a machine that wants to join proves that it may.
+#: The credential of a joining machine, as the audit log names it.
 JOIN_TOKEN = "join token"  # noqa: S105 - not a secret
 
-#: Finds what was granted to a name.
+#: Looks up the access that was granted to a name.
 Find = Callable[[str], Access | None]
 
 
 class UnknownCaller(ArgosyError):
-    """A certificate or token that was revoked, has expired, or never was one."""
+    """A certificate or token is revoked, expired or invalid."""
 
     code = "unknown_caller"
 
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """Who gives a command, how that is known, from where it comes, and what is allowed."""
+    """A caller: its name, the kind of its credential, its address, and its access."""
 
     name: str
     proof: str
@@ -49,7 +49,7 @@ class Principal:
 
 @dataclass(frozen=True, slots=True)
 class FromUser:
-    """A command of root or the host's own user, at the host's Unix socket."""
+    """A command from root or the host's own user, received on the host's Unix socket."""
 
     user: str
     command: Command
@@ -57,7 +57,7 @@ class FromUser:
 
 @dataclass(frozen=True, slots=True)
 class FromToken:
-    """A command of whoever shows a token at an HTTP door."""
+    """A command that was received over HTTP with an access token."""
 
     token: str
     address: str
@@ -66,14 +66,14 @@ class FromToken:
 
 @dataclass(frozen=True, slots=True)
 class EtcdRequest:
-    """Tell: somebody who may do so changes members or users through etcd's API."""
+    """Tell: an authorized caller changes members or users through etcd's API."""
 
     who: Principal
     request: str  # its method and path
 
 
 def granted_in(store: Store) -> Find:
-    """What a store says was granted."""
+    """Look up grants in a store."""
 
     def find(name: str) -> Access | None:
         item = store.live.get(ACCESS + name.encode())
@@ -83,7 +83,7 @@ def granted_in(store: Store) -> Find:
 
 
 def of_certificate(common: str, find: Find, now: float) -> Access:
-    """What the holder of a client certificate may do; ``common``: the name in it.
+    """The access of a client certificate with the common name ``common``.
 
     Raises :class:`UnknownCaller`.
     """
@@ -97,7 +97,7 @@ def of_certificate(common: str, find: Find, now: float) -> Access:
 
 
 def of_client(identity: ClientIdentity, is_secure: bool, find: Find, now: float) -> Principal:
-    """Who is at the other end of a client's link; anybody is an administrator in a cluster without TLS."""
+    """The caller on a client's connection; in a cluster without TLS, everybody is an administrator."""
     if identity.name:
         access = of_certificate(identity.name, find, now)
         return Principal(identity.name.partition(".")[0], "certificate", identity.address, access)
@@ -107,13 +107,13 @@ def of_client(identity: ClientIdentity, is_secure: bool, find: Find, now: float)
 
 
 def of_guest(identity: ClientIdentity, command: Command) -> Principal:
-    """A machine that wants to join: the verb itself checks its token."""
+    """The caller for a joining machine; the command itself checks its token."""
     token = str(command.args.get("token", "")).partition(".")[0]
     return Principal(token[:20], JOIN_TOKEN, identity.address, ADMINISTRATOR)
 
 
 def of_token(message: FromToken, find: Find, now: float) -> Principal:
-    """Who has a token; raises :class:`UnknownCaller`."""
+    """The holder of an access token; raises :class:`UnknownCaller`."""
     prefix, _, rest = message.token.partition(".")
     name, _, secret = rest.partition(".")
     access = find(name) if prefix == TOKEN_PREFIX else None
@@ -134,5 +134,5 @@ def _unexpired(name: str, access: Access, now: float) -> Access:
 
 
 def digest(secret: str) -> str:
-    """What is stored of a token's secret."""
+    """The digest that is stored in place of a token's secret."""
     return hashlib.sha256(secret.encode()).hexdigest()

@@ -27,7 +27,7 @@ class UnitArguments(Arguments, frozen=True):
     unit: str
 
     def named_units(self) -> list[str]:
-        """See the base class."""
+        """The units in the arguments."""
         return [self.unit]
 
 
@@ -37,7 +37,7 @@ class UnitsArguments(Arguments, frozen=True):
     units: list[str]
 
     def named_units(self) -> list[str]:
-        """See the base class."""
+        """The units in the arguments."""
         return self.units
 
 
@@ -49,7 +49,7 @@ class DropIn(Struct, frozen=True):
 
 
 class UnitFile(Struct, frozen=True, omit_defaults=True):
-    """A unit file as an operator sends it."""
+    """A unit file as a client sends it."""
 
     name: str
     content: str
@@ -68,7 +68,7 @@ class FilesArguments(Arguments, frozen=True):
     files: list[UnitFile]
 
     def named_units(self) -> list[str]:
-        """See the base class."""
+        """The units in the arguments."""
         return [file.name for file in self.files]
 
 

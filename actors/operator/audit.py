@@ -1,4 +1,4 @@
-"""The audit log: which commands changed something, who gave them, and from where.
+"""The audit log: which commands changed something, who sent them, and from where.
 
 An entry is written in the transaction that makes the change where there is one, else before the answer.
 """
@@ -26,13 +26,13 @@ from .refusals import RefusalLog
 
 logger = logging.getLogger("argosy.audit")
 
-#: Entries that are kept; the oldest are deleted when this host has written so many more.
+#: Entries that are retained, and how many a host writes before it deletes the oldest.
 ENTRIES_MAX, TRIM_EVERY = 10_000, 100
 #: Codes of errors in the command itself: it changed nothing, so it is not logged.
 _WRONG = ("bad_request", "missing", "unit_file")
 #: The result of a command that the caller's role does not allow.
 FORBIDDEN = "forbidden"
-#: Characters that describe what a command was about.
+#: The longest description of a command's subject, in characters.
 ABOUT_CHARS_MAX = 200
 #: Arguments that are logged; others may be secret.
 _ABOUT = (
@@ -59,7 +59,7 @@ _ABOUT = (
 
 
 class Logged:
-    """The entry of a command that is being carried out."""
+    """The entry of a command that is being executed."""
 
     def __init__(self, key: bytes, entry: AuditEntry) -> None:
         self.key = key
@@ -92,36 +92,36 @@ class AuditLog:
         self._refusals = RefusalLog(actor)
 
     def begin(self, who: Principal, command: Command, host: str, now: float) -> Logged:
-        """The entry of a command that ``host`` carries out."""
+        """The entry of a command that ``host`` executes."""
         if self._written % TRIM_EVERY == 0:
             self._actor.start_task(self._trim())
         self._written += 1
         return Logged(key_of(AUDIT, self._name(now)), _entry(who, command, host, now))
 
     def forbidden(self, who: Principal, command: Command, host: str, now: float) -> None:
-        """Store that the caller's role does not allow a command."""
+        """Record that the caller's role does not allow a command."""
         self._refusals.add(self._name(now), replace(_entry(who, command, host, now), result=FORBIDDEN))
 
     def _name(self, now: float) -> str:
         return f"{int(now * 1000):015d}-{self._machine[:12]}-{next(self._numbers):06d}"
 
     def refused(self, logged: Logged, error: Exception) -> None:
-        """Store that a command failed, unless the command itself was wrong; the refusal does not wait for it."""
+        """Record that a command failed, unless it was invalid; the error reply does not wait for the write."""
         result = code_of(error)
         if result == FORBIDDEN and not logged.is_stored:
             return  # see forbidden()
-        if result not in _WRONG and logged.entry.proof != JOIN_TOKEN:  # strangers could push everything else out
+        if result not in _WRONG and logged.entry.proof != JOIN_TOKEN:  # guests could evict all other entries
             logged.entry = replace(logged.entry, result=result)
             self._actor.start_task(self.store(logged))
 
     def note(self, message: EtcdRequest, host: str, now: float) -> None:
-        """Store that a change was requested through etcd's API; only whoever requested it knows the result."""
+        """Record a change that was requested through etcd's API; only the requester learns the result."""
         logged = self.begin(message.who, Command(message.request, {}), host, now)
         logged.entry = replace(logged.entry, result="asked")
         self._actor.start_task(self.store(logged))
 
     async def store(self, logged: Logged) -> None:
-        """Store an entry by itself; a failure is only logged, since the command was carried out."""
+        """Store an entry by itself; a failure is only logged, since the command was executed."""
         try:
             await self._actor.ask(self._actor.raft_ref, Propose(logged.step), 6.0)
         except Exception as error:

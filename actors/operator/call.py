@@ -1,6 +1,6 @@
-"""What carries out a command: a function, the arguments it takes, and the call through which it acts.
+"""How a command is executed: its handler, the handler's arguments, and the context in which it runs.
 
-A command's function reads from top to bottom::
+A handler reads from top to bottom::
 
     async def forget(call: Call, args: MachineArguments) -> bool:
         machine = call.fleet.find_machine(args.machine)
@@ -44,21 +44,21 @@ class Authority(Protocol):
 
     @property
     def certificates(self) -> bytes:
-        """Of the authorities that this cluster trusts, in PEM."""
+        """The certificates of the authorities that this cluster trusts, in PEM."""
 
     @property
     def keys(self) -> bytes:
-        """Of those for which this host may sign; empty without a vote."""
+        """The keys of the authorities for which this host may sign; empty on a machine without a vote."""
 
     @property
     def can_sign(self) -> bool:
         """Whether this host has a key."""
 
     def ends(self) -> dict[str, float]:
-        """When this host's ``certificate`` and the last ``authority`` end, in seconds since 1970."""
+        """When this host's ``certificate`` and the last ``authority`` expire, in Unix time."""
 
     def sign(self, request: bytes, name: str, role: str) -> bytes:
-        """A certificate for whoever made the request."""
+        """Issue a certificate for a signing request."""
 
     def holder(self, certificate: bytes, request: bytes) -> tuple[str, str]:
         """(name, role) in a certificate that is valid and whose key signed the request."""
@@ -66,7 +66,7 @@ class Authority(Protocol):
 
 @dataclass(slots=True)
 class HostInfo:
-    """The host that carries out a command."""
+    """The host that executes a command."""
 
     machine: str  # its id
     cluster: str
@@ -78,7 +78,7 @@ class HostInfo:
 
 
 class Call:
-    """One command that is being carried out."""
+    """The context of one command that is being executed."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class Call:
         who: Principal | None = None,
         logged: Logged | None = None,
     ) -> None:
-        self.actor = actor  # its turns are the command's; for time and messages
+        self.actor = actor  # runs the command, and provides its timers and messages
         self.host = host
         self.fleet = fleet
         self._who = who  # None: another host
@@ -100,7 +100,7 @@ class Call:
         return self._who is not None and self._who.access.role is not Role.ADMINISTRATOR
 
     def wall(self) -> float:
-        """Seconds since 1970."""
+        """The Unix time."""
         return self.fleet.wall()
 
     def supervisor(self, unit: str) -> Any:
@@ -139,15 +139,15 @@ class Call:
     # -- others ---------------------------------------------------------------------------------
 
     def ask(self, ref: Any, message: Any, timeout: float = 6.0) -> Wait[Any]:
-        """Ask an actor; raises what it refuses, or ``AskTimeout``."""
+        """Ask an actor; raises its error, or ``AskTimeout``."""
         return self.actor.ask(ref, message, timeout)
 
     def on(self, machine: str, command: Command, timeout: float = 6.0) -> Wait[Any]:
-        """Have a machine, by its id, carry out a command; answers plain data."""
+        """Execute a command on the machine with this id; the answer is plain data."""
         return self.ask(self._control(machine), command, timeout)
 
     def on_all(self, requests: Sequence[tuple[str, Command]], timeout: float = 6.0) -> Wait[list[Any]]:
-        """The same for several (machine, command) at once; an exception stands for a missing answer."""
+        """Execute several (machine, command) concurrently; an exception stands for a missing answer."""
         questions = [(self._control(machine), command) for machine, command in requests]
         return self.actor.ask_all(questions, timeout)
 
@@ -171,7 +171,7 @@ A = TypeVar("A", bound=Arguments)
 
 @dataclass(frozen=True, slots=True)
 class Definition(Generic[A]):
-    """How a command is carried out, and who may give it."""
+    """How a command is executed, and who may send it."""
 
     right: Right
     #: A coroutine is answered once the audit entry is stored; a plain value at once.
@@ -200,7 +200,7 @@ class Definition(Generic[A]):
 
 
 def plain(value: Any) -> Any:
-    """Records as the dictionaries that clients get."""
+    """Convert records to the dictionaries that clients get."""
     return msgspec.to_builtins(value, builtin_types=(bytes,))
 
 

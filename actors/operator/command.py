@@ -1,4 +1,4 @@
-"""What the command line says to a host: one verb and its arguments, over the transport."""
+"""The message that a client sends to a host: one verb and its arguments."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from transport.codec import wire
 @wire(30)
 @dataclass(frozen=True, slots=True)
 class Command:
-    """Ask: carry out an operator's verb.  Answer: plain data for the terminal."""
+    """Ask: execute an operator's verb.  Answer: plain data."""
 
     verb: str
     args: dict[str, Any]

@@ -1,4 +1,4 @@
-"""Tells units that have done their work from those that are down."""
+"""Distinguishes units that have completed from units that are down."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from .fleet_mirror import FleetMirror
 
 
 class Completion:
-    """For one listing."""
+    """Decides which units have completed; it caches, so make one for each listing."""
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
 
     def is_completed(self, unit: str, record: UnitRecord, state: StateRecord | None) -> bool:
-        """Whether a started unit has ended well and was meant to: a oneshot, a timer's service, or a skipped one.
+        """Whether a started unit has exited cleanly and was meant to: a oneshot, a timer's service, or a skipped one.
 
         Any other service that exits with status 0 is down.
         """

@@ -19,9 +19,9 @@ from ..replica.problems import damaged_store
 from .call import Call
 from .verbs import cluster as cluster_verbs
 
-#: Seconds that a member has to answer; then its record counts.
+#: Seconds to wait for a member's answer before its record is used instead.
 ASK_S = 1.0
-#: Problems that are shown of one machine.
+#: The most problems that are shown for one machine.
 PROBLEMS_MAX = 20
 
 
@@ -37,7 +37,7 @@ def _condition(problems: Sequence[str], cannot_write: bool) -> MachineCondition:
 
 
 def of_status(status: ReplicaStatus) -> MachineCondition:
-    """What a member says of itself; before version 0.3.0 that is only the state of its log and its store."""
+    """The condition that a member reports; before version 0.3.0, only the state of its log and its store."""
     if status.problems is not None:
         return _condition(status.problems, status.cannot_write)
     known = [text for text in (status.disk_full, damaged_store(status.quarantine)) if text]
@@ -47,7 +47,7 @@ def of_status(status: ReplicaStatus) -> MachineCondition:
 async def conditions(
     call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]
 ) -> dict[str, MachineCondition]:
-    """By id, those of these machines; ``members`` are asked.  Of a lost machine: what it reported last."""
+    """The condition of each machine by id.  ``members`` are asked; a lost machine has its last report."""
     asked = sorted(members)
     answers = await call.on_all([(member, cluster_verbs.RAFT_STATUS()) for member in asked], ASK_S)
     found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}

@@ -1,7 +1,7 @@
-"""The control actor: carries out what an operator asks of a host, one :class:`Command` at a time.
+"""The control actor: executes the commands that operators send to a host.
 
-It identifies the caller, checks the caller's role, and keeps the audit log.  What a command does
-is a function of its own (``actors/operator/table.py``); nothing here decides where a unit runs.
+It identifies the caller, checks the caller's role, and keeps the audit log.  Each command has
+its own handler (``actors/operator/table.py``); nothing here decides where a unit runs.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ from .fleet_mirror import MIRRORED, FleetMirror
 from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
-#: What a machine without a vote may ask of the control actor of another machine.
+#: The verbs that an agent may send to the control actor of another machine.
 AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", blob.READ_HERE.name)
-#: What somebody without a certificate may ask for.
+#: The verbs that a client without a certificate may send.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.
 MIRRORED_VERBS = ("unit.", "machine.", "volume.")
-#: Seconds between two checks of what commands wait for; changes are checked sooner.
+#: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
 CHECK_WAITS_S = 0.25
 
 
 class Control(StoreClient):
-    """See the module docstring."""
+    """Authenticates, authorizes and audits each :class:`Command`, and runs its handler."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class Control(StoreClient):
         self._audit = AuditLog(self, machine)
 
     def on_start(self) -> None:
-        """Mirror what commands ask about."""
+        """Mirror the records that commands read."""
         for prefix in MIRRORED:
             self.fleet.follow(prefix)
         self.every(CHECK_WAITS_S, self.fleet.check_waits)
@@ -139,7 +139,7 @@ class Control(StoreClient):
     # -- commands ---------------------------------------------------------------------------
 
     async def _execute(self, who: Principal, command: Command) -> Any:
-        """Carry out a command from outside as far as the caller's role allows, and log it if the role does not."""
+        """Execute a client's command; record it in the audit log if the caller's role forbids it."""
         try:
             return await self._check_and_run(who, command)
         except rights.Forbidden:
@@ -147,7 +147,7 @@ class Control(StoreClient):
             raise
 
     async def _check_and_run(self, who: Principal, command: Command) -> Any:
-        """Check the caller's role, carry out the command, and log it if it changes something."""
+        """Check the caller's role, execute the command, and log it if it changes something."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
         right = definition.required(arguments)
@@ -164,7 +164,7 @@ class Control(StoreClient):
 
     @handles(Command)
     async def _on_command(self, command: Command) -> Any:
-        """Carry out a command of another host, or of an actor here."""
+        """Execute a command from another host, or from a local actor."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
         return await self._run(Call(self, self.host, self.fleet), definition, arguments)
@@ -175,7 +175,7 @@ class Control(StoreClient):
 
     def _read(self, command: Command) -> tuple[Definition[Any], Arguments]:
         definition = self._commands.get(command.verb)
-        if definition is None:
+        if definition is None:  # clients match this text to detect a host that is too old for a verb
             raise BadRequest(f"no command is called {command.verb!r}; this host has version {self.host.version}")
         return definition, definition.read(command)
 
@@ -194,7 +194,7 @@ class Control(StoreClient):
 
 @contextmanager
 def _names_checked() -> Iterator[None]:
-    """A wrong name of a unit, or a wrong file, is the caller's mistake."""
+    """Report an invalid unit name or unit file as a bad request."""
     try:
         yield
     except (syntax.UnitFileError, names.NameError_) as error:

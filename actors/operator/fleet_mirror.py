@@ -1,4 +1,4 @@
-"""This host's copy of what the store holds of units and machines, and the questions that commands ask about it."""
+"""This host's mirror of the stored units and machines, and the queries that commands run on it."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ MIRRORS_WAIT_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class _Wait:
-    """A command waits until ``condition`` returns something else than None."""
+    """A command waits until ``condition`` returns something other than None."""
 
     condition: Callable[[], Any]
     promise: Promise
@@ -84,7 +84,7 @@ class _Wait:
 
 
 class FleetMirror:
-    """See the module docstring.  Records are to be read, not changed."""
+    """Follows the fleet's records in the store, and decodes them on demand.  Callers must not change them."""
 
     def __init__(self, actor: StoreClient, machine: str, clock: Clock) -> None:
         self.here = machine  # the id of this host's machine
@@ -129,7 +129,7 @@ class FleetMirror:
     # -- waiting for a change ---------------------------------------------------------------
 
     def until(self, condition: Callable[[], Any], timeout: float, why_not: Callable[[], str]) -> Promise:
-        """The value of ``condition`` as soon as it is not None; what it raises is raised to whoever waits.
+        """The value of ``condition`` as soon as it is not None; its exception is passed to the waiter.
 
         ``why_not`` gives the text of the error after ``timeout`` seconds.
         """
@@ -144,9 +144,9 @@ class FleetMirror:
             self._actor.after(self._check_s, self.check_waits)
 
     def check_waits(self) -> None:
-        """Answer the commands whose condition holds, or whose time is over."""
+        """Answer the commands whose condition holds, or whose time has run out."""
         self._is_check_due = False
-        waits, self._waits = self._waits, []  # whoever is answered may wait for the next condition at once
+        waits, self._waits = self._waits, []  # a command that is answered may wait for its next condition at once
         now, began = self._actor.now(), self._clock.monotonic()
         for wait in waits:
             try:
@@ -163,7 +163,7 @@ class FleetMirror:
         self._check_s = max(CHECK_S, CHECK_REST * (self._clock.monotonic() - began))
 
     def wall(self) -> float:
-        """Seconds since 1970."""
+        """The Unix time."""
         return self._clock.wall()
 
     # -- how current the mirrors are ----------------------------------------------------------
@@ -251,7 +251,7 @@ class FleetMirror:
         return unit_record(item.value) if item is not None else None
 
     def stored_units(self) -> StoredUnits:
-        """All units with their revisions and aliases; to be used at once, for it follows the store."""
+        """All units with their revisions and aliases; use the result at once, because it follows the store."""
         if self._stored is None:
             self._stored = StoredUnits(self.items(UNITS))
         return self._stored
@@ -261,7 +261,7 @@ class FleetMirror:
         return self.stored_units().canonical(names.parse_name_or_path(text).full)
 
     def known_unit(self, text: str) -> str:
-        """The same for a unit that must exist, or still run somewhere."""
+        """Like :meth:`unit_name`, for a unit that must exist or still run somewhere."""
         unit = self.unit_name(text)
         if self.unit(unit) is None and not self.states_of(unit):
             raise Missing(f"unknown unit {unit}")
@@ -323,7 +323,7 @@ class FleetMirror:
         return key_of(ALIVE, machine) in self.items(ALIVE)
 
     def orders(self, machine: str) -> Orders:
-        """What operators and its updater want of a machine."""
+        """The drain, reboot and metadata that operators and its updater have requested for a machine."""
         return orders(self.items(ORDERS).get(key_of(ORDERS, machine)))
 
     def find_machine(self, text: str) -> str:

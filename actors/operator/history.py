@@ -1,4 +1,4 @@
-"""Events of the fleet, derived from the store's own history: so they are complete and cannot be wrong."""
+"""Events of the fleet.  They are derived from the store's own history, so they are complete and exact."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ Name = Callable[[str], str]
 
 
 class EventRow(Struct):
-    """An event; ``unit`` and ``machine`` are empty where it is about none."""
+    """An event; ``unit`` and ``machine`` are empty if it concerns none."""
 
     revision: int
-    time: float  # seconds since 1970
+    time: float  # Unix time
     kind: str
     unit: str
     machine: str
@@ -73,7 +73,7 @@ Descriptions = Iterator[tuple[str, str, str, str]]
 _ASKED = {
     Desired.LAUNCHED: "is to run",
     Desired.LOADED: "is to be placed, and not to run",
-    Desired.INACTIVE: "is to be nowhere",
+    Desired.INACTIVE: "is to be unloaded",
 }
 
 
@@ -88,7 +88,7 @@ def _unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Descr
     if now.desired != (before.desired if before is not None else Desired.INACTIVE):
         yield unit, "", "desired", _ASKED[now.desired]
     elif now.run != (before.run if before is not None else 0):
-        yield unit, "", "desired", "is to be started anew"
+        yield unit, "", "desired", "is to be restarted"
     if now.replicas is not None and (before is None or now.replicas != before.replicas):
         yield unit, "", "scaled", f"is to have {now.replicas} instances"
 
@@ -106,7 +106,7 @@ def _placement(names: str, now: PlaceRecord | None, before: PlaceRecord | None) 
 def _state(names: str, now: StateRecord | None, before: StateRecord | None) -> Descriptions:
     machine, _, unit = names.partition("/")
     if now is None:
-        yield unit, machine, "gone", "nothing is left of it"
+        yield unit, machine, "gone", "removed"
         return
     if before is None or (now.active, now.sub) != (before.active, before.sub):
         detail = "" if now.result == "success" else f": {now.result}"
@@ -124,7 +124,7 @@ def _health(state: StateRecord | None) -> str:
 
 def _alive(machine: str, now: AliveRecord | None, before: AliveRecord | None) -> Descriptions:
     if now is None:
-        yield "", machine, "lost", "the machine's lease has ended"
+        yield "", machine, "lost", "the machine's lease has expired"
     elif before is None:
         yield "", machine, "ready", "the machine holds its lease"
 

@@ -23,9 +23,9 @@ from ..store_client import StoreClient
 
 logger = logging.getLogger("argosy.audit")
 
-#: Refusals that are kept, in all and of one caller.
+#: The most refusals that are retained: in total, and for one caller.
 REFUSALS_MAX, CALLER_REFUSALS_MAX = 1_000, 100
-#: A host stores so many refusals of one caller at a time, and then waits so many seconds; it counts the others.
+#: The most refusals of one caller in a write (the others are counted), and the seconds between writes.
 BATCH_MAX, PAUSE_S = 20, 1.0
 
 

@@ -41,7 +41,7 @@ class Forbidden(ArgosyError):
 
 
 def matches(patterns: tuple[str, ...], unit: str) -> bool:
-    """Whether one of the patterns is about a unit, by its name with or without the suffix."""
+    """Whether one of the patterns matches a unit's name, with or without the suffix."""
     stem = unit.rpartition(".")[0]
     return any(fnmatchcase(unit, pattern) or fnmatchcase(stem, pattern) for pattern in patterns)
 
@@ -83,7 +83,7 @@ def check(
 
 
 def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
-    """The units that a command names, by their own names; patterns as they are."""
+    """The units that a command names, with aliases resolved; patterns as they are."""
     units = []
     for text in arguments.named_units():
         if _is_pattern(text):

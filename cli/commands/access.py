@@ -21,7 +21,7 @@ from ..output.terminal import visible_line
 from ..session import FAILED, USAGE, ClientSession, die, print_json
 from .options import answers, as_json_option, lists, pass_session
 
-#: Seconds between looks for new entries of the audit log.
+#: Seconds between polls for new entries of the audit log.
 POLL_S = 0.5
 _COLUMNS: show.Columns = [
     ("NAME", "name"),
@@ -72,7 +72,7 @@ def access_grant(
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
         Context(file, tuple(answer["endpoints"]), identity).save()
     except OSError as error:
-        die(f"--out {file}: {error.strerror}; 'argosy access revoke {name}' takes the access back", FAILED)
+        die(f"--out {file}: {error.strerror}; 'argosy access revoke {name}' revokes the access", FAILED)
     return Answer(
         {"name": name, "role": role, "file": str(file), "ends": answer["ends"]},
         f"{file}: give it to {name}, for 'argosy --context {file.name}'; it is as secret as a password",

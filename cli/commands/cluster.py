@@ -15,7 +15,7 @@ from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
 
-#: Machines with another system that the status names.
+#: The most machines with a different system that the status names.
 DRIFT_SHOWN = 10
 _MEMBER_COLUMNS: show.Columns = [
     ("MEMBER", "name"),

@@ -17,9 +17,9 @@ from ..units.arguments import as_name
 from ..units.files import read_file
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
-#: Phases of a rollout that only an operator ends, or nobody.
+#: Phases of a rollout that are final, or that only an operator ends.
 _SETTLED = ("done", "rolled-back", "failed", "paused", "waiting")
-#: Seconds between two looks at a rollout.
+#: Seconds between polls of a rollout.
 POLL_S = 0.3
 _VERSION_COLUMNS: show.Columns = [
     ("VERSION", show.short("hash")),

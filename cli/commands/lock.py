@@ -15,7 +15,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, ClientSession, die
 from .options import answers, group_option, lists, pass_session
 
-#: Seconds between two looks at a lock that is waited for.
+#: Seconds between polls of a lock.
 POLL_S = 0.2
 machine_argument = click.argument("machine", default="")
 _QUEUE_COLUMNS: show.Columns = [

@@ -15,7 +15,7 @@ from ..units.arguments import resolve
 from ..units.log_reader import Line, LogReader
 from .options import as_json_option, pass_session
 
-#: Seconds between looks for new lines of a log, and for new machines of a unit.
+#: Seconds between polls for new lines of a log, and for new machines of a unit.
 FOLLOW_S, DISCOVER_S = 0.2, 3.0
 #: Lines in one write.
 PRINTED_AT_ONCE = 200
@@ -78,7 +78,7 @@ def _array(lines: Iterable[Line]) -> Iterator[str]:
 
 
 def _print(pieces: Iterator[str]) -> bool:
-    """Whether there was anything.  What was read is printed also if the rest cannot be."""
+    """Print the pieces; returns whether there were any.  What was read is printed even if the rest fails."""
     has_printed = False
     batch: list[str] = []
     try:

@@ -201,8 +201,10 @@ def machine_metadata(session: ClientSession, name: str, changes: tuple[str, ...]
     KEY= removes one.  These override the machine's own configuration, also after a restart.  Units whose
     rules the machine no longer meets move away.
     """
-    for word in changes:
-        if "=" not in word:
-            die(f"metadata {word!r}: KEY=VALUE sets a key, KEY= removes it", USAGE)
-    found = session.call(machine_verbs.METADATA(machine=name, metadata=dict(word.split("=", 1) for word in changes)))
+    for change in changes:
+        if "=" not in change:
+            die(f"metadata {change!r}: KEY=VALUE sets a key, KEY= removes it", USAGE)
+    found = session.call(
+        machine_verbs.METADATA(machine=name, metadata=dict(change.split("=", 1) for change in changes))
+    )
     return Answer(found, *[f"{key}={value}" for key, value in sorted(found.items())])

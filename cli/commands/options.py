@@ -24,7 +24,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def watched(listing: F) -> F:
-    """``--watch`` for a listing: it is shown again and again until Ctrl-C."""
+    """``--watch`` for a listing: it is repeated until Ctrl-C."""
 
     @click.option("--watch", "-w", "again", is_flag=True, help="Show it again and again until Ctrl-C.")
     @functools.wraps(listing)
@@ -46,5 +46,5 @@ def answers(command: Callable[..., Answer]) -> Callable[..., None]:
 
 
 def lists(command: Callable[..., Answer]) -> Callable[..., None]:
-    """The same for a listing, with ``--watch``."""
+    """Like :func:`answers`, with ``--watch`` for a listing."""
     return watched(answers(command))

@@ -27,7 +27,7 @@ from ..session import ClientSession, print_json
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
-#: Seconds between looks for new events.
+#: Seconds between polls for new events.
 POLL_S = 0.3
 #: ``top`` prints problems in full, below the table.
 _MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "PROBLEMS"]
@@ -122,8 +122,8 @@ def top(session: ClientSession, interval: float, once: bool, as_json: bool) -> N
     Units in trouble come first.  Ctrl-C ends it.
     """
     if as_json:
-        seen = _fetch(session)
-        print_json({name: getattr(seen, name) for name in Overview.__slots__})
+        overview = _fetch(session)
+        print_json({name: getattr(overview, name) for name in Overview.__slots__})
         return
     if once or not screen.console.is_terminal:
         screen.console.print(_render(_fetch(session)))
@@ -152,31 +152,32 @@ def _severity(row: dict[str, Any]) -> tuple[int, str]:
     return severity(row["active"], row["health"], row.get("waits", False), row.get("completed", False)), row["unit"]
 
 
-def _render(seen: Overview) -> Group:
-    running, wanted = up_and_wanted(seen.units)
-    completed = sum(row.get("completed", False) for row in seen.units)
+def _render(overview: Overview) -> Group:
+    status = overview.cluster
+    running, wanted = up_and_wanted(overview.units)
+    completed = sum(row.get("completed", False) for row in overview.units)
     head = (
-        f"leader {seen.cluster['leader'] or '-'}   revision {seen.cluster['revision']}   {quorum(seen.cluster)}   "
+        f"leader {status['leader'] or '-'}   revision {status['revision']}   {quorum(status)}   "
         f"units {running} of {wanted} up{f', {completed} completed' if completed else ''}"
     )
-    parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(seen.machines, _MACHINE_COLUMNS))]
-    problems = show.machine_problems(seen.machines)
+    parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(overview.machines, _MACHINE_COLUMNS))]
+    problems = show.machine_problems(overview.machines)
     parts += [Text(line, "bold red") for line in problems]
-    rollouts = [row for row in seen.rollouts if not row["ended"]]
+    rollouts = [row for row in overview.rollouts if not row["ended"]]
     if rollouts:
         parts += [Text(), screen.table(show.lines(rollouts, show.ROLLOUT_COLUMNS))]
     held = [
         f"{row['group']}: {holder['machine']} ({holder['reason'] or 'no reason'})"
-        for row in seen.locks
+        for row in overview.locks
         for holder in row["holders"]
     ]
     if held:
         parts += [Text(), Text("lock held: " + ", ".join(held), "yellow")]
-    units = sorted(seen.units, key=_severity)
-    room = len(units)
+    units = sorted(overview.units, key=_severity)
+    height = len(units)
     if screen.console.is_terminal:
-        room = max(5, screen.console.height - len(seen.machines) - len(problems) - len(rollouts) - 8)
-    parts += [Text(), screen.table(show.lines(units[:room], show.UNIT_COLUMNS))]
-    if len(units) > room:
-        parts.append(Text(f"and {len(units) - room} more", "dim"))
+        height = max(5, screen.console.height - len(overview.machines) - len(problems) - len(rollouts) - 8)
+    parts += [Text(), screen.table(show.lines(units[:height], show.UNIT_COLUMNS))]
+    if len(units) > height:
+        parts.append(Text(f"and {len(units) - height} more", "dim"))
     return Group(*parts)

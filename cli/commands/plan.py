@@ -30,7 +30,7 @@ _PLAN_COLUMNS = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"),
 
 
 def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The files that `plan` and `apply` read, and what they make up."""
+    """The options that `plan` and `apply` share."""
     for option in (
         click.option("--prune", is_flag=True, help="Destroy this application's units whose files are gone."),
         click.option(
@@ -46,7 +46,7 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments:
-    """What hosts take for a plan: unit files, those in directories too, the name of the set, and its origin."""
+    """The arguments of a plan: the unit files, also those in directories, the name of the set, and its origin."""
     found: list[UnitFile] = []
     for path in map(Path, paths):
         inside = sorted(file for pattern in _PATTERNS for file in path.glob(pattern)) if path.is_dir() else [path]

@@ -56,7 +56,7 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
 def snapshot_restore(
     file: Path, data_dir: str, name: str, transport: str, client: tuple[str, ...], recovery_key: Path | None
 ) -> Answer:
-    """Found a new cluster of one host from FILE.
+    """Create a new cluster of one host from FILE.
 
     Other hosts join it with a token.  The revision jumps ahead, so that watches and caches of the old
     cluster notice.
@@ -104,5 +104,5 @@ def cluster_recover(data_dir: str, confirm: str) -> Answer:
     return Answer(
         asdict(recovered),
         f"{recovered.keys} keys at revision {recovered.revision} (before: {recovered.was}); "
-        f"the old state lies in {recovered.aside}.  Start the host, then let others join.",
+        f"the old state is in {recovered.aside}.  Start the host, then let others join.",
     )

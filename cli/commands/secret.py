@@ -15,7 +15,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from .options import answers, lists, pass_session
 
-#: Seconds that encrypting all secrets anew may take.
+#: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 130.0
 
 
@@ -74,7 +74,7 @@ def secret_rotate(session: ClientSession) -> Answer:
     done = f"key {answer['key']}: {answer['secrets']} secrets encrypted; now save 'argosy secret recovery-key'"
     if not answer["unreadable"]:
         return Answer(answer, done)
-    lost = f"the keys of these secrets are lost; set them anew: {', '.join(answer['unreadable'])}"
+    lost = f"the keys of these secrets are lost; set them again: {', '.join(answer['unreadable'])}"
     return Answer(answer, done, error=lost, status=FAILED)
 
 

@@ -21,7 +21,7 @@ _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "%": "%%"})
 
 
 def example_folder() -> Path:
-    """Where the example's unit files are."""
+    """The folder of the example's unit files."""
     found = examples.folder() / "picture"
     if not found.is_dir():
         raise DemoFailed(f"{found} is missing from this installation; install Argosy again")

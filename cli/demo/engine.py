@@ -1,6 +1,6 @@
 """The demo's containers: an engine to run them in, and an image made from what this machine has.
 
-No registry is asked: the image holds busybox, HAProxy with its libraries, and a few scripts.
+No registry is needed: the image holds busybox, HAProxy with its libraries, and a few scripts.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ class DemoEngine:
 
 
 def remove_containers(url: str, cluster: str) -> None:
-    """What a cluster that has been stopped left in an engine."""
+    """Remove the containers that a stopped cluster left in an engine."""
     client = docker.APIClient(base_url=url, version="auto", timeout=60)
     try:
         for found in client.containers(all=True, filters={"label": f"argosy.cluster={cluster}"}):
@@ -140,7 +140,7 @@ def remove_containers(url: str, cluster: str) -> None:
 
 
 def make_image(url: str, folder: Path) -> None:
-    """Import the picture's image; ``folder`` holds its scripts."""
+    """Import the example's image; ``folder`` holds its scripts."""
     busybox, haproxy = (shutil.which(name, path=SEARCH_PATH) for name in ("busybox", "haproxy"))
     if busybox is None or haproxy is None:
         raise EngineError("the image needs busybox and HAProxy (apt-get install busybox-static haproxy)")

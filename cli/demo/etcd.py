@@ -60,7 +60,7 @@ class DemoEtcd:
             connection.close()
 
     def pause(self, stop: bool) -> None:
-        """Freeze it, or let it go on."""
+        """Freeze or resume the process."""
         os.kill(self._process.pid, signal.SIGSTOP if stop else signal.SIGCONT)
 
     def end(self) -> None:

@@ -26,7 +26,7 @@ from .traffic import Traffic, fetch
 
 
 def run(folder: Path, offset: int, once: bool, engine: str = "", store: str = "") -> int:
-    """Play it, in containers if there is an ``engine`` (see :func:`cli.demo.engine.find`); the exit status.
+    """Run the demo, in containers if there is an ``engine`` (see :func:`cli.demo.engine.find`); the exit status.
 
     With the ``store`` etcd, one of the demo's own keeps the cluster's log.
     """
@@ -163,12 +163,12 @@ def _bring_it_back(stage: Stage, session: ClientSession, folder: Path) -> None:
 def _lose_the_quorum(
     stage: Stage, session: ClientSession, folder: Path, client: Traffic, etcd: DemoEtcd | None
 ) -> None:
-    """All host processes but one stand still, or etcd: nothing can be decided, and the page is served all the same."""
+    """Freeze all host processes but one, or etcd: nothing can be decided, but the page is still served."""
     before = {row["unit"]: row["pid_or_container"] for row in session.call(unit_verbs.LIST())}
     left, *stopped = [home.name for home in local_cluster.homes(folder)]
     survivor = ClientSession("", f"unix://{folder / left / SOCKET_NAME}", STEP_S)
-    what = f"the host processes of {' and '.join(stopped)} stand" if etcd is None else "etcd stands"
-    stage.say(f"the control plane loses its quorum: {what} still")
+    what = f"the host processes of {' and '.join(stopped)} are" if etcd is None else "etcd is"
+    stage.say(f"the control plane loses its quorum: {what} frozen")
     begun, served = time.monotonic(), client.good
 
     def pause(stop: bool) -> None:

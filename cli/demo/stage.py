@@ -24,7 +24,7 @@ from ..provision import local_cluster
 from ..session import ClientSession
 
 MACHINES = 3
-#: Longest wait for one step, in seconds: a slow machine holds the steps, too.
+#: The longest wait for one step, in seconds; generous, so that a slow machine passes too.
 STEP_S = 180.0
 
 
@@ -77,7 +77,7 @@ class Stage:
         return Group(*parts)
 
     def say(self, text: str) -> None:
-        """One event."""
+        """Show an event."""
         line = f"[{time.monotonic() - self._begun:6.1f} s] {text}"
         self.steps.append(line)
         if self._live is None:
@@ -99,7 +99,7 @@ class Stage:
 
 
 def failed(error: Exception) -> int:
-    """Say why the demo ends; the exit status."""
+    """Print why the demo failed; returns the exit status."""
     print(f"argosy: demo failed: {error}", file=sys.stderr)
     return 1
 
@@ -146,7 +146,7 @@ def down(folder: Path) -> None:
 
 
 def stay(session: ClientSession, folder: Path, offset: int) -> None:
-    """Say what can be opened, and wait for Ctrl-C."""
+    """Print the URLs to open, and wait for Ctrl-C."""
     rows = session.call(unit_verbs.LIST())
     print("\nopen:")
     for row in rows:

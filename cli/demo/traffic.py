@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import json
 import threading
 import time
 from dataclasses import dataclass, field
@@ -11,7 +12,7 @@ from typing import Any
 
 @dataclass(slots=True)
 class Traffic:
-    """Asks both load balancers in turn, without pause, and counts what failed."""
+    """Sends requests to both load balancers in turn, continuously, and counts failures."""
 
     ports: list[int]
     good: int = 0
@@ -23,12 +24,12 @@ class Traffic:
     _thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Begin."""
+        """Start sending requests."""
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
-        """End, and wait for the last request."""
+        """Stop, and wait for the last request."""
         self._stop.set()
         if self._thread is not None:
             self._thread.join(15)
@@ -55,8 +56,6 @@ class Traffic:
 
 def fetch(port: int) -> dict[str, Any]:
     """The page behind a port."""
-    import json
-
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=6)
     try:
         connection.request("GET", "/")

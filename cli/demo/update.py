@@ -1,6 +1,6 @@
-"""Machines that renew themselves: a new signed version reaches all of them, then a broken one rolls back by itself.
+"""Machines update themselves: a new signed version reaches all of them, then a broken one is rolled back.
 
-Three machines with slots serve the founding picture the whole time; a client sees no request fail.
+Three machines with slots serve the example application the whole time; a client sees no request fail.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ KEY = f"{RELEASES}/release.key"
 
 
 def run(folder: Path, offset: int, once: bool) -> int:
-    """Play it; the exit status."""
+    """Run the demo; returns the exit status."""
 
     def create() -> None:
         _remove_earlier_demo(folder)
@@ -77,21 +77,21 @@ def _play(stage: Stage, session: ClientSession, folder: Path) -> None:
     stage.say(f"{client.good} requests, not one failed (slowest {client.slowest_s * 1000:.0f} ms)")
 
 
-def _argosy(folder: Path, *words: str) -> str:
+def _argosy(folder: Path, *arguments: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "cli.main", "--context", str(folder / "context.toml"), "release", *words],
+        [sys.executable, "-P", "-m", "cli.main", "--context", str(folder / "context.toml"), "release", *arguments],
         capture_output=True,
         text=True,
         env=local_cluster._clean_environment(),
         check=False,
     )
     if done.returncode:
-        raise DemoFailed(f"release {words[0]}: {done.stderr.strip()}")
+        raise DemoFailed(f"release {arguments[0]}: {done.stderr.strip()}")
     return done.stdout
 
 
 def _trust(folder: Path) -> None:
-    """A key to sign with, and the word that it counts, as an operator gives them."""
+    """Create a signing key and trust it, as an operator would."""
     key = folder / KEY
     public = _argosy(folder, "keygen", str(key)).strip()
     _argosy(folder, "trust", "--public", public, "--key", str(key))
@@ -121,7 +121,7 @@ def _machines(session: ClientSession) -> dict[str, dict[str, Any]]:
 
 
 def _ports(session: ClientSession) -> list[int]:
-    """Of the load balancers that are there at this moment; machines come and go."""
+    """The ports of the load balancers that run at this moment; machines come and go."""
     rows = session.try_call(unit_verbs.LIST(), 3.0)
     return [row["ports"]["http"] for row in rows if row["unit"].startswith("lb@") and row["ports"]]
 
@@ -136,10 +136,10 @@ def _new_version(stage: Stage, session: ClientSession, folder: Path, client: Tra
         client.ports = _ports(session) or client.ports
         rows = _machines(session)
         for name, row in rows.items():
-            told = f"{row['state']} (version {row['version']}, slot {row['slot']})"
-            if row["state"] in ("draining", "rebooting", "trial", "idle") and seen.get(name) != told:
-                seen[name] = told
-                stage.say(f"  {name}: {told}")
+            state = f"{row['state']} (version {row['version']}, slot {row['slot']})"
+            if row["state"] in ("draining", "rebooting", "trial", "idle") and seen.get(name) != state:
+                seen[name] = state
+                stage.say(f"  {name}: {state}")
         free = not session.try_call(lock_verbs.STATUS(), 3.0)[0]["holders"]
         return (
             free and len(rows) == MACHINES and all(r["version"] == NEW and r["state"] == "idle" for r in rows.values())
@@ -148,7 +148,7 @@ def _new_version(stage: Stage, session: ClientSession, folder: Path, client: Tra
     stage.await_(f"version {NEW} on every machine", over, 3 * STEP_S)
     if {row["version"] for row in session.call(machine_verbs.LIST())} != {NEW}:
         raise DemoFailed("a machine says that it runs another version")
-    _all_well(stage, session)
+    _await_healthy(stage, session)
     stage.say(f"all machines run {NEW}; the client saw {client.good} pages, {client.failed} failures")
 
 
@@ -171,14 +171,14 @@ def _broken_version(stage: Stage, session: ClientSession, folder: Path, client: 
     tried = [row for row in _machines(session).values() if row["failed"]]
     if len(tried) != 1:
         raise DemoFailed(f"{len(tried)} machines tried the broken version, not one")
-    stage.say(f"{tried[0]['machine']} tried it, was not well, and went back by itself; no other machine began")
-    _all_well(stage, session)
+    stage.say(f"{tried[0]['machine']} tried it, failed its check, and rolled back by itself; no other machine began")
+    _await_healthy(stage, session)
 
 
-def _all_well(stage: Stage, session: ClientSession) -> None:
-    def well() -> bool:
+def _await_healthy(stage: Stage, session: ClientSession) -> None:
+    def is_healthy() -> bool:
         rows = {row["unit"].removesuffix(".service"): row for row in session.try_call(unit_verbs.LIST(), 3.0)}
         ready = all(row["state"] == "ready" for row in session.try_call(machine_verbs.LIST(), 3.0))
         return ready and all(rows[unit]["health"] == "passing" for unit in [*APIS, *LBS])
 
-    stage.await_("all machines ready and all units healthy", well)
+    stage.await_("all machines ready and all units healthy", is_healthy)

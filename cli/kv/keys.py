@@ -1,4 +1,4 @@
-"""Keys of the store, for `kv render` and `kv watch-exec`: through a unit's HTTP API, or an administrator's link."""
+"""Keys of the store, for `kv render` and `kv watch-exec`: through a unit's HTTP API, or an administrator's session."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from transport.errors import RemoteError
 
 from ..session import ClientSession
 
-#: Seconds that one question for changes waits for some, and that any other answer may take.
+#: Seconds that a long poll waits for changes, and that any other request may take.
 POLL_S, ANSWER_S = 20.0, 10.0
-#: Seconds until a question is repeated that failed.
+#: Seconds before a failed request is retried.
 RETRY_S = 0.3
 #: etcd's error for a revision whose history is gone.
 _CLEARED = 401
 
 
 class SourceError(Exception):
-    """The store did not answer; it is asked again, unless that cannot help (``is_final``)."""
+    """The store did not answer; the request is retried, unless that cannot help (``is_final``)."""
 
     def __init__(self, text: str, is_final: bool = False) -> None:
         super().__init__(text)
@@ -42,13 +42,13 @@ class KeyChange:
 
 
 class KeySource(Protocol):
-    """The two questions; both raise :class:`SourceError`."""
+    """Reads and watches keys; both methods raise :class:`SourceError`."""
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
         """(revision, values by key) below a prefix."""
 
     def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
-        """(last revision looked at, changes) from a revision on; waits :data:`POLL_S` for one."""
+        """(last revision scanned, changes) from a revision on; waits :data:`POLL_S` for one."""
 
 
 def keys_of(session: ClientSession) -> KeySource:
@@ -81,7 +81,7 @@ class HttpKeys:
             connection.close()
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
-        """See :class:`KeySource`."""
+        """The revision, and the values below a prefix by key."""
         try:
             status, body, index = self._get(prefix, "recursive=true", ANSWER_S)
         except TimeoutError:
@@ -95,14 +95,14 @@ class HttpKeys:
         return index, out
 
     def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
-        """See :class:`KeySource`."""
+        """The last revision scanned, and the changes from ``revision`` on."""
         query = f"wait=true&recursive={str(prefix).lower()}&waitIndex={revision}"
         try:
             status, body, index = self._get(key, query, POLL_S)
         except TimeoutError:
             return revision - 1, []
         if status == 400 and body.get("errorCode") == _CLEARED:
-            raise SourceError(f"changes from {revision} on are kept no more; the store is at {index}", is_final=True)
+            raise SourceError(f"changes from {revision} on were compacted; the store is at {index}", is_final=True)
         if status != 200:
             raise _refusal(status, body)
         node = body["node"]
@@ -135,12 +135,12 @@ class TransportKeys:
             raise SourceError(str(error), getattr(error, "code", "") == "compacted") from None
 
     def read(self, prefix: str) -> tuple[int, dict[str, str]]:
-        """See :class:`KeySource`."""
+        """The revision, and the values below a prefix by key."""
         answer = self._ask(kv_verbs.LIST(key=prefix), ANSWER_S)
         return answer["revision"], {item["key"]: item["value"] for item in answer["items"]}
 
     def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
-        """See :class:`KeySource`."""
+        """The last revision scanned, and the changes from ``revision`` on."""
         answer = self._ask(kv_verbs.WATCH(key=key, prefix=prefix, revision=revision, wait=POLL_S), POLL_S + 5)
         changes = [
             KeyChange(event["key"], None if event["type"] == "delete" else event["value"] or "", event["mod_revision"])

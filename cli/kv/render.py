@@ -1,6 +1,6 @@
 """``argosy kv render``: keeps a file up to date with keys of the store, from a Jinja2 template.
 
-The template asks with ``ls(prefix)``, ``get(key)`` and ``names(prefix)``.  When its text changes, a command
+The template reads keys with ``ls(prefix)``, ``get(key)`` and ``names(prefix)``.  When its text changes, a command
 may check the new file, which then replaces the old one atomically, and another command tells the program that
 uses it.  While the store does not answer, the file stays as it is.
 """
@@ -23,7 +23,7 @@ from kernel.atomic_file import AtomicFile
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die, warn
 from .keys import RETRY_S, KeySource, SourceError, keys_of
 
-#: Seconds during which an older revision than the last one is taken for a host that still reads its log.
+#: Seconds for which a revision below the last one seen is attributed to a host that is still replaying its log.
 OLDER_S_MAX = 10.0
 
 
@@ -92,7 +92,7 @@ class Renderer:
         return text
 
     def _refuse_older(self, revision: int) -> None:
-        """A host that has just been started again answers with the past for a moment."""
+        """Refuse a stale read: a host that has just restarted briefly serves old revisions."""
         if revision >= self.revision:
             self._older_since = 0.0
             return
@@ -152,7 +152,7 @@ def render(
             try:
                 if renderer.update(check, execute):
                     print(f"{out}: written at revision {renderer.revision}", flush=True)
-            except RenderError as error:  # another value may come right
+            except RenderError as error:  # a later value may fix it
                 warn(str(error))
                 if once:
                     return FAILED

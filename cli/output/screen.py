@@ -32,10 +32,10 @@ STYLES = {word: style for style, words in _WORDS.items() for word in words.split
 
 
 class _Console(Console):
-    """Sends control sequences of its own, and shows those in what it is given."""
+    """Sends its own control sequences, and escapes those in the text that it is given."""
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
-        """What is printed, in pieces."""
+        """The segments to print, with control characters escaped."""
         for segment in super().render(renderable, options):
             yield segment if segment.control else Segment(visible(segment.text), segment.style)
 

@@ -1,4 +1,4 @@
-"""How answers look: tables with colour in a terminal, plain columns when piped, JSON for programs."""
+"""Formats answers: tables with colour in a terminal, plain columns when piped, JSON for programs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import click
 from ..session import print_json, warn
 from .terminal import visible_line
 
-#: Problems of machines that a command prints in full.
+#: The most problems of machines that a command prints in full.
 PROBLEMS_SHOWN = 10
 #: Titles of a table, and for each the key of its value in a row, or a function of the row.
 Columns: TypeAlias = Sequence[tuple[str, str | Callable[[Any], Any]]]
@@ -88,7 +88,7 @@ def table(rows: Iterable[Mapping[str, Any]], columns: Columns) -> None:
 
 
 def lines(rows: Iterable[Mapping[str, Any]], columns: Columns) -> list[list[str]]:
-    """The titles of a table, and the texts of each row."""
+    """The titles of a table, and the cells of each row."""
     texts = ([cell(row.get(of) if isinstance(of, str) else of(row)) for _, of in columns] for row in rows)
     return [[title for title, _ in columns], *texts]
 
@@ -130,12 +130,12 @@ def age(seconds: float | None) -> str:
 
 
 def day(moment: float) -> str:
-    """The date of a moment in seconds since 1970; empty for 0."""
+    """The date of a Unix time; empty for 0."""
     return time.strftime("%Y-%m-%d", time.gmtime(moment)) if moment else ""
 
 
 def stamp(moment: float) -> str:
-    """Date and time of a moment in seconds since 1970, in local time."""
+    """Date and time of a Unix time, in local time."""
     return time.strftime("%b %d %H:%M:%S", time.localtime(moment))
 
 
@@ -196,7 +196,7 @@ def problems(found: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
-    """The same for the rows of ``machine list``; an older host leaves them out."""
+    """Like :func:`problems`, for the rows of ``machine list``; an older host leaves them out."""
     return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
 
 

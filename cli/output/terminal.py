@@ -1,9 +1,9 @@
 """Text from outside never controls the operator's terminal.
 
 Names, values, logs, reasons and errors may hold control characters.  When a command writes to a
-terminal they are shown (``\\x1b``) and not obeyed, whoever prints them.  When it writes elsewhere
+terminal they are escaped (``\\x1b``), not interpreted, whoever prints them.  When it writes elsewhere
 they stay as they are.  Programs that run in a unit with this terminal as their own
-(``unit exec``) write past this, and so does :data:`cli.output.screen.console`, which sees to it itself.
+(``unit exec``) bypass this, and so does :data:`cli.output.screen.console`, which does its own escaping.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ _SHOWN_IN_TEXT = {code: shown for code, shown in _SHOWN.items() if chr(code) not
 
 
 def visible(text: str) -> str:
-    """Text with its control characters shown; it keeps its lines and tabs."""
+    """Escape the control characters of a text, except newlines and tabs."""
     return text.translate(_SHOWN_IN_TEXT)
 
 
 def visible_line(text: str) -> str:
-    """The same of what is one line, and cannot begin another one."""
+    """Escape all control characters, so that the text stays on one line."""
     return text.translate(_SHOWN)
 
 
 class _Shown(io.BufferedIOBase):
-    """Takes bytes and writes to a terminal what they are, with their control characters shown."""
+    """Writes bytes to a terminal, with their control characters escaped."""
 
     name = "<terminal>"
 
@@ -44,24 +44,24 @@ class _Shown(io.BufferedIOBase):
         self.terminal = terminal
 
     def write(self, data: ReadableBuffer) -> int:
-        """All of it."""
+        """Write all of the data."""
         self.terminal.write(visible(bytes(data).decode("utf-8", "backslashreplace")))
         return memoryview(data).nbytes
 
     def flush(self) -> None:
-        """Hand it to the terminal."""
+        """Flush the terminal."""
         self.terminal.flush()
 
     def writable(self) -> bool:
-        """It is, and cannot be read."""
+        """True: the stream is write-only."""
         return True
 
     def isatty(self) -> bool:
-        """It is one."""
+        """True: the stream wraps a terminal."""
         return True
 
     def fileno(self) -> int:
-        """The terminal's."""
+        """The terminal's file descriptor."""
         return self.terminal.fileno()
 
 
@@ -77,7 +77,7 @@ def protect() -> None:
 
 
 def terminal_of(stream: TextIO) -> TextIO | None:
-    """The terminal behind a protected stream, for whoever may control it."""
+    """The terminal behind a protected stream, for code that may send control sequences."""
     shown = getattr(stream, "buffer", None)
     return shown.terminal if isinstance(shown, _Shown) else None
 

@@ -49,10 +49,10 @@ def public_keys_of(paths: tuple[Path, ...]) -> list[str]:
     return keys
 
 
-def labels_of(words: tuple[str, ...]) -> dict[str, str]:
+def labels_of(pairs: tuple[str, ...]) -> dict[str, str]:
     """The table that ``--metadata`` gives."""
     problems: list[str] = []
-    labels = parse_metadata(words, problems)
+    labels = parse_metadata(pairs, problems)
     if problems:
         die("\n".join(problems), USAGE)
     return labels
@@ -67,7 +67,7 @@ def invite(session: ClientSession, role: str, ttl: int, metadata: dict[str, str]
 
 
 def invite_remote(session: ClientSession, role: str, ttl: int, metadata: dict[str, str]) -> Invitation:
-    """The same as :func:`invite` for another machine, which must be able to reach the voters."""
+    """Like :func:`invite`, for another machine, which must be able to reach the voters."""
     invitation = invite(session, role, ttl, metadata)
     if all(is_loopback(host_of(address)) for address in invitation.members):
         die(f"no other machine can reach the cluster at {', '.join(invitation.members)}: see --transport", FAILED)

@@ -1,7 +1,7 @@
 """A cluster on this machine: N hosts as processes on loopback, for a laptop and for tests.
 
-Machine n keeps its state in ``DIR/m<n>/``.  A small watcher starts hosts again when they die
-unasked, as an init system would; ``local kill`` is a power cut and ``local boot`` the switch.
+Machine n keeps its state in ``DIR/m<n>/``.  A small supervisor restarts hosts that die, as an init system would;
+``local kill`` simulates a power cut, and ``local boot`` switches the machine on again.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from transport import tls
 
 from ..session import TIMED_OUT, ClientSession, default_context, die
 
-#: Machines one local cluster may have.
+#: The most machines of a local cluster.
 MACHINES_MAX = 99
-#: Seconds between looks at the host processes.
+#: Seconds between polls of the host processes.
 WATCH_S = 0.2
 HTTP, GRPC, TRANSPORT = 4000, 2378, 7000
 #: A file in the folder of a cluster that only demos have used, and that the next one may therefore replace.
@@ -205,7 +205,7 @@ class HostSupervisor:
         self._stopping = True
 
     def poll(self) -> None:
-        """Start every host that is not running and shall be."""
+        """Start every host that should run and does not."""
         for home in homes(self.folder):
             child = self._children.get(home)
             if child is not None and child.poll() is None:
@@ -248,7 +248,7 @@ def stop_cluster(folder: Path) -> None:
 
 
 def down(folder: Path) -> None:
-    """Stop the watcher, the hosts and all that they ran."""
+    """Stop the supervisor, the hosts and all that they ran."""
     pid_file = folder / "up.pid"
     try:
         watcher = int(pid_file.read_text())
@@ -278,7 +278,7 @@ def kill(folder: Path, machine: str) -> None:
 
 
 def boot(folder: Path, machine: str) -> None:
-    """Switch a machine on again; without a watcher the host is started here."""
+    """Switch a machine on again; without a supervisor the host is started here."""
     home = home_of(folder, machine)
     (home / "off").unlink(missing_ok=True)
     try:
@@ -305,7 +305,7 @@ def _signal(pid: int, number: int) -> None:
 
 
 def detach_watcher(cluster_dir: Path) -> None:
-    """Start the watcher of a local cluster in the background."""
+    """Start the supervisor of a local cluster in the background."""
     subprocess.Popen(
         [sys.executable, "-m", "cli.main", "local", "watch", "--dir", str(cluster_dir)],
         stdin=subprocess.DEVNULL,
@@ -318,7 +318,7 @@ def detach_watcher(cluster_dir: Path) -> None:
 
 
 def await_cluster(session: ClientSession, machines: int) -> None:
-    """Wait until so many machines are ready, or end with what is missing."""
+    """Wait until this many machines are ready, or exit with what is missing."""
     deadline = time.monotonic() + session.timeout
     last = "no answer"
     while time.monotonic() < deadline:

@@ -22,7 +22,7 @@ from transport import tls
 from transport.context import Context
 from transport.local import MACHINE_SOCKET
 
-#: Where the package lies on the machine while it is installed.
+#: Where the package is on the machine while it is installed.
 _PACKAGE = "/run/argosy.deb"
 #: The context file that the first host writes.
 _CONTEXT = "/var/lib/argosy/context.toml"
@@ -51,10 +51,10 @@ class AddError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class RemoteFacts:
-    """About a machine."""
+    """What the probe script found on a machine."""
 
-    name: str  # as its host will have
-    found: frozenset[str]  # words of the script above
+    name: str  # the name that its host will have
+    found: frozenset[str]  # the keywords that the script printed
     address: str = ""  # at which ssh has reached it
 
     def missing(self, package: Path | None) -> list[str]:
@@ -87,7 +87,7 @@ class Remote:
         self._folder.cleanup()
 
     def facts(self) -> RemoteFacts:
-        """What the machine is and has."""
+        """Probe the machine."""
         done = self._run(_FACTS)
         found = _marked(done.stdout)
         if done.returncode or len(found) < 2:
@@ -113,9 +113,9 @@ class Remote:
 
     def _run(self, text: str, data: bytes = b"") -> subprocess.CompletedProcess[str]:
         """Errors and questions of ssh itself go to the terminal."""
-        words = [*self._ssh, "--", self.destination, text]
-        done = subprocess.run(words, input=data, stdout=subprocess.PIPE, check=False)
-        return subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(errors="replace"))
+        argv = [*self._ssh, "--", self.destination, text]
+        done = subprocess.run(argv, input=data, stdout=subprocess.PIPE, check=False)
+        return subprocess.CompletedProcess(argv, done.returncode, done.stdout.decode(errors="replace"))
 
 
 def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:

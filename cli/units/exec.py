@@ -22,15 +22,15 @@ from transport.errors import RemoteError
 from ..output.terminal import terminal_of
 from ..session import FAILED, UNREACHABLE, ClientSession, die
 
-#: Seconds that one question for output waits on the other side.
+#: Seconds that the host holds a request for output.
 WAIT_S = 5.0
-#: Seconds until input that the command did not take is offered again.
+#: Seconds before input that the command did not accept is sent again.
 AGAIN_S = 0.05
 _READ_BYTES = 64 * 1024
 
 
 def run(session: ClientSession, unit: str, machine: str, argv: list[str], with_terminal: bool) -> int:
-    """Run it to its end; its exit status."""
+    """Run a command in a unit until it exits; returns its exit status."""
     size = _size() if with_terminal else None
     opened = session.call(unit_verbs.ENTER(unit=unit, machine=machine, argv=argv, size=size))
     about = ExchangeArguments(opened["unit"], opened["session"], machine=opened["machine"])
@@ -47,7 +47,7 @@ def _size() -> tuple[int, int]:
 
 @contextlib.contextmanager
 def _raw(wanted: bool) -> Iterator[None]:
-    """Every key is for the command, Ctrl-C too."""
+    """Put the terminal into raw mode, so that the command gets every key, Ctrl-C too."""
     if not wanted or not sys.stdin.isatty():
         yield
         return
@@ -81,7 +81,7 @@ def _receive(session: ClientSession, about: ExchangeArguments) -> int:
 
 
 class _Sender(threading.Thread):
-    """Hands on what is typed, and the size of the window, over a link of its own."""
+    """Forwards input and window sizes, over a connection of its own."""
 
     def __init__(self, session: ClientSession, about: ExchangeArguments, with_terminal: bool) -> None:
         super().__init__(name="input", daemon=True)
@@ -92,7 +92,7 @@ class _Sender(threading.Thread):
             signal.signal(signal.SIGWINCH, lambda *_: os.write(self._resize, b"."))
 
     def run(self) -> None:
-        """Until there is no more input, or no session."""
+        """Forward until the input or the session ends."""
         try:
             while True:
                 ready, _, _ = select.select([0, self._resized], [], [])
@@ -105,7 +105,7 @@ class _Sender(threading.Thread):
                     if not data:
                         return
         except (OSError, RemoteError, ClientTimeout, UnreachableError):
-            return  # whoever receives says how it ended
+            return  # the receiving thread reports how the session ended
 
     def _send(self, data: bytes = b"", is_over: bool = False, size: tuple[int, int] | None = None) -> None:
         about = self._about

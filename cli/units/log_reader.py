@@ -27,7 +27,7 @@ _EMPTY_FILE = ":0"
 #: How often a page is asked for before its machine is given up, and the seconds in between: a host may be restarting.
 TRIES, AGAIN_S = 15, 1.0
 #: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
-#: give, then fewer if they do not fit into one answer.
+#: return, then fewer if they do not fit into one answer.
 LAST_LINES = (100_000, 20_000, 2000, 200)
 
 
@@ -53,7 +53,7 @@ class _Page(msgspec.Struct):
     notices: list[str] = []
 
     def lines(self, since: float = 0.0) -> list[Line]:
-        """Those since a Unix time."""
+        """The lines since a Unix time."""
         return [Line(time, self.unit, self.machine, run, text) for time, text, run in self.rows if time >= since]
 
 
@@ -76,7 +76,7 @@ class LogReader:
         self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
         self._failing: set[str] = set()
         self._given_up: set[str] = set()  # machines
-        self._said: dict[str, list[str]] = {}  # of the last page of each source
+        self._reported: dict[str, list[str]] = {}  # of the last page of each source
         self._began = 0.0  # by the cluster's clock
         self._since = 0.0
         self._joined: set[str] = set()  # sources that were found while following
@@ -142,13 +142,13 @@ class LogReader:
         return answer
 
     def _report(self, page: _Page) -> None:
-        """Say what a page lacks; what lasts is said once."""
+        """Warn about what a page lacks; a lasting problem is reported once."""
         (self._failing.add if page.error else self._failing.discard)(page.source)
-        sentences = [page.error] if page.error else page.notices
-        if page.rows or sentences != self._said.get(page.source):
-            for sentence in sentences:
-                warn(f"{page.unit} on {page.machine}: {sentence}")
-        self._said[page.source] = sentences
+        messages = [page.error] if page.error else page.notices
+        if page.rows or messages != self._reported.get(page.source):
+            for message in messages:
+                warn(f"{page.unit} on {page.machine}: {message}")
+        self._reported[page.source] = messages
 
     def _whole(self, end: _Page) -> Iterator[Line]:
         """A log from its start to its last line, which is in ``end``, however fast it grows meanwhile."""

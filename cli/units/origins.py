@@ -118,13 +118,13 @@ def _remote_url(repository: Path) -> str:
     return _git(repository, "remote", "get-url", "--", remotes[0] if len(remotes) == 1 else "origin")
 
 
-def _git(folder: Path, *words: str) -> str:
+def _git(folder: Path, *arguments: str) -> str:
     """What git prints; empty if it fails or is not installed."""
     # hooks run with variables that point git at their own repository, whatever the folder
     variables = {name: value for name, value in os.environ.items() if name not in ("GIT_DIR", "GIT_WORK_TREE")}
     try:
         done = subprocess.run(
-            ["git", "-C", folder, *words], capture_output=True, check=True, timeout=GIT_S, env=variables
+            ["git", "-C", folder, *arguments], capture_output=True, check=True, timeout=GIT_S, env=variables
         )
     except (OSError, subprocess.SubprocessError):
         return ""

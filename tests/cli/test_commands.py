@@ -1,4 +1,4 @@
-"""The tree of commands: what the contract promises of each, and what one costs to start."""
+"""The tree of commands: their common options, and what each imports when it starts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from brain import raft
 from cli.main import COMMANDS, cli
 from fleet.version import VERSION
 
-#: Every listing of the contract.
+#: All listings.
 LISTINGS = (
     "cluster status",
     "machine list",
@@ -47,8 +47,8 @@ def commands(group: click.Group, path: str = "") -> Iterator[tuple[str, click.Co
             yield from commands(command, f"{path}{name} ")
 
 
-def test_every_command_is_there_and_says_what_it_does() -> None:
-    """Each is loaded when it is asked for; none is named in vain."""
+def test_every_command_loads_and_has_help() -> None:
+    """Commands are imported on demand, so a wrong entry in the table would show only when it is used."""
     found = dict(commands(cli))
     assert set(COMMANDS) <= set(found)
     assert [name for name, command in found.items() if not (command.help or "").strip()] == []
@@ -56,13 +56,13 @@ def test_every_command_is_there_and_says_what_it_does() -> None:
 
 @pytest.mark.parametrize("name", LISTINGS)
 def test_every_listing_takes_json_and_watch(name: str) -> None:
-    """As interfaces promise it."""
+    """Scripts rely on both options."""
     options = {option for parameter in dict(commands(cli))[name].params for option in parameter.opts}
     assert {"--json", "--watch"} <= options
 
 
 @pytest.mark.parametrize(
-    ("words", "left_alone"),
+    ("arguments", "not_imported"),
     [
         (
             "version",
@@ -98,12 +98,12 @@ def test_every_listing_takes_json_and_watch(name: str) -> None:
         ("start --help", ("rich", "jinja2", "docker", "cryptography")),
     ],
 )
-def test_a_command_loads_what_it_needs(words: str, left_alone: tuple[str, ...]) -> None:
-    """Starting is what most of the time of a short command goes to."""
+def test_a_command_loads_what_it_needs(arguments: str, not_imported: tuple[str, ...]) -> None:
+    """Imports take most of the time of a short command."""
     program = (
         "import sys; from cli.main import cli\n"
-        f"try: cli({words.split()!r})\nexcept SystemExit: pass\n"
-        f"print('loaded', *[name for name in {left_alone!r} if name in sys.modules])"
+        f"try: cli({arguments.split()!r})\nexcept SystemExit: pass\n"
+        f"print('loaded', *[name for name in {not_imported!r} if name in sys.modules])"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "loaded"

@@ -17,7 +17,7 @@ STATUS = {"leader": "m1"}
 
 
 class FakeClient:
-    """Stands for the link to a host: answers with a value, or raises."""
+    """A fake client: answers with a value, or raises."""
 
     answers: dict[str, Any] = {}
     asked: list[tuple[str, dict[str, Any]]] = []
@@ -41,7 +41,7 @@ def _fake_link(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _run(monkeypatch: pytest.MonkeyPatch, *args: str) -> int:
-    """The program's exit status for these words."""
+    """The program's exit status for these arguments."""
     monkeypatch.setattr("sys.argv", ["argosy", *args])
     try:
         entrance.main()
@@ -72,7 +72,7 @@ def _run(monkeypatch: pytest.MonkeyPatch, *args: str) -> int:
 def test_status_of_an_answer(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], answer: Any, status: int
 ) -> None:
-    """A refusal is one sentence on standard error; nothing on standard output."""
+    """An error is one line on standard error; nothing on standard output."""
     FakeClient.answers["kv.put"] = answer
     assert _run(monkeypatch, "kv", "put", "/a", "1") == status
     shown = capsys.readouterr()
@@ -109,15 +109,15 @@ def test_no_answer_without_a_leader_is_no_quorum(monkeypatch: pytest.MonkeyPatch
     ],
     ids=" ".join,
 )
-def test_wrong_usage_is_2(
+def test_wrong_usage_exits_with_2(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path, words: list[str]
 ) -> None:
-    """Whatever is wrong with the words themselves, before a host is asked."""
+    """Invalid arguments are refused before a host is asked."""
     monkeypatch.chdir(tmp_path)
     status = _run(monkeypatch, *words)
     shown = capsys.readouterr()
     if words in ([], ["kv"]):
-        assert "Usage:" in shown.out + shown.err  # no command: what there is
+        assert "Usage:" in shown.out + shown.err  # without a command, the help
     else:
         assert status == 2
         assert shown.err
@@ -125,7 +125,7 @@ def test_wrong_usage_is_2(
     assert FakeClient.asked == []
 
 
-def test_not_true_is_1(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_negative_answer_exits_with_1(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     """A key that is not there, a unit that does not run, a lock that is held."""
     FakeClient.answers |= {
         "kv.get": None,
@@ -144,7 +144,7 @@ def test_not_true_is_1(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFi
 
 
 def test_an_http_endpoint_serves_keys_only(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    """Inside a unit the endpoint is an HTTP door; what it cannot do is said, not tried."""
+    """Inside a unit the endpoint is the HTTP API; other commands are refused without a request."""
     monkeypatch.setenv("ARGOSY_ENDPOINT", "http://127.0.0.1:1")
     assert _run(monkeypatch, "unit", "list") == 2
     assert "serves keys only" in capsys.readouterr().err
@@ -155,7 +155,7 @@ def test_an_http_endpoint_serves_keys_only(monkeypatch: pytest.MonkeyPatch, caps
 def test_context_and_endpoint(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """``--endpoint`` goes before ``ARGOSY_ENDPOINT``, that before the context, that before the default."""
+    """``--endpoint`` overrides ``ARGOSY_ENDPOINT``, which overrides the context, which overrides the default."""
     context = tmp_path / "context.toml"
     context.write_text('endpoints = ["c:1", "d:2"]\n')
 
@@ -176,7 +176,7 @@ def test_context_and_endpoint(
 
 
 def test_a_control_actor_that_is_being_restarted_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """``not_found`` is for a moment only: the command goes on when the actor is back."""
+    """``not_found`` is transient: the command is retried until the actor is back."""
     answers = iter([RemoteError("not_found", "no actor control"), {"revision": 1}])
 
     class Restarting(FakeClient):

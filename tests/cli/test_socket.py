@@ -14,7 +14,7 @@ from transport.local import LocalClient
 
 
 def test_the_command_line_uses_the_socket_without_a_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where there is one; ``--endpoint`` overrides it."""
+    """The socket is used if it exists; ``--endpoint`` overrides it."""
     machine = tmp_path / "argosy.sock"
     monkeypatch.setattr(session, "MACHINE_SOCKET", machine)
     assert isinstance(ClientSession().client(), Client)

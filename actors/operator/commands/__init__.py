@@ -1,1 +1,1 @@
-"""The host's side of each group of commands."""
+"""The handlers of commands: one module for each group."""

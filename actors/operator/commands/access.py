@@ -20,16 +20,16 @@ from ..call import Call
 from ..refusals import REFUSALS_MAX
 from ..verbs.access import ACCESS_S, AuditLogArguments, GrantArguments, NameArguments
 
-#: Names that may have access at a time, and patterns of units of one of them.
+#: The most names with access, and the most unit patterns of one name.
 GRANTS_MAX, PATTERNS_MAX = 1_000, 100
-#: Characters of a pattern.
+#: The longest unit pattern, in characters.
 PATTERN_CHARS_MAX = 256
-#: Shortest and longest time that access is granted for, and the usual one, in seconds.
+#: The shortest and the longest grant, in seconds.
 ACCESS_S_MIN, ACCESS_S_MAX = 60, 3650 * 86400
 
 
 class GrantedCertificate(Struct):
-    """A certificate with what a client needs beside it."""
+    """A certificate, and what else a client needs to connect."""
 
     certificate: bytes
     authorities: bytes
@@ -47,12 +47,10 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
     if old := older_voters((item.value for item in call.fleet.items(MACHINES).values()), KNOWS_ROLES):
         raise Failed(f"machine {', '.join(old)} runs a version that knows no roles; upgrade it first")
     if request is not None and authority is None:
-        raise BadRequest(
-            "this cluster runs without TLS and has no certificates; --token gives access to its HTTP doors"
-        )
+        raise BadRequest("this cluster runs without TLS and has no certificates; --token gives access to its HTTP API")
     if request is not None and authority is not None and not authority.can_sign:
         raise CannotSignError
-    drawn, key = call.host.ports.rng.token(), key_of(ACCESS, name)
+    random, key = call.host.ports.rng.token(), key_of(ACCESS, name)
 
     def read(store: Store) -> tuple[Access | None, int, int]:
         item = store.live.get(key)
@@ -66,15 +64,15 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
     granted = replace(asked, certificate=known.certificate, token=known.token)
     certificate = b""
     if request is None or authority is None:
-        granted = replace(granted, token=digest(drawn))
+        granted = replace(granted, token=digest(random))
     else:
-        granted = replace(granted, certificate=granted.certificate or drawn[:12])
+        granted = replace(granted, certificate=granted.certificate or random[:12])
         # before anything is stored: a wrong request changes nothing
         certificate = authority.sign(request, f"{name}.{granted.certificate}", CLIENT)
     if not await call.transaction([commands.modified_at(key, revision)], [commands.put(key, granted.dump())]):
         raise Failed(f"the access of {name} was changed by somebody else at the same time; try again")
     if request is None or authority is None:
-        return {"token": f"{TOKEN_PREFIX}.{name}.{drawn}", "ends": granted.ends}
+        return {"token": f"{TOKEN_PREFIX}.{name}.{random}", "ends": granted.ends}
     status = await call.status()
     endpoints = [status.info[voter].address for voter in status.voters if voter in status.info]
     return GrantedCertificate(certificate, authority.certificates, endpoints, granted.ends)
@@ -95,18 +93,18 @@ def _asked(args: GrantArguments, now: float) -> Access:
 
 
 async def revoke(call: Call, args: NameArguments) -> bool:
-    """End somebody's access."""
+    """Revoke the access of a name."""
     args.check()
     key = key_of(ACCESS, args.name)
     if args.name == FOUNDER:  # the cluster's first certificate needs no record, so it gets one that has ended
         await call.change(commands.put(key, Access(Role.ADMINISTRATOR, 0.0).dump()))
     elif not await call.transaction([commands.compare(key, "version", "!=", 0)], [commands.delete(key)]):
-        raise Missing(f"nobody called {args.name} has access")
+        raise Missing(f"unknown name {args.name}: it has no access")
     return True
 
 
 class AccessRow(Struct):
-    """What a name may do, and what it has to prove itself; ``ends`` in seconds since 1970."""
+    """A name's role and its kinds of credentials; ``ends`` is a Unix time."""
 
     name: str
     role: Role
@@ -141,7 +139,7 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
 
 
 class AuditLines(Struct):
-    """Entries of the audit log, and the revision up to which they go."""
+    """Entries of the audit log, and the last revision that they cover."""
 
     rows: list[AuditEntry]
     revision: int

@@ -27,7 +27,7 @@ _MESSAGES: dict[str, Any] = {
 
 
 class ActorRow(Struct):
-    """An actor, with the messages that it has handled and that wait."""
+    """An actor, with its counts of queued and handled messages."""
 
     path: str
     class_name: str = field(name="class")

@@ -31,7 +31,7 @@ class MemberRow(Struct):
     role: str  # leader, voter or learner
     state: str  # active, unreachable, or unknown without a leader
     seen: bool
-    certificate_end: float  # seconds since 1970
+    certificate_end: float  # Unix time
     cannot_write: bool = False
 
 
@@ -51,7 +51,7 @@ class ClusterStatus(Struct):
     term: int
     commit_index: int
     revision: int
-    authority_end: float  # seconds since 1970; 0 without TLS
+    authority_end: float  # Unix time; 0 without TLS
     quorum_margin: int
     store: str  # what keeps the log: one of STORES
     drift: list[Drift]
@@ -66,7 +66,7 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
         try:
             answer = await call.on(leader, cluster_verbs.RAFT_STATUS(), 2.0)
             status = replace(msgspec.convert(answer, ReplicaStatus), leader=leader)
-        except Exception:  # it does not answer: it may lead no more
+        except Exception:  # it does not answer, and may no longer lead
             status = replace(status, leader="")
     members = {*status.voters, *status.learners}
     answering = members & {*status.active, status.id} if status.leader == status.id else members

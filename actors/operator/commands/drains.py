@@ -19,9 +19,9 @@ from .machines import change_orders
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
-#: Units, and refusals of each, that a message about a drain names.
+#: The most units, and refusals for each, that a message about a drain names.
 UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
-#: Seconds between two checks whether what is left on a machine can leave it.
+#: Seconds between checks whether the remaining units can leave a machine.
 STUCK_CHECK_S = 2.0
 
 
@@ -38,7 +38,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
     machine = fleet.find_machine(args.machine)
     deadline_s = args.deadline_s or DRAIN_DEADLINE_S
     if not 0 < deadline_s <= DRAIN_DEADLINE_S_MAX:
-        raise BadRequest(f"--deadline: more than nothing and at most 30 days, not {deadline_s:g} s")
+        raise BadRequest(f"--deadline: must be positive and at most 30 days, not {deadline_s:g} s")
     now = call.wall()
     order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
     revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order))
@@ -61,7 +61,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:
-    """Use a machine again; the units that left it do not come back by themselves."""
+    """End a drain; the units that left the machine do not return by themselves."""
     machine = call.fleet.find_machine(args.machine)
     await change_orders(call, machine, lambda orders: replace(orders, drain=None))
     return Drained(call.fleet.machine_name(machine), [])

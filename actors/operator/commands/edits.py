@@ -17,9 +17,9 @@ from ..arguments import UnitFile
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 
-#: Units one command may name; units in one transaction, and between two turns of others.
+#: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
-#: Attempts to change units that others change at the same time.
+#: Attempts to change units that are changed concurrently.
 EDIT_TRIES = 10
 #: The store command that changes each unit.
 Edits = dict[str, Operation]
@@ -28,7 +28,7 @@ Edits = dict[str, Operation]
 def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
     """The full names of units that a command names; ranges are expanded.
 
-    With a ``verb`` a template with replicas stands for its instances: for all that it shall have
+    With a ``verb`` a template with replicas stands for its instances: for all desired ones
     in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit, as
     clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
     """
@@ -52,7 +52,7 @@ def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: b
 
 
 def replicas(known: StoredUnits, template: str) -> int | None:
-    """The number of instances that a template shall have (``unit scale`` or Replicas=); None if nothing says it."""
+    """The desired number of instances of a template (``unit scale`` or Replicas=); None if it is not set."""
     if template not in known or not names.parse(template).is_template:
         return None
     record = known[template].record
@@ -69,7 +69,7 @@ def instance(template: str, number: int) -> str:
 
 
 def is_timer(unit: str) -> bool:
-    """Whether a unit starts another."""
+    """Whether a unit is a timer."""
     return unit.endswith(".timer")
 
 
@@ -157,11 +157,11 @@ async def change_units(
             newest, left = revision, [unit for unit in left if unit not in changed]
         else:
             return newest
-    raise Failed("others change the same units all the time; nothing more was changed")
+    raise Failed("too many concurrent changes to the same units; nothing more was changed")
 
 
 def parts(units: list[str]) -> list[list[str]]:
-    """As many units at a time as take a few milliseconds."""
+    """Split units into batches that take a few milliseconds each."""
     return [units[first : first + EDIT_BATCH] for first in range(0, len(units), EDIT_BATCH)]
 
 
@@ -175,7 +175,7 @@ async def _stored_now(call: Call) -> StoredUnits:
 
 
 def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desired, again: bool = False) -> Edits:
-    """What makes units desired in a state; instances are made from templates.  ``again``: as another run."""
+    """The edits that set the desired state of units; instances are made from templates.  ``again``: a new run."""
     edits: Edits = {}
     for unit in units:
         parsed = names.parse(unit)
@@ -184,7 +184,7 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         if not known.source(unit):
             also = f" (and unknown template {parsed.template})" if parsed.template else ""
             raise Missing(f"unknown unit {unit}{also}; submit its file first")
-        # to start what has ended is another run, whose outcome is not that of the last
+        # starting a unit that has ended begins a new run, with its own outcome
         has_ended = desired is Desired.LAUNCHED and (
             any(state.is_over for state in fleet.states_of(unit).values())
             or (unit in known and finished_run(fleet, unit, known[unit].record) is not None)
@@ -196,7 +196,7 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
 
 
 def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], verb: str, desired: Desired) -> Edits:
-    """The same, with what it means for units that these depend on, or that depend on them.
+    """Like :func:`want`, with the edits for the dependencies and dependents of the units.
 
     ``verb``: what happens to the named units (``start``, ``stop`` or ``restart``).
     """
@@ -219,6 +219,6 @@ def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], v
 
 
 def finished_run(fleet: FleetMirror, unit: str, record: UnitRecord) -> JobEnd | None:
-    """When and where a job has completed, in the run that is wanted."""
+    """When and where a job has completed, in its current run."""
     end = fleet.find(JobEnd, DONE, unit)
     return end if end is not None and end.run_id == record.run_id else None

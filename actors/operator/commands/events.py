@@ -14,13 +14,13 @@ from ..call import Call
 from ..history import EventRow
 from ..verbs.cluster import EventsArguments
 
-#: Revisions that one answer looks through, and rows that it has at most.
+#: The most revisions that one answer scans, and the most rows that it has.
 REVISIONS_MAX, ROWS_MAX = 2_000, 1_000
 OWN = b"/_argosy/"
 
 
 class Events(Struct):
-    """Rows, and the revision up to which they go; ``more``: there are later ones."""
+    """Rows, and the last revision that they cover; ``more``: there are later ones."""
 
     rows: list[EventRow]
     revision: int

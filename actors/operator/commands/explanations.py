@@ -20,7 +20,7 @@ from .edits import finished_run, is_timer
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
-#: Machines whose refusal a short explanation shows.
+#: The most machines whose refusal a short explanation shows.
 REFUSALS_SHOWN = 3
 
 
@@ -78,7 +78,7 @@ def start_hold(fleet: FleetMirror, unit: str) -> PlaceRecord | None:
 
 
 def _why_not_wanted(fleet: FleetMirror, unit: str, record: UnitRecord) -> str:
-    """Why the unit is to be on no machine; empty if it is to be on one."""
+    """Why the unit is not meant to be placed; empty if it is."""
     if names.parse(unit).is_template:
         return "it is a template: its instances run, not the template itself"
     if is_timer(unit):

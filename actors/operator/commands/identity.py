@@ -27,7 +27,7 @@ from ..verbs.identity import CertificateArguments, JoinArguments, TokenArguments
 
 #: Shortest and longest time that a join token is valid, in seconds.
 TOKEN_S_MIN, TOKEN_S_MAX = 60, 7 * 86400
-#: Seconds during which adding a member is tried again: the cluster changes one member at a time.
+#: Seconds during which adding a member is retried: the cluster changes one member at a time.
 ADD_S = 12.0
 #: Seconds between two attempts.
 ADD_AGAIN_S = 0.3
@@ -55,7 +55,7 @@ def show_authority(call: Call, _: Arguments) -> dict[str, bytes | str]:
 
 
 async def make_token(call: Call, args: TokenArguments) -> dict[str, str | int]:
-    """A token that lets one host join within its time: an id, a secret, and the digest of the authorities."""
+    """Create a join token for one host: an id, a secret, and the digest of the authorities."""
     pin, ttl_s = fingerprint(_authority(call).certificates), args.ttl_s
     if not TOKEN_S_MIN <= ttl_s <= TOKEN_S_MAX:
         raise BadRequest(f"--ttl: {TOKEN_S_MIN} to {TOKEN_S_MAX} seconds, not {ttl_s}")
@@ -84,7 +84,7 @@ class Joined(Struct):
 
 
 async def join(call: Call, args: JoinArguments) -> Joined:
-    """Admit a machine that shows a join token.
+    """Admit a machine that presents a join token.
 
     The transaction that admits the machine uses up the token, so a token admits one machine.
     """
@@ -94,7 +94,7 @@ async def join(call: Call, args: JoinArguments) -> Joined:
     ident, _, secret = args.token.partition(".")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", args.name):
         raise BadRequest(f"--name {args.name!r}: letters, digits, '.' and '-'")
-    key, drawn = key_of(TOKENS, ident), call.host.ports.rng.token()
+    key, new_id = key_of(TOKENS, ident), call.host.ports.rng.token()
 
     def read(store: Store) -> tuple[JoinToken | None, int, bool]:
         item = store.live.get(key)
@@ -104,7 +104,7 @@ async def join(call: Call, args: JoinArguments) -> Joined:
         return token, item.mod, key_of(REMOVED, token.machine) in store.live
 
     token, revision, is_removed = await call.read(read)
-    used = _used(token, secret, args.role, _digest(args.request), drawn)
+    used = _used(token, secret, args.role, _digest(args.request), new_id)
     if is_removed:
         raise BadRequest("--token: the machine that it admitted was removed; 'argosy cluster token' makes another")
     if any(known.name == args.name and machine != used.machine for machine, known in call.fleet.machines().items()):

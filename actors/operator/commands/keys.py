@@ -16,7 +16,7 @@ from ..verbs.kv import DeleteArguments, GetArguments, ListKeysArguments, PutArgu
 #: Largest value and key an operator may write, in bytes.
 VALUE_BYTES_MAX = 1536 * 1024
 KEY_BYTES_MAX = 4096
-#: Seconds that a watch waits for an event, at most, and between two reads.
+#: The longest wait of a watch for an event, and the time between two reads, in seconds.
 WATCH_S_MAX, WATCH_AGAIN_S = 60.0, 0.05
 
 
@@ -98,7 +98,7 @@ class KeyEvent(KeyValue):
 
 
 class KeyEvents(Struct):
-    """Events, and the revision up to which they go."""
+    """Events, and the last revision that they cover."""
 
     revision: int
     events: list[KeyEvent]

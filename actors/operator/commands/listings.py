@@ -24,7 +24,7 @@ from .edits import is_timer
 from .explanations import Explanation, explain
 from .logs import LogReply, LogRow
 
-#: Questions to machines that one ``unit status`` asks.
+#: The most requests to machines for one ``unit status``.
 STATUS_SOURCES_MAX = 40
 #: Lines of the log in a status.
 STATUS_LINES = 10
@@ -138,7 +138,7 @@ def list_files(call: Call, _: Arguments) -> list[FileRow]:
 
 
 class UnitStateRow(Struct):
-    """The state of a unit on a machine; ``is_started``: whether the machine has carried out the last start."""
+    """The state of a unit on a machine; ``is_started``: whether the machine has executed the last start."""
 
     machine: str
     is_started: bool
@@ -160,7 +160,7 @@ class UnitDetails(Struct):
 
 
 def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
-    """All units, for HTTP doors that show them in their own ways."""
+    """All units, for the HTTP APIs that present them in their own formats."""
     fleet = call.fleet
     found = []
     for unit, record in sorted(fleet.units().items()):
@@ -198,7 +198,7 @@ def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitSt
 class UnitEvent(Struct):
     """Something that happened to a unit."""
 
-    time: float  # seconds since 1970
+    time: float  # Unix time
     machine: str
     event: str
     detail: str = ""

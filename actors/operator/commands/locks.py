@@ -15,7 +15,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
 
-#: Groups of the lock up to which FleetLock's clients can add one.
+#: FleetLock's clients can create a lock group only while there are fewer than this.
 CLIENT_GROUPS_MAX = 1000
 
 

@@ -29,7 +29,7 @@ FINDS_LOGS = "0.3.0"
 
 
 async def ask_machines(call: Call, targets: Sequence[tuple[str, Command]]) -> list[object]:
-    """The answers of machines.  One without a lease may still answer, but is hardly waited for."""
+    """The answers of machines.  One without a lease may still answer, but gets a short timeout."""
     answers: dict[int, object] = {}
     for is_alive, timeout in ((True, ANSWER_S), (False, LOST_ANSWER_S)):
         asked = [
@@ -43,7 +43,7 @@ async def ask_machines(call: Call, targets: Sequence[tuple[str, Command]]) -> li
 
 
 class Sources(Struct):
-    """Logs as ``unit@machine``, and sentences about those that may be missing."""
+    """Logs as ``unit@machine``, and notices about those that may be missing."""
 
     names: set[str]
     notices: list[str] = []

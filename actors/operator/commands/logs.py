@@ -22,9 +22,9 @@ from ..verbs import unit as unit_verbs
 from ..verbs.unit import LogArguments, LogsArguments
 from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, find_sources
 
-#: Bytes of the lines in one answer, which must fit into a frame of the transport.
+#: The most bytes of lines in one answer, which must fit into a frame of the transport.
 ANSWER_BYTES_MAX = 12 * 1024 * 1024
-#: Lines of one log.
+#: The most lines of one log in an answer.
 LINES_MAX = 100_000
 
 
@@ -37,7 +37,7 @@ class LogRow(NamedTuple):
 
 
 class LogReply(Struct, omit_defaults=True):
-    """Lines, the position after them, and sentences about lines that are missing."""
+    """Lines, the position after them, and notices about lines that are missing."""
 
     position: str
     lines: list[LogRow]
@@ -45,7 +45,7 @@ class LogReply(Struct, omit_defaults=True):
 
 
 class LogStream(Struct, omit_defaults=True):
-    """The lines of a unit on a machine; ``source`` names both for the next question."""
+    """The lines of a unit on a machine; ``source`` names both for the next request."""
 
     unit: str
     machine: str
@@ -57,7 +57,7 @@ class LogStream(Struct, omit_defaults=True):
 
 
 class Logs(Struct):
-    """Logs, sentences about what could not be searched for them, and this host's Unix time."""
+    """Logs, notices about what could not be searched for them, and this host's Unix time."""
 
     streams: list[LogStream]
     notices: list[str]
@@ -108,26 +108,26 @@ def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:
 
 
 def _size(line: LogRow) -> int:
-    """Bytes in an answer, at most."""
+    """An upper bound of a line's size in an answer, in bytes."""
     return len(line.text.encode()) + len(line.invocation) + 20
 
 
 def _defer_excess(streams: list[LogStream], after: dict[str, str]) -> None:
-    """Leave the newest pages for the next question if not all fit into the answer."""
-    room = ANSWER_BYTES_MAX
+    """Leave the newest pages for the next request if not all fit into the answer."""
+    budget = ANSWER_BYTES_MAX
     for number, stream in enumerate(sorted(filter(lambda s: s.lines, streams), key=lambda s: s.lines[0].time)):
-        room -= sum(map(_size, stream.lines))
-        if room < 0 and number:
+        budget -= sum(map(_size, stream.lines))
+        if budget < 0 and number:
             stream.position, stream.lines, stream.notices = after[stream.source], [], []
 
 
 def _cut_excess(streams: list[LogStream]) -> None:
     """Keep the last lines of the largest logs if not all fit into the answer."""
-    room = ANSWER_BYTES_MAX
+    budget = ANSWER_BYTES_MAX
     for done, stream in enumerate(sorted(streams, key=lambda s: sum(map(_size, s.lines)))):
         sizes = list(accumulate(map(_size, reversed(stream.lines)), initial=0))
-        count = bisect_right(sizes, room // (len(streams) - done)) - 1
-        room -= sizes[count]
+        count = bisect_right(sizes, budget // (len(streams) - done)) - 1
+        budget -= sizes[count]
         if count < len(stream.lines):
             stream.lines = stream.lines[len(stream.lines) - count :]
             stream.notices = [only_the_last(count)]

@@ -23,9 +23,9 @@ from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
 
-#: Keys of metadata that operators may set on one machine, and characters of a value.
+#: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
-#: Seconds for which it is remembered that a machine was removed: its certificate is valid no longer than that.
+#: Seconds for which a removal is recorded; the machine's certificate expires within that time.
 REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
 
 
@@ -50,7 +50,7 @@ class MachineRow(Struct):
 
 
 class MachineDetails(MachineRow, kw_only=True):
-    """A machine with everything that is known of it; times in seconds since 1970, memory in bytes."""
+    """A machine with everything that is known of it; times are Unix times, memory in bytes."""
 
     architecture: str
     systemd: str
@@ -159,7 +159,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
 
 
 async def remove(call: Call, args: RemoveArguments) -> bool:
-    """Take a lost machine out of the cluster for good."""
+    """Remove a lost machine from the cluster permanently."""
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     name = fleet.machine_name(machine)
@@ -201,7 +201,7 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
 
 
 async def change_orders(call: Call, machine: str, change: Callable[[Orders], Orders]) -> int:
-    """Change what is wanted of a machine, as it is stored now; the revision of the change."""
+    """Change the stored orders of a machine; returns the revision of the change."""
     key = key_of(ORDERS, machine)
     item: Item | None = await call.read(lambda store: store.live.get(key))
     changed = change(orders(item))

@@ -20,7 +20,7 @@ from ..arguments import MachineArguments
 from ..call import Call
 from ..verbs.cluster import StoreArguments, TransferArguments, VotersArguments
 
-#: What can keep the log, and seconds in which another store must have caught up.
+#: The stores that can keep the log, and the seconds in which the new one must catch up.
 STORES, MOVE_S = (EXTERNAL, "built-in"), 30.0
 
 
@@ -60,7 +60,7 @@ async def voters(call: Call, args: VotersArguments) -> VoterList:
 
 
 async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
-    """Let another store keep the log and vote; everything goes on meanwhile."""
+    """Move the log and the vote to another store, without interrupting the cluster."""
     if args.to not in STORES:
         raise BadRequest(f"store: one of {', '.join(STORES)}, not {args.to!r}")
     records = (item.value for item in call.fleet.items(MACHINES).values())

@@ -1,4 +1,4 @@
-"""Commands that bring the fleet to what a directory of unit files says: show what would change, and change it."""
+"""Commands that compare the fleet with a set of unit files, and apply the difference."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ from .edits import Edits, change_units, check_files, instance, is_timer, refuse_
 from .scaling import surplus
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
-#: Lines of a difference that a plan shows for one unit.
+#: The most lines of a diff that a plan shows for one unit.
 DIFF_LINES_MAX = 200
-#: Units that are named when a set has those of another application.
+#: The most units that are named when a set has units of another application.
 KEPT_SHOWN_MAX = 10
 
 
@@ -82,7 +82,7 @@ class ApplyPlan:
     token: str
     files: dict[str, str]
     timed: set[str]  # services that these files' timers start
-    counts: dict[str, int]  # the instances that templates shall have, where the files say it
+    counts: dict[str, int]  # the desired instances of templates, where the files set it
     seen: dict[str, UnitSnapshot]
     origin: Origin  # with its application; without a place if the units keep the origins that they have
     warnings: list[str]
@@ -133,8 +133,8 @@ def _make(fleet: FleetMirror, stored: StoredVersions, files: dict[str, str], arg
 
 
 def _seen(stored: StoredVersions, unit: str) -> UnitSnapshot:
-    kin = stored.units.instances(unit) if names.parse(unit).is_template else []
-    hashes = tuple((name, stored.units[name].record.hash) for name in kin)
+    instances = stored.units.instances(unit) if names.parse(unit).is_template else []
+    hashes = tuple((name, stored.units[name].record.hash) for name in instances)
     return UnitSnapshot(_wanted(stored.units, unit), stored.revision(ROLLOUTS, unit), hashes)
 
 
@@ -150,8 +150,8 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
     old, active, digest = stored.units[unit].record, stored.active(unit), parser.content_hash(content)
     if active is not None and active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return PlanRow(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
-    kin = stored.units.instances(unit) if names.parse(unit).is_template else []
-    behind = [name for name in kin if stored.units[name].record.hash != digest]
+    instances = stored.units.instances(unit) if names.parse(unit).is_template else []
+    behind = [name for name in instances if stored.units[name].record.hash != digest]
     if old.hash == digest:
         return (
             PlanRow(unit, "update", reason=f"{len(behind)} instances have another version")
@@ -214,7 +214,7 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     if is_older_client:
         remedy = (
             f"destroy them with 'argosy unit destroy', or use '--set {group}' with a client of version 0.3.0 or later "
-            "(this one does not say whether the set was named or is called after its folder)"
+            "(this one does not say whether the set was named or takes its folder's name)"
         )
     text = (
         f"the set {group!r} also has units that may belong to another application: {', '.join(shown)}. "
@@ -283,7 +283,7 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
 
     def check(is_unchanged: bool) -> None:
         if args.plan and not is_unchanged:
-            raise Failed(f"the cluster, or the files, changed since plan {args.plan}; look at the plan of now")
+            raise Failed(f"the cluster, or the files, changed since plan {args.plan}; run 'argosy unit plan' again")
 
     def edit(units: StoredUnits, left: list[str]) -> Edits:
         for unit in left:

@@ -12,12 +12,12 @@ from kernel.errors import BadRequest
 from ..call import Call
 from ..verbs.cluster import PER_MINUTE, RebalanceArguments
 
-#: Moves a minute of a rebalance, at most and unless it is said.
+#: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
 
 
 class MoveRow(Struct, rename={"source": "from", "target": "to"}):
-    """A unit goes to another machine."""
+    """The move of a unit to another machine."""
 
     unit: str
     source: str

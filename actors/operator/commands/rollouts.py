@@ -24,7 +24,7 @@ from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, 
 
 
 class Updated(Struct, frozen=True):
-    """What became of the files of an update."""
+    """The outcome of an update for each file."""
 
     units: list[Begun]
     warnings: list[str]
@@ -74,7 +74,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
 
 async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     """Return to the version before: during a rollout the one that it began from, else the last good one."""
-    unit, to = _own_name(call.fleet, args.unit), args.to
+    unit, to = _rollout_name(call.fleet, args.unit), args.to
 
     def change(stored: StoredVersions) -> PlannedChange[Begun]:
         active = stored.active(unit)
@@ -121,7 +121,7 @@ _WHEN = {
 
 async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
     """Show, pause, resume or promote a rollout."""
-    unit, action = _own_name(call.fleet, args.unit), args.action or "status"
+    unit, action = _rollout_name(call.fleet, args.unit), args.action or "status"
     if action == "status":
         record = call.fleet.find(RolloutRecord, ROLLOUTS, unit)
         if record is None:
@@ -174,7 +174,7 @@ def _row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> RolloutRow:
 
 async def list_versions(call: Call, args: UnitArguments) -> list[VersionRow]:
     """List the versions of a unit that are kept, the newest last."""
-    unit = _own_name(call.fleet, args.unit)
+    unit = _rollout_name(call.fleet, args.unit)
     stored = await read_stored(call)
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}")
@@ -188,7 +188,7 @@ async def list_versions(call: Call, args: UnitArguments) -> list[VersionRow]:
     return rows
 
 
-def _own_name(fleet: FleetMirror, text: str) -> str:
+def _rollout_name(fleet: FleetMirror, text: str) -> str:
     """The full name of a unit; of an instance its template, where that is what is rolled out."""
     unit = fleet.unit_name(text)
     template = names.parse(unit).template

@@ -25,7 +25,7 @@ class Scaled(Struct, frozen=True):
 
 
 async def scale(call: Call, args: ScaleArguments) -> Scaled:
-    """Give a template so many instances: 1 to N are started, those with higher numbers destroyed."""
+    """Scale a template to N instances: 1 to N are started, those with higher numbers destroyed."""
     stored = call.fleet.stored_units()
     template, count = call.fleet.unit_name(args.unit), args.count
     if not names.parse(template).is_template:
@@ -41,7 +41,7 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
 
 
 def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) -> Edits:
-    """The steps that give a template so many instances, as far as they are about ``units``."""
+    """The edits that scale a template to ``count`` instances, as far as they concern ``units``."""
     if template not in stored:
         raise Missing(f"unknown unit {template}; submit its file first")
     edits: Edits = {}
@@ -59,11 +59,11 @@ def _scaled(stored: StoredUnits, template: str, count: int, units: list[str]) ->
 
 
 def surplus(stored: StoredUnits, template: str, count: int) -> list[str]:
-    """Instances with numbers above so many."""
+    """The instances with numbers above ``count``."""
     return [unit for unit in stored.instances(template) if _number(unit) > count]
 
 
 def _number(unit: str) -> int:
-    """The number of an instance; 0 for one that is called otherwise, and so is not counted."""
+    """The number of an instance; 0 for one with another kind of name, which is not counted."""
     text = names.parse(unit).instance
     return int(text) if text.isdigit() and len(text) < 6 else 0

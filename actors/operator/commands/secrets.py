@@ -1,4 +1,4 @@
-"""Commands of secrets: these are written and listed, and never shown again."""
+"""Commands about secrets, which can be written and listed but not read back."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from ..arguments import Arguments
 from ..call import Call
 from ..verbs.secret import RecoverArguments, SecretArguments, SetArguments
 
-#: Seconds that encrypting all secrets anew may take.
+#: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 120.0
-#: Seconds for other questions about keys, which go to all voters.
+#: Seconds for other requests about keys, which go to all voters.
 KEYS_S = 15.0
 
 
@@ -49,7 +49,7 @@ async def show_recovery_key(call: Call, _: Arguments) -> Any:
 
 
 async def recover(call: Call, args: RecoverArguments) -> Any:
-    """Take over the keys of a recovery key."""
+    """Import the keys of a recovery key."""
     try:
         if not Keyring(args.keys).keys:
             raise ValueError("it is empty")

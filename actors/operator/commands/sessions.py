@@ -1,4 +1,4 @@
-"""Commands of sessions: a program that an operator runs inside a unit, on the machine of the unit."""
+"""Commands about sessions: programs that an operator runs inside a unit, on the unit's machine."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ..call import Call
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import EnterArguments, ExchangeArguments
 
-#: Words of one command, and characters of one of them.
+#: The most arguments of one command, and the longest argument in characters.
 WORDS_MAX, WORD_CHARS_MAX = 1000, 131_072
 #: Rows and columns of a terminal, at most.
 SIZE_MAX = 65_535
@@ -53,14 +53,14 @@ async def enter_here(call: Call, args: EnterArguments) -> Any:
 
 
 async def exchange_here(call: Call, args: ExchangeArguments) -> Any:
-    """The same for a session on this machine."""
+    """Send input to a session on this machine, and receive its output."""
     wait = None if args.wait is None else _wait(args.wait)
     message = Exchange(args.session, args.data, args.is_over, _size(args.size), wait)
     return await call.ask(call.supervisor(args.unit), message, (wait or 0.0) + 5.0)
 
 
 def _wait(seconds: float) -> float:
-    """Seconds that an exchange waits for output, as far as it may."""
+    """Clamp the seconds that an exchange waits for output."""
     if not math.isfinite(seconds):
         raise BadRequest("wait: a number of seconds")
     return min(max(seconds, 0.0), WAIT_S_MAX)

@@ -25,7 +25,7 @@ class SavedSnapshot(Struct):
 
 
 async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | dict[str, bytes]:
-    """The whole store, chunk by chunk: the first question makes the snapshot, the others name it."""
+    """The whole store, chunk by chunk: the first request makes the snapshot, the others name it."""
     saved = call.host.snapshots
     if not args.token:
         chunks = await call.ask(call.actor.raft_ref, Save(), 60.0)
@@ -36,7 +36,7 @@ async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | 
         return SavedSnapshot(token, len(chunks), sum(map(len, chunks)))
     chunks = saved.get(args.token)
     if chunks is None:
-        raise BadRequest("that snapshot is not kept any more; begin anew")
+        raise BadRequest("that snapshot has expired; save a new one")
     if not 0 <= args.chunk < len(chunks):
         raise BadRequest(f"that snapshot has the chunks 0 to {len(chunks) - 1}, not {args.chunk}")
     if args.chunk == len(chunks) - 1:
@@ -45,7 +45,7 @@ async def save_snapshot(call: Call, args: SnapshotArguments) -> SavedSnapshot | 
 
 
 class History(Struct):
-    """The limits, the revisions that are kept, and the last one that is not."""
+    """The retention limits, the number of retained revisions, and the last compacted one."""
 
     revisions: int
     age_s: int
@@ -58,7 +58,7 @@ def _history(store: Store) -> History:
 
 
 async def keep_history(call: Call, args: HistoryArguments) -> History:
-    """Show or change how much of its past the store keeps."""
+    """Show or change how much history the store retains."""
     known = await call.read(_history)
     if not args.revisions and not args.age_s:
         return known

@@ -1,4 +1,4 @@
-"""Commands that change what is wanted of units: submit, start, stop, load, unload, restart, reload, destroy."""
+"""Commands that change the desired state of units: submit, start, stop, load, unload, restart, reload, destroy."""
 
 from __future__ import annotations
 
@@ -132,33 +132,33 @@ async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
 
 async def start(call: Call, args: ChangeArguments) -> list[UnitRow]:
     """Start units and wait until they run."""
-    return await _bring(call, args, "start", Desired.LAUNCHED, _is_started)
+    return await _set_desired(call, args, "start", Desired.LAUNCHED, _is_started)
 
 
 async def stop(call: Call, args: ChangeArguments) -> list[UnitRow]:
     """Stop units; they keep their machines."""
-    return await _bring(call, args, "stop", Desired.LOADED, _is_stopped)
+    return await _set_desired(call, args, "stop", Desired.LOADED, _is_stopped)
 
 
 async def load(call: Call, args: ChangeArguments) -> list[UnitRow]:
     """Place units on machines without starting them."""
-    return await _bring(call, args, "stop", Desired.LOADED, _is_loaded)
+    return await _set_desired(call, args, "stop", Desired.LOADED, _is_loaded)
 
 
 async def unload(call: Call, args: ChangeArguments) -> list[UnitRow]:
     """Stop units and take them off their machines."""
-    return await _bring(call, args, "stop", Desired.INACTIVE, _is_gone)
+    return await _set_desired(call, args, "stop", Desired.INACTIVE, _is_gone)
 
 
 async def restart(call: Call, args: ChangeArguments) -> list[UnitRow]:
-    """Start units as another run."""
-    return await _bring(call, args, "restart", Desired.LAUNCHED, _is_started)
+    """Restart units, as a new run."""
+    return await _set_desired(call, args, "restart", Desired.LAUNCHED, _is_started)
 
 
-async def _bring(
+async def _set_desired(
     call: Call, args: ChangeArguments, verb: str, desired: Desired, is_done: Callable[[FleetMirror, str], bool]
 ) -> list[UnitRow]:
-    """Change what is wanted of units, and wait until they are so.
+    """Change the desired state of units, and wait until they reach it.
 
     ``verb``: what this means for units that depend on them (``start``, ``stop`` or ``restart``).
     """
@@ -191,7 +191,7 @@ async def _bring(
 
 
 def _current_states(fleet: FleetMirror, unit: str) -> list[StateRecord]:
-    """The unit's states in the run that is wanted; none while a machine still reports an earlier run."""
+    """The unit's states in its current run; none while a machine still reports an earlier run."""
     record, states = fleet.unit(unit), fleet.states_of(unit).values()
     return list(states) if record is not None and all(state.run_id == record.run_id for state in states) else []
 

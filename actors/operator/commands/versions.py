@@ -34,9 +34,9 @@ from ...leader.stored_units import StoredUnits
 from ..call import Call
 from .edits import EDIT_TRIES
 
-#: Versions of a unit that are kept, and their bytes; the newest two are kept in any case.
+#: The most versions of a unit that are retained, and their bytes; the newest two are always retained.
 VERSIONS_KEPT, VERSIONS_BYTES_MAX = 10, 256 * 1024
-#: Units that do not run whose files are replaced in one step.
+#: The most stopped units whose files are replaced in one transaction.
 AT_ONCE_MAX = 50
 
 T = TypeVar("T")
@@ -122,13 +122,13 @@ async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[
         found = change(await read_stored(call))
         if not found.steps or await call.transaction(found.guards, found.steps):
             return found.answer
-    raise Failed("others change the same units all the time; nothing was changed")
+    raise Failed("too many concurrent changes to the same units; nothing was changed")
 
 
 def begin(
     stored: StoredVersions, unit: str, content: str, how: RolloutPolicy | None, now: float
 ) -> PlannedChange[Begun]:
-    """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them shall run."""
+    """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started."""
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
     digest = parser.content_hash(content)

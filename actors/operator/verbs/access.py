@@ -20,7 +20,7 @@ class NameArguments(Arguments, frozen=True):
     name: str
 
     def check(self) -> None:
-        """Raise :class:`BadRequest` for what is no name."""
+        """Raise :class:`BadRequest` if the name is invalid."""
         if not _NAME.fullmatch(self.name):
             raise BadRequest(
                 f"name {self.name[:50]!r}: 1 to 40 letters, digits, - and _, beginning with a letter or a digit"

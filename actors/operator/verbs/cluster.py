@@ -29,7 +29,7 @@ class VotersArguments(Arguments, frozen=True):
 
 
 class StoreArguments(Arguments, frozen=True):
-    """``to``: what keeps the log: :data:`STORES`."""
+    """``to``: the store that is to keep the log, ``etcd`` or ``built-in``."""
 
     to: str
 
@@ -42,14 +42,14 @@ class SnapshotArguments(Arguments, frozen=True):
 
 
 class HistoryArguments(Arguments, frozen=True):
-    """What the store keeps of its past, at most; 0 leaves it as it is."""
+    """The limits of the history that the store retains; 0 leaves a limit unchanged."""
 
     revisions: int = 0
     age_s: int = 0
 
 
 class RebalanceArguments(Arguments, frozen=True):
-    """``apply``: make the moves, ``per_minute`` at a time."""
+    """``apply``: make the moves, at a rate of ``per_minute``."""
 
     apply: bool = False
     per_minute: int = PER_MINUTE

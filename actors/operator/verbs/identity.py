@@ -28,7 +28,7 @@ class JoinArguments(Arguments, frozen=True):
 
 
 class CertificateArguments(Arguments, frozen=True):
-    """A certificate of this cluster, and a signing request that proves to have its key."""
+    """A certificate of this cluster, and a signing request that proves possession of its key."""
 
     certificate: bytes
     request: bytes

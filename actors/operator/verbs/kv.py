@@ -41,7 +41,7 @@ class PutArguments(Arguments, frozen=True):
 
 
 class DeleteArguments(Arguments, frozen=True):
-    """``prefix``: all keys that begin so."""
+    """``prefix``: all keys that start with ``key``."""
 
     key: str
     prefix: bool = False

@@ -16,7 +16,7 @@ class RemoveArguments(MachineArguments, frozen=True):
 
 
 class DrainArguments(MachineArguments, frozen=True):
-    """``deadline_s``: when what is left is stopped, though it can run nowhere else.
+    """``deadline_s``: when the remaining units are stopped, even if they can run nowhere else.
 
     ``within``: seconds to wait until the machine is empty; ``no_block``: do not wait.
     """

@@ -14,7 +14,7 @@ class SubmitArguments(FilesArguments, frozen=True):
 
 
 class ChangeArguments(UnitsArguments, frozen=True):
-    """``within``: seconds to wait until the units are as wanted; ``no_block``: do not wait.
+    """``within``: seconds to wait until the units are in the desired state; ``no_block``: do not wait.
 
     ``report``: ``unit.destroy`` answers with :class:`Destroyed` instead of True.
     """
@@ -30,7 +30,7 @@ class RecordsArguments(Arguments, frozen=True):
     units: list[str] | None = None
 
     def named_units(self) -> list[str]:
-        """See the base class."""
+        """The units in the arguments."""
         return self.units or []
 
 
@@ -51,7 +51,7 @@ class LogsArguments(Arguments, frozen=True):
     notices: bool = False
 
     def named_units(self) -> list[str]:
-        """See the base class."""
+        """The units in the arguments."""
         return [source.rpartition("@")[0] for source in self.after] or self.units
 
 
@@ -64,7 +64,7 @@ class LogArguments(UnitArguments, frozen=True):
 
 
 class EnterArguments(UnitArguments, frozen=True):
-    """``argv``: the words of the command; ``size``: rows and columns of a terminal, None for pipes.
+    """``argv``: the command and its arguments; ``size``: rows and columns of a terminal, None for pipes.
 
     ``machine``: for a unit that runs on several.
     """

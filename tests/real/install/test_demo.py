@@ -75,7 +75,7 @@ def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Pa
     assert done.returncode == 0, done.stdout + done.stderr
     assert "every step held" in done.stdout and "not one failed" in done.stdout
     assert all(f"m{number}: idle (version demo-1, slot " in done.stdout for number in (1, 2, 3))
-    assert "went back by itself; no other machine began" in done.stdout
+    assert "rolled back by itself; no other machine began" in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []
     assert (tmp_path / CLUSTER / "notes").exists()
 

@@ -13,7 +13,7 @@ from cli.units.log_reader import START, LogReader
 
 
 def read_all(monkeypatch: pytest.MonkeyPatch, fails: Callable[[int], bool]) -> list[str]:
-    """Of a log that has five lines at first and never ends, a line in each page; ``fails``: by number of question."""
+    """Read an endless log that starts with five lines, one line a page; ``fails``: by number of the request."""
     asked = 0
 
     def ask(_: ClientSession, verb: str, timeout: float | None, **arguments: Any) -> dict[str, Any]:

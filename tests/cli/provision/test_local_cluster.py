@@ -14,8 +14,8 @@ from host.membership import Membership
 
 
 def test_layout(tmp_path: Path) -> None:
-    """One directory, configuration and identity per machine; ports as the contract says; secrets
-    are the owner's alone."""
+    """One directory, configuration and identity per machine; the documented ports; only the
+    owner can read secrets."""
     local_cluster.create(tmp_path / "c", 3, 100)
     homes = local_cluster.homes(tmp_path / "c")
     assert [home.name for home in homes] == ["m1", "m2", "m3"]
@@ -34,7 +34,7 @@ def test_layout(tmp_path: Path) -> None:
 
 
 def test_made_once(tmp_path: Path) -> None:
-    """The same numbers again change nothing; others are refused with those that are in force."""
+    """The same settings change nothing; others are refused, and the error names the current ones."""
     local_cluster.create(tmp_path / "c", 3, 100)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     local_cluster.create(tmp_path / "c", 3, 100)
@@ -47,14 +47,14 @@ def test_made_once(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("machines", "offset"), [(0, 0), (100, 0), (3, -1), (3, 50_001)])
 def test_numbers_out_of_range(tmp_path: Path, machines: int, offset: int) -> None:
-    """Refused with what is accepted; nothing is made."""
+    """The error names the accepted range, and nothing is created."""
     with pytest.raises(local_cluster.LocalError, match="0 to 50000|1 to 99"):
         local_cluster.create(tmp_path / "c", machines, offset)
     assert not (tmp_path / "c").exists()
 
 
 def test_no_cluster_and_no_machine(tmp_path: Path) -> None:
-    """Each says what there is, and what to do."""
+    """Each error says what exists, and what to do."""
     with pytest.raises(local_cluster.LocalError, match=r"'argosy up --dir .*' makes one"):
         local_cluster.kill(tmp_path, "m1")
     with pytest.raises(local_cluster.LocalError, match="holds no local cluster"):
@@ -93,7 +93,7 @@ def test_default_context_is_taken_over_from_a_local_cluster_that_is_stopped_or_g
 
 
 def test_default_context_of_a_real_cluster_stays(tmp_path: Path) -> None:
-    """A file, or a link to something else than a local cluster, is the user's own."""
+    """A file, or a link to something other than a local cluster, is the user's own."""
     local_cluster.create(tmp_path / "one", 1, 100)
     default, own = local_cluster.default_context(), tmp_path / "own" / "context.toml"
     default.parent.mkdir(parents=True)
@@ -106,8 +106,8 @@ def test_default_context_of_a_real_cluster_stays(tmp_path: Path) -> None:
     assert not local_cluster.make_default(tmp_path / "one")
 
 
-def test_host_pid_is_not_fooled_by_a_reused_number(tmp_path: Path) -> None:
-    """The number in the lock file counts only while that process is this host."""
+def test_host_pid_ignores_a_reused_pid(tmp_path: Path) -> None:
+    """The pid in the lock file counts only while that process is this host."""
     local_cluster.create(tmp_path, 1, 100)
     home = tmp_path / "m1"
     assert local_cluster.host_pid(home) == 0

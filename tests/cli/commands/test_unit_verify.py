@@ -1,4 +1,4 @@
-"""``argosy unit verify`` looks at files without a cluster."""
+"""``argosy unit verify`` checks files without a cluster."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ GOOD = "[Unit]\nStopWhenUnneeded=yes\n[Service]\nExecStart=/bin/true\n[Install]\
 BAD = "[Service]\nExecStart=/bin/true\nRestrt=always\n  TimeoutStopSec = soon\n"
 
 
-def test_everything_at_once_with_line_and_column(tmp_path: Path) -> None:
-    """Errors, then what has no effect and why; a good file is said to be one."""
+def test_all_problems_are_reported_with_line_and_column(tmp_path: Path) -> None:
+    """Errors come first, then lines without effect; a valid file is reported as ok."""
     good, bad = tmp_path / "good.service", tmp_path / "bad.service"
     good.write_text(GOOD)
     bad.write_text(BAD)
@@ -38,8 +38,8 @@ def test_as_json(tmp_path: Path) -> None:
     assert (first["line"], first["column"], first["key"]) == (3, 8, "Restrt")
 
 
-def test_names_and_files_that_cannot_be(tmp_path: Path) -> None:
-    """A sentence, and exit status 2."""
+def test_invalid_names_and_unreadable_files_are_refused(tmp_path: Path) -> None:
+    """One line on standard error, and exit status 2."""
     odd = tmp_path / "odd name.service"
     odd.write_text(GOOD)
     done = CliRunner().invoke(main, ["unit", "verify", str(odd)])

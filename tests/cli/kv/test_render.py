@@ -19,7 +19,7 @@ TEXT = "a=1\nb=2\ndb=none\n"
 
 
 class Keys:
-    """A store that is a table."""
+    """A store in a dictionary."""
 
     def __init__(self, **values: str) -> None:
         self.values = {"/" + key.replace("__", "/"): value for key, value in values.items()}
@@ -56,7 +56,7 @@ def _renderer(keys: Keys, tmp_path: Path, out: Path, text: str = TEMPLATE) -> Re
 
 
 def _argv(*words: object) -> str:
-    """A command line of this Python."""
+    """A command line that runs this Python."""
     return " ".join([sys.executable, *map(str, words)])
 
 
@@ -85,9 +85,9 @@ def test_written_when_the_text_changes_only(keys: Keys, tmp_path: Path, out: Pat
     assert log.read_text() == "xx"
 
 
-def test_replaced_in_one_step(keys: Keys, tmp_path: Path, out: Path) -> None:
-    """Another file takes the place of the old one, complete and with its mode; whoever has the old
-    one open goes on reading it; nothing is left beside it."""
+def test_the_file_is_replaced_atomically(keys: Keys, tmp_path: Path, out: Path) -> None:
+    """A complete file with the same mode replaces the old one; a reader that has the old
+    one open can finish; no temporary file remains."""
     out.write_text("old")
     out.chmod(0o640)
     with out.open() as reader:
@@ -124,8 +124,8 @@ def test_failed_check_leaves_everything(keys: Keys, tmp_path: Path, out: Path, c
     assert sorted(p.name for p in tmp_path.iterdir()) == ["out.cfg", "template"]
 
 
-def test_store_that_is_away_leaves_the_file(keys: Keys, tmp_path: Path, out: Path) -> None:
-    """No answer is no empty list."""
+def test_an_unreachable_store_leaves_the_file(keys: Keys, tmp_path: Path, out: Path) -> None:
+    """A missing answer is not taken for an empty list."""
     renderer = _renderer(keys, tmp_path, out)
     renderer.update("", "")
     keys.broken = True
@@ -134,8 +134,10 @@ def test_store_that_is_away_leaves_the_file(keys: Keys, tmp_path: Path, out: Pat
     assert out.read_text() == TEXT
 
 
-def test_never_back_to_an_older_state(keys: Keys, tmp_path: Path, out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host that has just been started may answer with the past; only if it stays so it is believed."""
+def test_a_stale_revision_is_not_rendered(
+    keys: Keys, tmp_path: Path, out: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A restarted host may serve an old revision, which is accepted only if it persists."""
     now = [100.0]
     monkeypatch.setattr("time.monotonic", lambda: now[0])
     renderer = _renderer(keys, tmp_path, out)
@@ -151,7 +153,7 @@ def test_never_back_to_an_older_state(keys: Keys, tmp_path: Path, out: Path, mon
     now[0] += module.OLDER_S_MAX - 1
     refused()
     keys.revision, keys.values = 10, known
-    assert not renderer.update("", "")  # it has caught up, so the time starts anew
+    assert not renderer.update("", "")  # it has caught up, so the timer is reset
     now[0] += module.OLDER_S_MAX
     refused()
     assert out.read_text() == TEXT
@@ -184,7 +186,7 @@ def test_waits_for_what_was_asked_for(keys: Keys, tmp_path: Path, out: Path) -> 
 def test_template_that_fails_leaves_the_file(
     keys: Keys, tmp_path: Path, out: Path, text: str, place: str, part: str
 ) -> None:
-    """File, line and reason; a later value may come right, so what to wait for is still known."""
+    """The error has file, line and reason; the keys are still watched, because a later value may fix it."""
     out.write_text("old")
     with pytest.raises(RenderError) as caught:
         _renderer(keys, tmp_path, out, text).update("", "")
@@ -194,25 +196,27 @@ def test_template_that_fails_leaves_the_file(
 
 
 def test_syntax_error_in_a_template(keys: Keys, tmp_path: Path, out: Path) -> None:
-    """Said at once, with file and line."""
+    """It is reported at once, with file and line."""
     with pytest.raises(RenderError, match=r"template:2: "):
         _renderer(keys, tmp_path, out, "fine\n{% for %}\n")
 
 
-def test_folder_that_is_not_there(keys: Keys, tmp_path: Path) -> None:
-    """Named."""
+def test_a_missing_folder_is_an_error(keys: Keys, tmp_path: Path) -> None:
+    """The error names the folder."""
     with pytest.raises(RenderError, match="No such file or directory"):
         _renderer(keys, tmp_path, tmp_path / "none" / "out").update("", "")
 
 
-def test_environment_is_at_hand(keys: Keys, tmp_path: Path, out: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_template_can_read_the_environment(
+    keys: Keys, tmp_path: Path, out: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """``env.NAME`` is a variable of the process."""
     monkeypatch.setenv("PORT", "8080")
     _renderer(keys, tmp_path, out, "bind {{ env.PORT }}").update("", "")
     assert out.read_text() == "bind 8080"
 
 
-def test_once(
+def test_once_reports_the_outcome_in_its_exit_status(
     keys: Keys, tmp_path: Path, out: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """``--once`` says how it went: 0 written, 1 left as it is, 2 a bad template, 3 no store."""

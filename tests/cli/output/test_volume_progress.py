@@ -17,7 +17,7 @@ DONE = {**ROW, "phase": "done", "volumes": ["logs", "pgdata"]}
 
 
 def move(monkeypatch: pytest.MonkeyPatch, *answers: object, timeout: float = 600.0):
-    """The cluster gives these answers, the last one again and again."""
+    """The cluster gives these answers, and then repeats the last one."""
     left = list(answers)
 
     def ask(self, verb, timeout=None, **args):

@@ -1,4 +1,4 @@
-"""What `machine add` says of a machine on which a host cannot be installed."""
+"""What `machine add` reports about a machine on which a host cannot be installed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ ALL = frozenset({"root", "apt", "systemd", "installed"})
 
 
 def test_each_thing_that_is_missing_is_named() -> None:
-    """And nothing else."""
+    """Nothing else is reported."""
     assert RemoteFacts("m", ALL).missing(None) == []
     assert RemoteFacts("m", ALL - {"root"} | {"sudo"}).missing(None) == []
     assert RemoteFacts("m", ALL - {"installed"}).missing(Path("argosy.deb")) == []

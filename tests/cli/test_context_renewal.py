@@ -1,4 +1,4 @@
-"""The context file: all of it in one place, readable in its earlier form, and up to date."""
+"""The context file is self-contained, is read in its earlier format, and is kept up to date."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def identity() -> tls.Identity:
 
 
 class Voter:
-    """The link to a host that knows who votes."""
+    """A client of a host that knows the voters."""
 
     def __init__(self, leader: str, *voters: str) -> None:
         self.status = {"leader": leader, "voters": voters, "info": {v: (v, f"{v}:7001", "") for v in voters}}
@@ -41,7 +41,7 @@ def test_a_copy_of_a_context_is_complete(tmp_path: Path, identity: tls.Identity)
 
 
 def test_a_context_of_an_earlier_version_is_read(tmp_path: Path, identity: tls.Identity) -> None:
-    """It names files; when the voters change it is written anew, with everything in it."""
+    """It names files; when the voters change it is rewritten, with their contents."""
     tls.save(tmp_path, identity)
     path = tmp_path / "context.toml"
     names = {"ca": "ca.crt", "certificate": "host.crt", "key": "host.key"}
@@ -69,7 +69,7 @@ def test_a_context_of_an_earlier_version_is_read(tmp_path: Path, identity: tls.I
 def test_a_context_lists_all_voters(
     tmp_path: Path, identity: tls.Identity, known: list[str], voter: Voter, kept: list[str]
 ) -> None:
-    """After any command, also where the file is reached through a link."""
+    """After any command, also where the file is reached through a symbolic link."""
     context = Context(tmp_path / "context.toml", tuple(f"{name}:7001" for name in known), identity)
     context.save()
     link = tmp_path / "default.toml"

@@ -172,7 +172,7 @@ def test_a_command_shows_control_characters(command: str, file: str) -> None:
 
 @pytest.mark.parametrize("command", ["unit restart u", "kv get"])
 def test_an_error_shows_them_too(command: str) -> None:
-    """The cluster's, and those of the command line itself."""
+    """Both the cluster's errors and those of the command line itself."""
     said = run(
         [*command.split(), HOSTILE],
         terminal=True,
@@ -189,13 +189,13 @@ def test_what_is_piped_stays_as_it_is() -> None:
 
 
 def test_a_table_keeps_its_rows() -> None:
-    """A value of several lines does not look like several rows, in a pipe neither."""
+    """A value of several lines does not look like several rows, not even in a pipe."""
     answers = {"kv.ls": {"items": [{"key": "/a", "value": "1\n/b  2", "mod_revision": 1}]}}
     assert run(["kv", "ls"], False, answers).splitlines()[1:] == ["/a   1\\x0a/b  2  1"]
 
 
 def test_text_keeps_its_lines_and_tabs() -> None:
-    """Where it may have some."""
+    """Newlines and tabs are not escaped in text of several lines."""
     assert visible("a\tb\nc\x1bd\x7f é") == "a\tb\nc\\x1bd\\x7f é"
     assert visible_line("a\tb\nc") == "a\\x09b\\x0ac"
 
