@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from fleet.workloads import Instance, Probe
-from kernel.host_port import join_host_port, split_host_port
+from kernel.host_port import PORT_MAX, join_host_port, split_host_port
 
 from ..machine import descriptors, priority
 from ..machine.processes import visible_start
@@ -72,7 +72,7 @@ class Prober:
 
     async def _connect(self, probe: Probe) -> Verdict:
         endpoint, _, path = probe.target.partition("/")
-        host, number = split_host_port(_with_port_number(endpoint, probe.environment))
+        host, number = _resolve(endpoint, probe.environment)
         host, reader, writer = await _open(host, number)
         try:
             address = writer.get_extra_info("peername")[0]
@@ -143,9 +143,13 @@ class Prober:
         return code == 0, f"exit status {code}"
 
 
-def _with_port_number(endpoint: str, environment: dict[str, str]) -> str:
-    """``HOST:PORT`` with the value of the variable that stands for its port, if one does."""
-    return re.sub(r"(?<=:)\w+$", lambda port: environment.get(port[0], port[0]), endpoint)
+def _resolve(endpoint: str, environment: dict[str, str]) -> tuple[str, int]:
+    """Host and port of ``HOST:PORT``, in which the port may be the name of a variable; raises ``ValueError``."""
+    expanded = re.sub(r"(?<=:)\w+$", lambda port: environment.get(port[0], port[0]), endpoint)
+    try:
+        return split_host_port(expanded)
+    except ValueError:
+        raise ValueError(f"{expanded}: the port must be a number from 0 to {PORT_MAX}") from None
 
 
 async def _open(host: str, port: int) -> tuple[str, asyncio.StreamReader, asyncio.StreamWriter]:
