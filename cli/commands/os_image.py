@@ -69,7 +69,7 @@ def os_build(
         die("--system: a system that is already built takes neither --package nor --files", USAGE)
     sizes = Sizes(_size("--system-size", system_size), _size("--data-size", data_size))
     with _reported(out):
-        system = image.build(out, kind or image.format_of(out), system or Additions(packages, files), sizes, _tell)
+        system = image.build(out, kind or image.format_of(out), system or Additions(packages, files), sizes, _report)
         tree = verity.read(system)
     return Answer(
         {"image": str(out), "system": str(system), "system_bytes": tree.end, "hash": tree.root},
@@ -114,7 +114,7 @@ def os_install(
         die("--user-data is empty; 'argosy cluster user-data' prints it", USAGE)
     if network_config is not None:
         seed["network-config"] = network_config.read()
-    _tell(f"installing on {device}")
+    _report(f"installing on {device}")
     with _reported(device):
         installer.install(device, system or installer.RUNNING_SYSTEM, sizes, seed, wipe)
     return Answer(
@@ -124,7 +124,7 @@ def os_install(
     )
 
 
-def _tell(text: str) -> None:
+def _report(text: str) -> None:
     click.echo(text, err=True)
 
 

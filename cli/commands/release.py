@@ -1,4 +1,4 @@
-"""Commands about releases: they are built and signed here, published to machines, and rolled out by those."""
+"""Commands about releases: they are built and signed locally, then published to the cluster and rolled out."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
 from .options import answers, lists, pass_session
 
-#: Pieces that are sent with one message.
+#: The number of chunks that are uploaded with one request.
 PIECES = 16
 channel_option = click.option("--channel", default="stable", show_default=True)
 _RELEASE_COLUMNS: show.Columns = [
@@ -53,7 +53,7 @@ def release_group() -> None:
 
 @contextmanager
 def _file_checked(path: str) -> Iterator[None]:
-    """Exit if a file cannot be read or written, or is no release."""
+    """Exit if a file cannot be read or written, or is not a release."""
     try:
         yield
     except OSError as error:
@@ -147,12 +147,12 @@ def build(tree: str, out: str, version: str, sequence: int, floor: int, product:
     now = int(time.time())
     try:
         expires = now + int(syntax.duration(valid))
-        made = artefact.build(Path(tree), Path(out), product, version, sequence, floor, now, expires)
+        built = artefact.build(Path(tree), Path(out), product, version, sequence, floor, now, expires)
     except (OSError, ValueError, OverflowError) as error:
         die(f"{tree}: {error}", USAGE)
     return Answer(
-        {**msgspec.to_builtins(made), "file": out},
-        f"{out}: version {version}, sequence {sequence}, {show.size(made.size)}, image {made.manifest[:12]}",
+        {**msgspec.to_builtins(built), "file": out},
+        f"{out}: version {version}, sequence {sequence}, {show.size(built.size)}, image {built.manifest[:12]}",
         hint=f"Next: argosy release sign {out} --key FILE",
     )
 
@@ -176,9 +176,9 @@ def sign(file: str, key: str) -> Answer:
 def publish(session: ClientSession, file: str, channel: str) -> Answer:
     """Upload a release, and offer it in a channel.  Machines install it once it is rolled out."""
     with _file_checked(file):
-        made = artefact.Artefact(Path(file))
-        sent = _send_missing(session, made)
-    row = session.call(release_verbs.PUBLISH(channel=channel, envelope=made.envelope))
+        built = artefact.Artefact(Path(file))
+        sent = _send_missing(session, built)
+    row = session.call(release_verbs.PUBLISH(channel=channel, envelope=built.envelope))
     return Answer(
         {**row, "sent_bytes": sent},
         f"version {row['version']} is offered in channel {row['channel']}; {show.size(sent)} were sent",
@@ -186,18 +186,18 @@ def publish(session: ClientSession, file: str, channel: str) -> Answer:
     )
 
 
-def _send_missing(session: ClientSession, made: artefact.Artefact) -> int:
-    """Upload the pieces that a machine lacks; returns their bytes."""
-    image = made.statement.manifest
+def _send_missing(session: ClientSession, built: artefact.Artefact) -> int:
+    """Upload the chunks that the host lacks; returns their bytes."""
+    image = built.statement.manifest
     missing = set(session.call(release_verbs.MISSING(manifest=image)))
     if missing == {image}:
-        session.call(release_verbs.PUT(pieces={image: made.manifest}))
+        session.call(release_verbs.PUT(pieces={image: built.manifest}))
         missing = set(session.call(release_verbs.MISSING(manifest=image)))
-    sizes = artefact.chunk_sizes(made.entries)
+    sizes = artefact.chunk_sizes(built.entries)
     total = sum(sizes[name] for name in missing)
-    with show.progress(f"version {made.statement.version}", total) as advance:
+    with show.progress(f"version {built.statement.version}", total) as advance:
         batch: dict[str, bytes] = {}
-        for name, data in made.chunks():
+        for name, data in built.chunks():
             if name not in missing:
                 continue
             batch[name] = data
@@ -291,7 +291,7 @@ def _state_command(make: Callable[[str, str], Command]) -> Callable[..., None]:
 
 
 for _name, _verb, _help in (
-    ("pause", release_verbs.PAUSE, "Let no other machine begin; those that have begun continue."),
+    ("pause", release_verbs.PAUSE, "Pause a rollout: machines that have started their update continue, others wait."),
     ("resume", release_verbs.RESUME, "Continue a rollout that was paused or halted."),
     ("halt", release_verbs.HALT, "Stop a rollout: machines that have not rebooted yet release their lock."),
 ):
@@ -333,7 +333,7 @@ for _name, _verb, _help in (
 def policy(session: ClientSession, /, **given: Any) -> Answer:
     """Show or change when machines may reboot, and how long the steps of an update may take.
 
-    Rules that are not given stay.
+    Omitted rules are unchanged.
     """
     changes: dict[str, Any] = {"block_users": given["block_users"]}
     try:
@@ -355,8 +355,8 @@ def policy(session: ClientSession, /, **given: Any) -> Answer:
 
 @release_group.command("forget")
 @click.argument("machine")
-@click.option("--image", default="", help="The image to try again; all that did not work if not given.")
+@click.option("--image", default="", help="The image to retry; default: all that failed.")
 @pass_session
 def forget(session: ClientSession, machine: str, image: str) -> None:
-    """Let a machine install again what did not work on it."""
+    """Allow a machine to retry versions that failed on it."""
     session.call(release_verbs.FORGET(machine=machine, manifest=image))

@@ -75,7 +75,7 @@ def volume_show(session: ClientSession, name: str) -> Answer:
 @answers
 @pass_session
 def volume_forget(session: ClientSession, name: str, machine: str | None) -> Answer:
-    """Give up the data of a volume on a machine.
+    """Abandon the data of a volume on a machine.
 
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
     To start them with the data of a backup instead, use `argosy volume restore --machine`.
@@ -111,7 +111,7 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
 @answers
 @pass_session
 def volume_cancel(session: ClientSession, name: str) -> Answer:
-    """End a move or a restore; the units run on with the old data."""
+    """End a move or a restore; the units keep running with the old data."""
     row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
@@ -197,7 +197,7 @@ def volume_restore(
     """Replace the data of a volume with a backup.
 
     The units that use it are stopped once the whole backup has arrived, and start with it.  The cluster completes the
-    restore without this command; if it fails, they run on with the old data.  REPOSITORY is by default the one of
+    restore without this command; if it fails, they keep running with the old data.  REPOSITORY is by default the one of
     the last `argosy volume backup`.
     """
     restore = volume_verbs.RESTORE(
@@ -219,19 +219,19 @@ def _initialize(session: ClientSession, name: str, repository: str) -> None:
     try:
         session.try_call(volume_verbs.INIT_REPOSITORY(volume=name, repository=repository), REPOSITORY_S)
     except RemoteError as error:
-        if not str(error).startswith("no command is called"):
+        if not str(error).startswith("no command is called"):  # the wording of 0.2.0
             die(str(error), outcome_of(error).exit)
     except (ClientTimeout, UnreachableError) as error:
         die(f"the repository could not be checked: {error}", UNREACHABLE)
 
 
 def _begun(row: OperationRow) -> Answer:
-    said = f"{row.volume}: {row.summary}" if row.id else f"{row.volume} is on {row.machine}"
-    return Answer(msgspec.to_builtins(row), said, hint="'argosy volume list' shows how far it is")
+    text = f"{row.volume}: {row.summary}" if row.id else f"{row.volume} is on {row.machine}"
+    return Answer(msgspec.to_builtins(row), text, hint="'argosy volume list' shows how far it is")
 
 
 def _ended(row: OperationRow, lines: list[str], is_failure_wanted: bool = False) -> Answer:
-    """What became of an operation and of its units."""
+    """The result of an operation, and the state of its units."""
     data = msgspec.to_builtins(row)
     down = "; ".join(row.failing or row.starting)
     if row.phase == "failed" and not is_failure_wanted:

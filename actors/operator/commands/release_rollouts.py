@@ -20,13 +20,13 @@ from .releases import Channel, read_channel
 
 
 async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
-    """Bring a published version to the machines of a channel, wave after wave."""
+    """Start the rollout of a published version to the machines of a channel, in waves."""
     try:
         plan = waves.plan({name: value for name, value in args.plan.items() if value is not None})
     except ValueError as error:
         raise BadRequest(f"the plan of a rollout: {error}") from None
     channel = await read_channel(call, args)
-    named = [sequence for sequence, made in channel.releases.items() if made.signed["version"] == args.version]
+    named = [sequence for sequence, envelope in channel.releases.items() if envelope.signed["version"] == args.version]
     if not named:
         raise Missing(f"no version {args.version} is published in channel {channel.name}")
     sequence = max(named)
@@ -39,22 +39,22 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
 async def _put_rollout(call: Call, channel: Channel, rollout: ReleaseRollout) -> dict[str, Any]:
     key = key_of(ROLLOUTS_OF_RELEASES, channel.name)
     if not await call.transaction([commands.modified_at(key, channel.revision)], [commands.put(key, rollout.dump())]):
-        raise Failed("somebody else is changing this rollout")
+        raise Failed("the rollout was changed concurrently; try again")
     return {"channel": channel.name, **plain(rollout)}
 
 
 async def pause(call: Call, args: StateArguments) -> dict[str, Any]:
-    """Let no other machine begin."""
+    """Pause a rollout: no further machine starts its update."""
     return await _set_state(call, args, "paused", ("running",))
 
 
 async def halt(call: Call, args: StateArguments) -> dict[str, Any]:
-    """Let no other machine reboot."""
+    """Halt a rollout: no further machine reboots."""
     return await _set_state(call, args, "halted", ("running", "paused"))
 
 
 async def resume(call: Call, args: StateArguments) -> dict[str, Any]:
-    """Continue a rollout; failures until now no longer halt it."""
+    """Continue a rollout; earlier failures no longer halt it."""
     return await _set_state(call, args, "running", ("paused", "halted"))
 
 
@@ -78,7 +78,7 @@ async def _set_state(call: Call, args: StateArguments, state: str, allowed: tupl
 
 
 class MachineRow(Struct):
-    """Where a machine is with its updates; ``failed``: versions that did not work on it."""
+    """The update status of a machine; ``failed``: the versions that failed on it."""
 
     machine: str
     version: str
@@ -100,7 +100,7 @@ class ChannelStatus(Struct):
 
 
 async def status(call: Call, args: ChannelArguments) -> ChannelStatus:
-    """The rollout of a channel, and where each of its machines is."""
+    """The rollout of a channel, and the update status of each of its machines."""
     channel = await read_channel(call, args)
     updates = updates_of(channel.name, call.fleet.items(UPDATES))
     alive = {name_in(ALIVE, key) for key in call.fleet.items(ALIVE)}

@@ -35,7 +35,7 @@ async def _read_trust(call: Call) -> tuple[Trust | None, int]:
 
 
 async def trust(call: Call, args: TrustArguments) -> Trust | None:
-    """Show whose signatures count, or change it; only the present keys may change it."""
+    """Show or replace the trusted signing keys; a change must be signed with the current ones."""
     old, revision = await _read_trust(call)
     if args.envelope is None:
         return old
@@ -48,7 +48,7 @@ async def trust(call: Call, args: TrustArguments) -> Trust | None:
     stored = args.envelope.dump()
     steps = [commands.put(TRUST, stored), commands.put(trust_key(new.version), stored)]
     if not await call.transaction([commands.modified_at(TRUST, revision)], steps):
-        raise Failed("somebody else is changing the keys")
+        raise Failed("the trusted keys were changed concurrently; try again")
     return new
 
 
@@ -83,7 +83,7 @@ async def read_channel(call: Call, args: ChannelArguments) -> Channel:
 
 
 class PublishedRelease(Struct):
-    """A release that is offered in a channel."""
+    """A release that was published in a channel."""
 
     channel: str
     version: str
@@ -91,36 +91,36 @@ class PublishedRelease(Struct):
 
 
 async def publish(call: Call, args: PublishArguments) -> PublishedRelease:
-    """Offer a release in a channel: it must be signed by trusted keys, and newer than all before it."""
+    """Publish a release in a channel: it must be signed by trusted keys, and newer than all earlier ones."""
     channel = await read_channel(call, args)
     trusted, _ = await _read_trust(call)
     with release_checked():
-        made = release.verified(args.envelope, trusted)
-        if call.wall() >= made.expires:
-            raise ReleaseError("expired", f"version {made.version} expired")
-    missing = await with_slots(call, lambda slots: slots.missing(made.manifest))
+        statement = release.verified(args.envelope, trusted)
+        if call.wall() >= statement.expires:
+            raise ReleaseError("expired", f"version {statement.version} expired")
+    missing = await with_slots(call, lambda slots: slots.missing(statement.manifest))
     if missing:  # machines could not fetch it
         raise BadRequest(
-            f"{len(missing)} pieces of version {made.version} are missing on this machine: send them first"
+            f"{len(missing)} pieces of version {statement.version} are missing on this machine: send them first"
         )
-    same, newest = channel.releases.get(made.sequence), max(channel.releases, default=0)
-    if same is not None and same.signed["manifest"] != made.manifest:
-        raise BadRequest(f"sequence {made.sequence} is taken in channel {channel.name}")
-    if newest > made.sequence:
+    same, newest = channel.releases.get(statement.sequence), max(channel.releases, default=0)
+    if same is not None and same.signed["manifest"] != statement.manifest:
+        raise BadRequest(f"sequence {statement.sequence} is taken in channel {channel.name}")
+    if newest > statement.sequence:
         raise BadRequest(f"channel {channel.name} has a newer release already: sequence {newest}")
-    kept = sorted({*channel.releases, made.sequence})[-RELEASES_KEPT:]
-    gone = [
+    kept = sorted({*channel.releases, statement.sequence})[-RELEASES_KEPT:]
+    pruned = [
         commands.delete(release_key(channel.name, sequence)) for sequence in channel.releases if sequence not in kept
     ]
-    key = release_key(channel.name, made.sequence)
+    key = release_key(channel.name, statement.sequence)
     guard = commands.compare(key, "create", "=" if same is None else "!=", 0)
-    if not await call.transaction([guard], [commands.put(key, args.envelope.dump()), *gone]):
-        raise Failed(f"somebody else is publishing sequence {made.sequence}")
-    return PublishedRelease(channel.name, made.version, made.sequence)
+    if not await call.transaction([guard], [commands.put(key, args.envelope.dump()), *pruned]):
+        raise Failed(f"sequence {statement.sequence} was published concurrently")
+    return PublishedRelease(channel.name, statement.version, statement.sequence)
 
 
 class ReleaseRow(Struct):
-    """A release in a listing; ``rollout``: whether it is the one that machines shall install."""
+    """A release in a listing; ``rollout``: whether it is the target of the channel's rollout."""
 
     channel: str
     version: str
@@ -142,15 +142,15 @@ async def list_releases(call: Call, args: ChannelArguments) -> list[ReleaseRow]:
     return [
         ReleaseRow(
             channel=channel.name,
-            version=made["version"],
+            version=statement["version"],
             sequence=sequence,
-            floor=made["floor"],
-            bytes=made["size"],
-            manifest=made["manifest"],
-            created=made["created"],
-            expires=made["expires"],
-            expired=now >= made["expires"],
+            floor=statement["floor"],
+            bytes=statement["size"],
+            manifest=statement["manifest"],
+            created=statement["created"],
+            expires=statement["expires"],
+            expired=now >= statement["expires"],
             rollout=sequence == wanted,
         )
-        for sequence, made in sorted(statements.items(), reverse=True)
+        for sequence, statement in sorted(statements.items(), reverse=True)
     ]

@@ -20,21 +20,21 @@ from .release_chunks import with_slots
 
 
 async def policy(call: Call, args: PolicyArguments) -> Policy:
-    """Show or change when machines may reboot, and how long the steps may take; what is not given stays."""
+    """Show or change when machines may reboot, and how long the steps may take; omitted rules are unchanged."""
     item: Item | None = await call.read(lambda store: store.live.get(UPDATE_POLICY))
     known = json.loads(item.value) if item is not None else {}
     given = {name: value for name, value in args.policy.items() if value is not None}
     try:
-        made = update_policy.policy({**known, **given})
+        changed = update_policy.policy({**known, **given})
     except ValueError as error:
         raise BadRequest(str(error)) from None
     if given:
-        await call.change(commands.put(UPDATE_POLICY, made.dump()))
-    return made
+        await call.change(commands.put(UPDATE_POLICY, changed.dump()))
+    return changed
 
 
 async def forget_on_host(call: Call, args: ForgetOnHostArguments) -> bool:
-    """Let this machine install again what did not work on it."""
+    """Allow this machine to retry versions that failed on it."""
     await with_slots(call, lambda slots: slots.change_record(lambda record: record.forget_bad(args.manifest)))
     updater = call.actor.system.find("updater")
     if updater is not None:
@@ -43,6 +43,6 @@ async def forget_on_host(call: Call, args: ForgetOnHostArguments) -> bool:
 
 
 async def forget(call: Call, args: ForgetArguments) -> Any:
-    """Let a machine install again what did not work on it."""
+    """Allow a machine to retry versions that failed on it."""
     machine = call.fleet.find_machine(args.machine)
     return await call.on(machine, release_verbs.FORGET_BAD_HERE(args.manifest))

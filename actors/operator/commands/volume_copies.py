@@ -49,7 +49,7 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
     refuse_busy(running_on(fleet, volume))
     for machine in (source, target):
         if not fleet.is_alive(machine):
-            raise Failed(f"{fleet.machine_name(machine)} is lost: a volume is moved between machines that are there")
+            raise Failed(f"{fleet.machine_name(machine)} is lost: a move needs both machines")
     if target != source and (volume, target) in all_copies(fleet):
         raise BadRequest(f"{fleet.machine_name(target)} has a volume {volume} of its own; 'volume forget' it first")
     key, units = key_of(VOLUMES, source, volume), units_using(fleet, source, copy)
@@ -59,7 +59,7 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
     await fleet.until(
         lambda: True if target == source or not units_using(fleet, source, copy) else None,
         args.within,
-        lambda: f"still using it: {', '.join(units_using(fleet, source, copy))}; the same command goes on",
+        lambda: f"still using it: {', '.join(units_using(fleet, source, copy))}; repeat the command to continue",
     )
     return MoveBegun(volume, source, target, units)
 
@@ -130,7 +130,7 @@ async def write_here(call: Call, args: WriteArguments) -> None:
 
 
 async def finish_here(call: Call, args: SessionArguments) -> None:
-    """Put a volume that is complete in its place."""
+    """Move a completely received volume into place."""
     await with_volumes(call, lambda volumes: volumes.finish(args.session))
 
 

@@ -1,4 +1,4 @@
-"""Commands that begin, show and cancel moves and restores of volumes; the leader carries those out."""
+"""Commands that begin, show and cancel moves and restores of volumes; the leader executes them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from .volumes import all_copies, find_copy, refuse_busy, running_on
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5
-#: Units that are explained when they have not started.
+#: The most units for which an answer explains why they have not started.
 _EXPLAINED_MAX = 3
 
 _PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], plans.Plan]] = {
@@ -138,7 +138,7 @@ def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: st
 
 
 async def _begin(call: Call, draft: VolumeOperation) -> OperationRow:
-    """Plan an operation and store it, unless another one is in its way."""
+    """Plan an operation and store it, unless it conflicts with another."""
     fleet = call.fleet
     for _ in range(ATTEMPTS_MAX):
         last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
@@ -180,7 +180,7 @@ def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
     for one in stored:
         if not set(plan.volumes).isdisjoint(one.volumes) and any(map(fleet.is_alive, one.leftovers)):
             raise Failed(f"files of the last {one.kind} of {one.volume} are still being deleted; try again")
-    # Its place in the order of operations must not depend on this host's clock.
+    # Its position in the order of operations must not depend on this host's clock.
     began = max([draft.began, *(one.began + 0.001 for one in stored)])
     return replace(
         draft,
@@ -194,14 +194,14 @@ def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
 
 
 async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
-    """End a move or restore that has not begun to put new data in place; the units run on with the old data."""
+    """End a move or restore that has not begun to put new data in place; the units keep running with the old data."""
     fleet = call.fleet
     for _ in range(ATTEMPTS_MAX):
         running = running_on(fleet, args.volume)
         if not running:
             return await _release(call, args)
         key = key_of(VOLUME_OPERATIONS, running[-1].id)
-        item = await call.read(lambda store: store.live[key])  # noqa: B023 - it is called before the loop goes on
+        item = await call.read(lambda store: store.live[key])  # noqa: B023 - it runs within this iteration
         operation = VolumeOperation.load(item.value)
         if not may_cancel(operation):
             raise Failed(f"it is too late to cancel: {operations.summary(operation)}")
@@ -225,7 +225,7 @@ async def _release(call: Call, args: VolumeArguments) -> OperationRow:
 
 
 async def show(call: Call, args: OperationArguments) -> OperationRow:
-    """An operation as a quorum knows it."""
+    """An operation, from a linearizable read."""
     item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, args.id)))
     if item is None:
         raise Missing(f"unknown operation {args.id}; 'argosy volume list' shows the volumes")

@@ -38,7 +38,7 @@ def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
 
 
 def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
-    """The machine that has a volume, by its id, and what is known of it there; ``wanted``: its id or name."""
+    """The machine that has a volume, by its id, and the volume's record there; ``wanted``: its id or name."""
     found = {machine: copy for (name, machine), copy in all_copies(fleet).items() if name == volume}
     if not found:
         raise Missing(f"no machine has a volume {volume}; 'argosy volume list' shows them all")
@@ -57,7 +57,7 @@ def units_using(fleet: FleetMirror, machine: str, copy: VolumeCopy) -> list[str]
 
 
 def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
-    """The operations on a volume that are not over."""
+    """The unfinished operations on a volume."""
     return [one for one in inventory.volume_operations(fleet.items) if volume in one.volumes and not one.phase.is_over]
 
 
@@ -124,7 +124,7 @@ class Forgotten(Struct):
 
 
 async def forget(call: Call, args: VolumeArguments) -> Forgotten:
-    """Let units start elsewhere without the data that a machine has, or that a restore has failed to bring.
+    """Let units start elsewhere without the data that a machine has, or that a failed restore did not deliver.
 
     Nothing is deleted on the machine.
     """
@@ -160,10 +160,10 @@ async def show_path(call: Call, args: VolumeArguments) -> Any:
 
 
 async def with_volumes(call: Call, work: Callable[[Volumes], T]) -> T:
-    """Do something with this machine's volumes, off the actor's thread."""
+    """Run blocking work on this machine's volumes, outside the actor's thread."""
     volumes = call.host.ports.volumes
     if volumes is None:
-        raise Failed("this host keeps keys only: it has no volumes")
+        raise Failed("this host runs only the store: it has no volumes")
     done: T = await call.actor.outcome(lambda done: volumes.call(lambda: work(volumes), done))
     return done
 
