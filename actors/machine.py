@@ -68,7 +68,7 @@ class PrepareRestart:
 
 
 class Machine(StoreClient):
-    """See the module docstring."""
+    """Holds the machine's lease, and keeps a supervisor for each unit that is placed here."""
 
     def __init__(self, identity: Identity, ports: Ports, raft_ref: Any, secret_keys: Ref | None) -> None:
         """``secret_keys``: the actor that decrypts secrets; None without a vote: secrets then arrive decrypted."""
@@ -229,7 +229,7 @@ class Machine(StoreClient):
             if unit not in placed and unit not in self._units:
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
-        self._states.recall(states)
+        self._states.delete_stale(states)
 
     def _sweep_containers(self) -> None:
         """Remove containers that belong to no unit of this machine."""

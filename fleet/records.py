@@ -1,6 +1,6 @@
 """What Argosy stores below ``/_argosy/``: the keys, and a type for the value of each.
 
-Records are JSON.  Hosts of the version before read what this one writes, and the reverse: a field
+Records are JSON.  Hosts of the previous version read what this one writes, and the reverse: a field
 with a default may be missing in what is stored, a field that nobody here knows is passed over, and
 the stored name of a field never changes, though its name in the code may.
 """
@@ -29,7 +29,7 @@ class Record(msgspec.Struct, frozen=True):
 
     @classmethod
     def load(cls, value: bytes) -> Self:
-        """The reverse of :meth:`dump`; raises ``msgspec.DecodeError`` for what is no such record."""
+        """The reverse of :meth:`dump`; raises ``msgspec.DecodeError`` for an invalid value."""
         return msgspec.json.decode(value, type=cls)
 
     def dump(self) -> bytes:
@@ -51,12 +51,12 @@ def key_of(prefix: bytes, *names: str) -> bytes:
 
 
 def name_in(prefix: bytes, key: bytes) -> str:
-    """The name in a key; equal names are one object, for whoever keeps them."""
+    """The name in a key; it is interned, because callers keep many."""
     return intern(key[len(prefix) :].decode())
 
 
 def names_in(prefix: bytes, key: bytes) -> tuple[str, str]:
-    """The two names in a key, as of a machine and a unit; equal names are one object."""
+    """The two names in a key, such as a machine and a unit; they are interned."""
     first, _, second = key[len(prefix) :].decode().partition("/")
     return intern(first), intern(second)
 
@@ -72,7 +72,7 @@ class RunId(NamedTuple):
 
 
 class Desired(StrEnum):
-    """What an operator wants of a unit."""
+    """The desired state of a unit."""
 
     INACTIVE = "inactive"  # nowhere
     LOADED = "loaded"  # on a machine, not running
@@ -80,7 +80,7 @@ class Desired(StrEnum):
 
 
 class NextVersion(Record, frozen=True):
-    """A global unit's next version, which comes to one machine after the other."""
+    """A global unit's next version, which is rolled out machine by machine."""
 
     hash: str
     content: str
@@ -95,20 +95,20 @@ class Origin(Record, frozen=True, omit_defaults=True):
     named: bool = False  # the set was named with --set, not after the folder
     application: str = ""  # shared by the units that were applied together; the host assigns it
     listed: bool = False  # the command line names files, not only folders
-    #: digests of the places of the tracked folders, if the command line takes each of them whole
+    #: digests of the locations of the tracked folders, if the command line names each as a whole
     folders: tuple[str, ...] = ()
     lineage: str = ""  # digest of the repository's first commit and the folders in it: the same in every copy
 
 
 class UnitRecord(Record, frozen=True, omit_defaults=True):
-    """A unit as it was submitted, and what operators want of it."""
+    """A submitted unit, and its desired state."""
 
     content: str
     hash: str
     desired: Desired
     #: counts the starts that were asked for, beyond the first
     run: int = field(default=0, name="restarts")
-    #: what holds for a file without OnPartition=; records of version 0.1.0 lack it
+    #: the default for a file without OnPartition=; records of version 0.1.0 lack it
     on_partition: str = "stop"
     replicas: int | None = None  # instances of a template that ``unit scale`` asked for
     set: str | None = None  # the set of files that ``unit apply`` took it from
@@ -141,7 +141,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     run: int = field(default=0, name="restarts")
     on_partition: str | None = None  # "keep": it runs on while the machine holds no lease
     hold: str | None = None  # why it may not start yet
-    blocked: bool | None = None  # whether it will not by itself; stored with ``hold``
+    blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -224,7 +224,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     token_hash: str = ""
     container: str | None = None
     last_exit: str | None = None
-    status: str | None = None  # the service's own words (STATUS=)
+    status: str | None = None  # the service's status text (STATUS=)
     runs: tuple[Run, ...] = ()
     problem: str | None = None
     health_detail: str | None = None
@@ -234,7 +234,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
 
     @property
     def run_id(self) -> RunId:
-        """The start that this is about."""
+        """The start that this state belongs to."""
         return RunId(self.hash, self.run)
 
     @property
@@ -248,7 +248,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
         return self.active in ("active", "activating", "reloading", "deactivating")
 
     def is_well(self, run: RunId) -> bool:
-        """Whether the unit is up and not failing in this run, or has done its work in it."""
+        """Whether the unit is up and not failing in this run, or has completed in it."""
         if self.run_id != run:
             return False
         if self.active == "active":
@@ -290,7 +290,7 @@ def load_ends(value: bytes) -> dict[str, End]:
 
 
 class JobEnd(Record, frozen=True):
-    """A job has done its work."""
+    """The successful completion of a job."""
 
     run: tuple[str, int]
     at: float
@@ -298,7 +298,7 @@ class JobEnd(Record, frozen=True):
 
     @property
     def run_id(self) -> RunId:
-        """The start in which it did."""
+        """The start in which it completed."""
         return RunId(*self.run)
 
 
@@ -327,7 +327,7 @@ class RebalancePlan(Record, frozen=True):
     next: float  # when the next one is due
 
 
-#: Units that are remembered of one volume on one machine; the last ones are.
+#: The maximum number of units that are recorded for one volume on one machine; the latest are kept.
 VOLUME_UNITS_MAX = 1_000
 
 
@@ -349,7 +349,7 @@ class VolumePhase(StrEnum):
     CHECKING = "checking"
     STOPPING = "stopping"  # the units that use the volumes
     COPYING = "copying"  # into a staging directory beside the volume
-    SWITCHING = "switching"  # the staged data takes the place of the volume's
+    SWITCHING = "switching"  # the staged data replaces the volume's
     UNDOING = "undoing"  # that failed, and the old data returns
     DONE = "done"
     FAILED = "failed"
@@ -369,7 +369,7 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     volumes: tuple[str, ...]  # all that no unit may use meanwhile
     copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it
     units: tuple[str, ...]
-    placed: tuple[str, ...] = ()  # those that were on a machine: their room is kept for them
+    placed: tuple[str, ...] = ()  # those that were placed: their capacity stays reserved
     source: str  # empty if a volume is restored that no machine has
     source_name: str
     target: str
@@ -397,16 +397,16 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class MachineRecord(Record, frozen=True):
-    """A machine's public record: who it is, where it answers, and what it can do."""
+    """A machine's public record: its identity, addresses and capabilities."""
 
     name: str
     address: str  # of its transport
-    endpoint: str  # its HTTP door, as units see it
+    endpoint: str  # its HTTP listener, as units reach it
     metadata: dict[str, str]
     version: str
     id: str = ""
     role: str = "voter"
-    argosy: str = "0.1.0"  # the version of the package; the first one did not say it
+    argosy: str = "0.1.0"  # the version of the package; 0.1.0 did not store it
     slot: str = ""
     certificate_end: float = 0.0  # seconds since 1970; 0 without TLS
     #: processors and bytes that units may reserve; 0 is unknown, and without limit
@@ -416,7 +416,7 @@ class MachineRecord(Record, frozen=True):
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs its units: ``systemd`` or ``built-in``; empty: not known
     engine: bool = True  # it can have containers, or has some
-    engine_version: str | None = None  # empty while no engine answers; None: its Argosy does not say
+    engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
     system: str = ""  # the hash of the running system image; empty on a machine without one
     system_damaged: bool = False  # a block of it does not match that hash
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
@@ -446,14 +446,14 @@ class Drain(Record, frozen=True):
 
 
 class Orders(Record, frozen=True):
-    """What operators and its updater want of a machine."""
+    """What operators and its updater have requested for a machine."""
 
-    metadata: dict[str, str] = {}  # over its own; an empty value takes a key away
+    metadata: dict[str, str] = {}  # overrides its own; an empty value removes a key
     drain: Drain | None = None
     rebooting: str | None = None  # the version that it reboots into
 
     def merged(self, metadata: dict[str, str]) -> dict[str, str]:
-        """A machine's metadata with these over them."""
+        """A machine's metadata with these overrides applied."""
         return {key: value for key, value in {**metadata, **self.metadata}.items() if value != ""}
 
 
@@ -496,7 +496,7 @@ class Access(Record, frozen=True):
     role: Role
     ends: float  # seconds since 1970
     units: tuple[str, ...] = ()  # patterns of names; of an operator
-    certificate: str = ""  # what stands behind the name in its certificate: one of an earlier grant has another
+    certificate: str = ""  # the suffix of the name in its certificate, which differs for each grant
     token: str = ""  # SHA-256 of the secret in its token, in hexadecimal
 
 
@@ -548,16 +548,16 @@ class RolloutPolicy(Record, frozen=True):
     parallel: int = 1  # targets that are changed at once
     order: str = "stop-first"  # or start-first
     canary: int = 0  # targets that are changed before an operator promotes the others
-    monitor: float = 10.0  # a target has to be well for so long before the next is changed
+    monitor: float = 10.0  # how long a target must be healthy before the next is changed
     on_failure: str = "rollback"  # or pause, or continue
-    deadline: float = 300.0  # a target that is not well so long after its change has failed
+    deadline: float = 300.0  # a target that is not healthy this long after its change has failed
 
 
 class RolloutPhase(StrEnum):
     """What a rollout does."""
 
     CANARY = "canary"  # the first targets are changed
-    WAITING = "waiting"  # the canaries are well; an operator promotes, or rolls back
+    WAITING = "waiting"  # the canaries are healthy; an operator promotes, or rolls back
     ROLLING = "rolling"
     PAUSED = "paused"
     ROLLING_BACK = "rolling-back"
@@ -596,7 +596,7 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     began: float
     ended: float  # 0 while it is under way
     changed: dict[str, float]  # when each target was changed
-    ailing: tuple[str, ...]  # targets that were changed though they were not well: no fault of the new version
+    ailing: tuple[str, ...]  # targets that were already unhealthy when they were changed
     failed: tuple[str, ...]
     surge: int  # instances that run beside the targets meanwhile (start-first)
     fetch: bool = False  # whether machines have to fetch the new image first
@@ -606,7 +606,7 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class UnitVersion(Record, frozen=True):
-    """A file that a unit had, has, or is to have."""
+    """A past, current or upcoming version of a unit's file."""
 
     hash: str
     content: str
@@ -645,7 +645,7 @@ class UpdateStatus(Record, frozen=True):
 
 
 class ReleaseRollout(Record, frozen=True, omit_defaults=True):
-    """Which release the machines of a channel shall have."""
+    """The release that the machines of a channel should run."""
 
     sequence: int
     version: str
@@ -653,7 +653,7 @@ class ReleaseRollout(Record, frozen=True, omit_defaults=True):
     state: str  # running, paused or halted
     reason: str
     began: float
-    seen: tuple[str, ...] = ()  # machines whose failure an operator knows, and went on
+    seen: tuple[str, ...] = ()  # machines whose failure an operator has acknowledged by resuming
 
 
 # -- keys -------------------------------------------------------------------------------------------
@@ -671,7 +671,7 @@ MOVES = b"/_argosy/moves/"  # a list of Move
 VERSIONS = b"/_argosy/versions/"  # a list of UnitVersion
 REACTED = b"/_argosy/reacted/"  # End by machine
 ROLLOUTS = b"/_argosy/rollouts/"  # RolloutRecord
-REBALANCE = b"/_argosy/rebalance/"  # RebalancePlan, at this very key
+REBALANCE = b"/_argosy/rebalance/"  # RebalancePlan, at exactly this key
 MACHINES = b"/_argosy/machines/"  # MachineRecord
 ALIVE = b"/_argosy/alive/"  # AliveRecord
 ORDERS = b"/_argosy/orders/"  # Orders

@@ -1,4 +1,4 @@
-"""Which units an operator has to look at first, and how many are up: the same on the web page and in ``top``."""
+"""Ranks units by how urgently they need attention, and counts those that are up, for the web page and ``top``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _OF_STATE = {"failed": 0, "unknown": 1, "activating": 2, "deactivating": 2, "rel
 
 
 def severity(active: str, health: str, waits: bool, completed: bool = False) -> int:
-    """From 0, trouble, to 4, all is well.  ``waits``: the unit is to run, and no machine runs it."""
+    """From 0 (failing) to 4 (healthy).  ``waits``: the unit should run, but no machine runs it."""
     if completed:
         return _OF_STATE["active"]
     if waits or health == "failing":

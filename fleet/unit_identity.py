@@ -11,9 +11,9 @@ import hmac
 from collections.abc import Callable
 from dataclasses import dataclass
 
-#: Entries that the ``Keys=`` of one unit may have.
+#: The maximum number of entries in a unit's ``Keys=``.
 KEYS_MAX = 100
-#: Name of the file with the token, in the unit's directory of secrets, whose listing shows secrets only.
+#: The token's file in the unit's credentials directory; it is hidden, so that a listing shows only secrets.
 TOKEN_FILE = ".argosy-token"  # noqa: S105 - a file's name
 _PREFIX = "argosy-unit."
 _ACCEPTED = "KEY read or KEY write, separated by commas: /config/ read, /services/api/ write"
@@ -23,12 +23,12 @@ _ACCEPTED = "KEY read or KEY write, separated by commas: /config/ read, /service
 class KeyRight:
     """One entry of ``Keys=``: a key, and all keys below it."""
 
-    key: str  # without a slash at its end, so the root is empty
+    key: str  # without a trailing slash, so the root is empty
     may_write: bool = False  # besides reading
 
 
 def check_key(key: str) -> str:
-    """A key that a unit's file may name, or ``ValueError`` with the reason."""
+    """Return a key that a unit file may name; raises ``ValueError`` for any other."""
     if not key.startswith("/") or "//" in key:
         raise ValueError(f"{key!r} is not a key of the store like /services/api")
     if key.startswith("/_"):
@@ -63,7 +63,7 @@ def is_token(token: str, stored: object) -> bool:
 
 
 def holder(token: str) -> tuple[str, str] | None:
-    """The machine and the unit that a token names, whether it is genuine or not; None for other texts."""
+    """The machine and the unit that a token names, without verifying it; None if the string is not a token."""
     if not token.startswith(_PREFIX):
         return None
     machine, _, rest = token.removeprefix(_PREFIX).partition(".")

@@ -1,6 +1,6 @@
 """The version of Argosy, and which hosts have an earlier one while a cluster is upgraded.
 
-Hosts of two versions work side by side.  What those of the earlier one would get wrong waits until no machine that
+Hosts of two versions work side by side.  Features that the earlier one does not support stay off until no machine that
 may vote has it: see :func:`older_voters`.
 """
 
@@ -9,19 +9,19 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 
-#: Of this package, in each machine's record.  A release has a name of its own, which its operators choose.
+#: The package's version, stored in each machine's record.  Operators name system releases independently.
 VERSION = "0.3.0"
-#: What machines have whose records do not say it.
+#: The version of machines whose records have none.
 UNNAMED = "0.1.0"
 #: The first version that can decrypt secrets.
 DECRYPTS_SECRETS = "0.2.0"
 #: The first version in which a certificate may allow less than everything.
 KNOWS_ROLES = "0.2.0"
-#: The first version that takes over a change of locksmith's record when it is applied.
+#: The first version that adopts a change of locksmith's record when it is applied.
 HEEDS_LOCKSMITH = "0.2.0"
 #: The first version whose scheduler keeps units with their volumes.
 KEEPS_VOLUMES = "0.2.0"
-#: The first version that follows a leader whom an external store has elected.
+#: The first version that follows a leader elected by an external store.
 KNOWS_EXTERNAL_STORE = "0.2.0"
 #: The first version whose store can raise the TTL of a lease.
 EXTENDS_LEASES = "0.2.0"
@@ -35,7 +35,7 @@ def is_older(version: str, than: str) -> bool:
 
 
 def older_voters(records: Iterable[bytes], than: str) -> list[str]:
-    """Names of the machines that are no agents and have an older version, also if they are off; from all records."""
+    """The names of the machines, other than agents, that have an older version, even if they are off."""
     machines = [json.loads(record) for record in records]
     return sorted(
         machine["name"]

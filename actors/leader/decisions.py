@@ -1,4 +1,4 @@
-"""One pass of the scheduler: the units it looks at, and the changes it decides on.
+"""One pass of the scheduler: the units it examines, and the changes it decides on.
 
 The phases of a pass are functions over a :class:`Pass`, in ``leaving.py``, ``placing.py`` and
 ``reactions.py``.  They read the view and add steps; the scheduler writes these afterwards.
@@ -27,7 +27,7 @@ logger = logging.getLogger("argosy.scheduler")
 
 
 class Steps:
-    """Changes of the store, each group with the conditions under which it holds."""
+    """Changes of the store, in groups that each have their conditions."""
 
     def __init__(self) -> None:
         self._groups: list[Transaction] = []
@@ -48,7 +48,7 @@ class Steps:
         return [batches] if batches and self._are_independent else [[batch] for batch in batches]
 
     def batches(self) -> Iterator[Transaction]:
-        """Conditions and changes of one transaction after the other."""
+        """The conditions and changes of each transaction, in order."""
         compares: dict[tuple[object, ...], Compare] = {}  # each once
         changes: list[Operation] = []
         written: set[bytes] = set()  # a transaction writes a key once: later changes go into the next
@@ -80,16 +80,16 @@ Reason = Literal["constraint", "drain", "failed", "machine-lost", "preempted", "
 
 
 class Pass:
-    """What one pass looks at and decides."""
+    """The input and the decisions of one pass."""
 
     def __init__(self, view: View, units: list[str], losses: Losses) -> None:
         self.view = view
-        self.units = units  # those to look at, in order
+        self.units = units  # the units to examine, in order
         self.losses = losses
         self.steps = Steps()
-        #: units to look at again when time has passed
+        #: units to examine again after a delay
         self.waiting: set[str] = set()
-        #: whether another pass is due when time has passed
+        #: whether another pass is due after a delay
         self.is_pending = losses.are_pending(view)
         #: units that were not placed, and why
         self.unplaced: dict[str, str] = {}
@@ -107,12 +107,12 @@ class Pass:
         self.moved[reason] += 1
 
     def remove(self, unit: str, machine: str, *more: Operation) -> None:
-        """Delete a unit's place; ``more`` is to change with it."""
+        """Delete a unit's placement; ``more``: further operations of the same transaction."""
         self.delete_place(unit, machine, *more)
         self.view.unplace(unit, machine)
 
     def delete_place(self, unit: str, machine: str, *more: Operation) -> None:
-        """Delete a unit's place on a lost machine, where the view does not count it."""
+        """Delete a unit's placement on a lost machine, where the view does not count it."""
         key = key_of(PLACES, machine, unit)
         self.steps.add([commands.modified_at(key, self.view.places[machine, unit].mod)], [commands.delete(key), *more])
 
@@ -136,7 +136,7 @@ class Pass:
         self.placed += 1
 
     def update_place(self, unit: str, machine: str, item: Item) -> None:
-        """Tell a machine what is wanted of a unit now, if that is news."""
+        """Write a unit's placement if its value has changed."""
         value = place_value(self.view, unit, machine, item)
         if item.value != value:
             key = key_of(PLACES, machine, unit)

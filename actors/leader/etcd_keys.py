@@ -1,6 +1,6 @@
 """Copies every key of the store to a key of etcd, for programs and operators that read it there.
 
-The log in etcd (``actors/replica/etcd_voter.py``) is what counts; the copies follow it a moment later, and nobody here
+The log in etcd (``actors/replica/etcd_voter.py``) is authoritative; the copies follow it shortly, and Argosy never
 reads them.  The leader writes them.  A new leader compares all of them first.
 """
 
@@ -21,14 +21,14 @@ logger = logging.getLogger("argosy.raft")
 KEYS_MAX, BYTES_MAX = 100, 1024 * 1024
 #: Copies that are compared at a time.
 PAGE_KEYS = 500
-#: Seconds in which changes gather before they are copied.
+#: Seconds for which changes are collected before they are copied.
 GATHER_S = 0.1
 #: Seconds before a failed request is repeated.
 AGAIN_S = 2.0
 
 
 class EtcdKeys(LeaderActor):
-    """See the module docstring."""
+    """Keeps a copy of each key of the store in etcd while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (b"",)
 
@@ -42,12 +42,12 @@ class EtcdKeys(LeaderActor):
         self._is_copying = False
 
     def on_lead(self) -> None:
-        """Begin anew."""
+        """Reset the state of the previous term."""
         self._round += 1
         self._changed = {}
         self._is_copying = False
 
-    def on_picture(self) -> None:
+    def on_mirror_ready(self) -> None:
         """Compare all copies."""
         self._round += 1
         self._is_copying = True
@@ -61,7 +61,7 @@ class EtcdKeys(LeaderActor):
             self.start_task(self._keep_copies(self._round, compares=False))
 
     async def _keep_copies(self, now: int, compares: bool = True) -> None:
-        """Write what has changed; with ``compares``, first find out what that is."""
+        """Write the changed keys; with ``compares``, first find them by comparing all copies."""
         while now == self._round:
             try:
                 revision = await self._take_over()
@@ -80,7 +80,7 @@ class EtcdKeys(LeaderActor):
             return
 
     async def _take_over(self) -> int:
-        """The revision at which this leader began to write copies; 0 if there is a later one."""
+        """The revision at which this leader began to write copies; 0 if a later leader has taken over."""
         [found] = await self.outcome(lambda done: self._etcd.read([EtcdRange(self._writer)], done))
         if found and int(found[0].value) >= self.term:
             return found[0].revision if int(found[0].value) == self.term else 0
@@ -111,7 +111,7 @@ class EtcdKeys(LeaderActor):
         self._changed.update(dict.fromkeys(sorted(missing)))
 
     async def _copy(self, revision: int) -> int:
-        """Write some copies; the same revision again, or 0 if another leader writes them."""
+        """Write some copies; returns the same revision, or 0 if another leader has taken over."""
         puts: list[tuple[bytes, bytes, int]] = []
         deletes: list[tuple[bytes, bytes]] = []
         size = 0

@@ -67,7 +67,7 @@ class Setbacks:
             self.update(key, item)
 
     def update(self, key: bytes, item: Item | None) -> None:
-        """Take over the moves of a unit; None: they were deleted."""
+        """Update the moves of a unit; None: they were deleted."""
         unit = name_in(MOVES, key)
         self._failures.pop(unit, None)
         for move in moves_of(self._items.pop(key, None)):

@@ -25,11 +25,11 @@ Transaction = tuple[list[Compare], list[Operation]]
 
 
 class NotWritten(Exception):
-    """The store did not answer a transaction, or the host does not lead any more."""
+    """The store did not answer a transaction, or the host is no longer the leader."""
 
 
 class LeaderActor(StoreClient):
-    """See the module docstring.  A subclass lists the prefixes to mirror and is told when leadership changes."""
+    """The base of actors that act only on the leader.  A subclass lists the prefixes to mirror, and gets callbacks."""
 
     #: prefixes that are mirrored while the host leads
     PREFIXES: ClassVar[tuple[bytes, ...]] = ()
@@ -57,21 +57,21 @@ class LeaderActor(StoreClient):
                 self.follow(prefix, True)
 
     def follow(self, prefix: bytes, is_needed: bool) -> None:
-        """Mirror a prefix, or end that.
+        """Start or stop mirroring a prefix.
 
-        :attr:`may_decide` is false until a new mirror is complete; then :meth:`on_picture` is called.
+        :attr:`may_decide` is false until a new mirror is complete; then :meth:`on_mirror_ready` is called.
         """
         if is_needed and prefix not in self._pictures:
-            self._pictures[prefix] = self.mirror(prefix, lambda items: self.on_picture(), self.on_change)
+            self._pictures[prefix] = self.mirror(prefix, lambda items: self.on_mirror_ready(), self.on_change)
         elif not is_needed and prefix in self._pictures:
             self.drop_mirror(self._pictures.pop(prefix))
 
     def on_lead(self) -> None:
-        """The host gained or lost leadership: forget what belongs to the term before."""
+        """The host gained or lost leadership: discard the state of the previous term."""
 
     @abstractmethod
-    def on_picture(self) -> None:
-        """A mirror is complete, or began anew."""
+    def on_mirror_ready(self) -> None:
+        """A mirror has read its whole range, for the first time or again."""
 
     @abstractmethod
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -92,7 +92,7 @@ class LeaderActor(StoreClient):
         return await self.decide_all([(compares, changes)])
 
     async def decide_all(self, transactions: list[Transaction]) -> bool:
-        """The same for transactions that do not depend on each other: they share a round trip to the quorum."""
+        """As :meth:`decide`, for independent transactions: they share a round trip to the quorum."""
         self._writing = True
         term = self.term
         proposals = [Propose(commands.txn(compares, changes), WRITE_S, term) for compares, changes in transactions]

@@ -1,4 +1,4 @@
-"""Units that leave their machines: not wanted, not allowed there, drained, rebalanced, or failed there."""
+"""Removes units from their machines: because they are unwanted, refused there, drained, rebalanced or failed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .inventory import FAILED_THERE
 from .relations import must_linger
 from .view import View
 
-#: Reschedule= counts the failures within this time; the unit waits before each move, twice as long as before.
+#: Reschedule= counts the failures within this time; the delay before a move doubles with each.
 RESCHEDULE_WINDOW_S, RESCHEDULE_S, RESCHEDULE_S_MAX = 3600.0, 5.0, 300.0
 
 
@@ -48,8 +48,8 @@ def drain(turn: Pass) -> None:
         turn.is_pending = turn.is_pending or bool(movable)
         for unit in movable:
             if is_late or not must_stay(view, unit, machine):
-                told = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
-                turn.leave(unit, machine, told, "drain")
+                reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
+                turn.leave(unit, machine, reason, "drain")
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
             for unit in units:
@@ -73,7 +73,7 @@ def must_stay(view: View, unit: str, machine: str) -> str:
 
 
 def rebalance(turn: Pass, item: Item | None) -> None:
-    """Carry out an operator's plan to even the machines out, at the pace that was asked for."""
+    """Execute an operator's rebalancing plan, at the requested rate."""
     if item is None:
         return
     view, plan = turn.view, RebalancePlan.load(item.value)
@@ -98,7 +98,7 @@ def rebalance(turn: Pass, item: Item | None) -> None:
 
 
 def leave_failed(turn: Pass) -> None:
-    """Reschedule=: a unit that has failed for good tries another machine after a while."""
+    """Reschedule=: move a unit that has failed permanently to another machine, after a delay."""
     view = turn.view
     for unit, spec in view.wanted(view.watched.intersection(turn.units)).items():
         wanted = view.units[unit]

@@ -18,13 +18,13 @@ BRAKE_WINDOW_S = 30.0
 
 
 class Losses:
-    """The machines that have no lease, as the leader of one term has seen them go."""
+    """The machines that have no lease, as observed by the leader of one term."""
 
     def __init__(self) -> None:
         self.braking = False
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
-        self._has_looked = False
-        self._together: set[str] = set()  # the losses that put on the brake
+        self._has_polled = False
+        self._together: set[str] = set()  # the losses that engaged the brake
         self._now = 0.0
 
     def note(self, view: View, now: float) -> None:
@@ -33,9 +33,9 @@ class Losses:
         lost = view.lost
         self._since = {machine: since for machine, since in self._since.items() if machine in lost}
         for machine in lost - self._since.keys():
-            is_old = not self._has_looked and not view.has_place(machine)  # another leader moved its units
+            is_old = not self._has_polled and not view.has_place(machine)  # another leader moved its units
             self._since[machine] = -math.inf if is_old else now
-        self._has_looked = True
+        self._has_polled = True
 
     @property
     def are_recent(self) -> bool:
@@ -43,7 +43,7 @@ class Losses:
         return self.braking or any(self._now - since < LEASE_S for since in self._since.values())
 
     def brake(self, view: View, silent: AbstractSet[int]) -> None:
-        """Put the brake on or release it; ``silent``: leases that were not renewed lately.
+        """Engage or release the brake; ``silent``: leases that were not renewed lately.
 
         Machines that fail together lose their leases within the time between two renewals, not at once.
         """
@@ -57,7 +57,7 @@ class Losses:
         self._together = recent if braking else set()
 
     def are_pending(self, view: View) -> bool:
-        """Whether units wait for lost machines to come back, or to be given up."""
+        """Whether units wait for lost machines to return, or to be given up."""
         return self.braking or any(view.has_place(machine) for machine in self._since)
 
     def age(self, machine: str) -> float:

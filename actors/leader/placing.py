@@ -1,4 +1,4 @@
-"""Units that get a machine, and what their machines are told of them."""
+"""Places units on machines, and keeps the placements up to date."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ def keep_data(turn: Pass) -> None:
     for machine, unit, item in view.places_of(turn.units):
         spec = view.specs.get(unit)
         if spec is not None and spec.volumes and machine in view.alive:
-            if PlaceRecord.load(item.value).hash == view.units[unit].hash:  # it runs with this very file
+            if PlaceRecord.load(item.value).hash == view.units[unit].hash:  # it runs with this version of the file
                 view.keep_data(unit, machine)
 
 
 def update_places(turn: Pass) -> None:
-    """Tell live machines what is wanted of their units now; a place on a lost machine moves, or waits."""
+    """Update the placements on live machines; a placement on a lost machine moves, or waits."""
     for machine, unit, item in turn.view.places_of(turn.units):
         if machine in turn.view.alive:
             turn.update_place(unit, machine, item)
@@ -95,15 +95,15 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
 
 
 def _make_room(turn: Pass, unit: str, spec: UnitSpec) -> None:
-    """Units of lower Priority= leave a machine for one that finds no room; it is placed when they have ended."""
+    """Evict units of lower Priority= for one that does not fit; it is placed when they have stopped."""
     view = turn.view
     target, victims = placement.preempt(spec, view.placements)
     if not all((target, victim) in view.places and victim in view.units for victim in victims):
-        return  # one of them was placed in this very pass: the next one sees it
+        return  # one of them was placed in this pass: the next pass sees it
     for victim in victims:
         turn.leave(victim, target, f"makes room for {unit}, whose Priority= is higher", "preempted")
     if target:
-        view.assume(unit, target)  # units of lower priority must not take the room that is being made
+        view.assume(unit, target)  # units of lower priority must not take the freed capacity
         view.placements.where.pop(unit, None)
 
 

@@ -1,4 +1,4 @@
-"""What follows the end of a unit: OnFailure=, OnSuccess=, Upholds=, the end of a job, and what is stored beside it."""
+"""Reacts when units end: OnFailure=, OnSuccess=, Upholds=, the completion of jobs, and the cleanup of records."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def react(turn: Pass, upheld: dict[str, float]) -> None:
 
 
 def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
-    """Start what OnFailure= or OnSuccess= names, once for each end: it is stored which ends were acted on."""
+    """Start what OnFailure= or OnSuccess= names, once for each exit: the handled exits are stored."""
     view, key = turn.view, key_of(REACTED, unit)
     item = view.kept(REACTED, unit)
     seen = load_ends(item.value) if item is not None else {}
@@ -65,7 +65,7 @@ def _react_to_end(turn: Pass, unit: str, spec: UnitSpec) -> None:
 
 
 def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
-    """Start a unit that another one upholds and that is down; not again and again."""
+    """Start a unit that another one upholds and that is down, with a rate limit."""
     view = turn.view
     if unit not in view.units or phase_of(view, unit) not in (Phase.OFF, Phase.FAILED, Phase.DONE):
         return
@@ -77,7 +77,7 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
 
 
 def finish_jobs(turn: Pass) -> None:
-    """Store the end of a oneshot that has done its work, so that it does not run again; RemoveAfter= destroys it."""
+    """Store the completion of a oneshot, so that it does not run again; RemoveAfter= destroys it."""
     view = turn.view
     for unit in sorted(view.watched.intersection(turn.units)):
         spec, wanted = view.specs[unit], view.units[unit]
@@ -101,7 +101,7 @@ def finish_jobs(turn: Pass) -> None:
 
 
 def forget_destroyed(turn: Pass) -> None:
-    """Delete what is stored beside units that are destroyed."""
+    """Delete the remaining records of destroyed units."""
     for unit in turn.units:
         for prefix in BESIDE_UNITS if unit not in turn.view.units else ():
             item = turn.view.kept(prefix, unit)

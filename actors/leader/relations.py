@@ -1,4 +1,4 @@
-"""What a machine is told of a unit: whether it may start, stay up or stop, given the units that it relates to."""
+"""Decides from a unit's dependencies whether its placement lets it start, stay up or stop."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
 
 
 def place_value(view: View, unit: str, machine: str, item: Item | None = None) -> bytes:
-    """The value of a unit's place on a machine; ``item`` is the one that is stored."""
+    """The value of a unit's placement on a machine; ``item`` is the stored one."""
     wanted, spec = view.units[unit].on(machine), view.specs[unit]
     hold = None
     if unit in view.involved:
@@ -47,7 +47,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
 
 
 def must_linger(view: View, unit: str, item: Item) -> bool:
-    """Whether a unit that is to stop, or to start anew, has to wait until the units after it have stopped."""
+    """Whether a unit that is to stop or restart must wait until the units ordered after it have stopped."""
     wanted = view.units.get(unit)
     if unit not in view.involved or wanted is None:
         return False

@@ -1,8 +1,8 @@
-"""Rollouts: brings new versions to units, beside the Raft leader.
+"""Rolls out new versions of units, on the Raft leader.
 
-``fleet/deploy/rollout.py`` decides what to change next.  This actor collects the state of the targets,
-asks it, and writes the answer in a transaction that holds only while nobody else has changed the
-same units.  All that it knows is stored, so the next leader goes on.
+``fleet/deploy/rollout.py`` decides what to change next.  This actor collects the state of the targets, and writes the
+decision in a transaction that fails if the same units have changed meanwhile.  All of its state is stored, so the next
+leader continues.
 """
 
 from __future__ import annotations
@@ -51,13 +51,13 @@ from .stored_units import StoredUnits, new_record
 
 logger = logging.getLogger("argosy.rollouts")
 
-#: Seconds between looks while a rollout is under way, and to collect changes before one.
-LOOK_S, DEBOUNCE_S = 1.0, 0.05
-#: Targets that one look changes.
+#: Seconds between polls while a rollout is in progress, and for which changes are collected before one.
+POLL_S, DEBOUNCE_S = 1.0, 0.05
+#: The maximum number of targets that one step changes.
 CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
-#: Seconds after which a machine that fetches an image is asked again; it goes on meanwhile.
+#: Seconds after which a machine that pulls an image is asked again; the pull continues meanwhile.
 FETCH_S = 10.0
-#: Images that machines are asked to fetch at once.
+#: The maximum number of images that machines are asked to pull at once.
 FETCHES_MAX = 100
 
 
@@ -71,7 +71,7 @@ class _Fetch:
 
 
 class Rollouts(LeaderActor):
-    """See the module docstring."""
+    """Advances the stored rollouts, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, UNITS, VERSIONS, ALIVE)
 
@@ -85,25 +85,25 @@ class Rollouts(LeaderActor):
         self._last = ""  # the rollout that was written last: the others come first next time
 
     def on_start(self) -> None:
-        """Wait for leadership; look again from time to time while something is under way."""
+        """Wait for leadership; poll while a rollout is in progress."""
         super().on_start()
-        self.every(LOOK_S, self._look_again)
+        self.every(POLL_S, self._poll_again)
 
     def on_lead(self) -> None:
-        """Ask the machines for their images anew."""
+        """Forget which machines have pulled their images."""
         self._fetching.clear()
         self._fetched.clear()
 
-    def on_picture(self) -> None:
-        """A rollout may be under way."""
+    def on_mirror_ready(self) -> None:
+        """Check whether a rollout is in progress."""
         self._arm()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Look if a rollout is under way, or if a unit is destroyed."""
+        """Poll soon if a rollout is in progress, or if a unit was destroyed."""
         if (self.items(ROLLOUTS) and self._under_way()) or (item is None and key.startswith(UNITS)):
             self._arm()
 
-    def _look_again(self) -> None:
+    def _poll_again(self) -> None:
         if self._under_way():
             self._arm()
 
@@ -115,10 +115,10 @@ class Rollouts(LeaderActor):
     def _arm(self) -> None:
         if not self._armed:
             self._armed = True
-            self.after(DEBOUNCE_S, self._look)
+            self.after(DEBOUNCE_S, self._poll)
 
-    async def _look(self) -> None:
-        """Take one rollout further."""
+    async def _poll(self) -> None:
+        """Advance one rollout by a step."""
         self._armed = False
         if self.active and self._pictures:
             for prefix in (STATES, PLACES):  # there are many of them
@@ -138,7 +138,7 @@ class Rollouts(LeaderActor):
         try:
             await self.decide(*transaction)
         except NotWritten as error:
-            logger.info("a step of a rollout was not written: %s", error)  # the next look tries again
+            logger.info("a step of a rollout was not written: %s", error)  # the next poll retries
         else:
             self._arm()
 
@@ -187,7 +187,7 @@ class Rollouts(LeaderActor):
         now = self._ports.clock.wall()
         step = rollout.step(replace(record, targets=tuple(sorted(targets))), targets, now, beside, images)
         if is_fetching and None not in images.values():
-            self._fetched.clear()  # whoever resumes or repeats the rollout wants another try
+            self._fetched.clear()  # a resumed or repeated rollout pulls again
         guards, edits = self._edits(stored, name, step, contents)
         key = key_of(ROLLOUTS, name)
         item, value = self.items(ROLLOUTS)[key], step.record.dump()
@@ -206,11 +206,11 @@ class Rollouts(LeaderActor):
         return found
 
     def _places(self) -> list[tuple[str, str]]:
-        """(machine, unit) of each place."""
+        """(machine, unit) of each placement."""
         return [names_in(PLACES, key) for key in self.items(PLACES)]
 
     def _contents(self, stored: StoredUnits, name: str) -> dict[str, str]:
-        """The files that are kept of a unit, by hash."""
+        """The stored versions of a unit's file, by hash."""
         record = stored[name].record
         return {**{version.hash: version.content for version in self._versions(name)}, record.hash: record.content}
 
@@ -221,7 +221,7 @@ class Rollouts(LeaderActor):
     # -- images --------------------------------------------------------------------------------
 
     def _images(self, name: str, record: RolloutRecord, targets: Container[str], content: str) -> dict[str, str | None]:
-        """Have the targets' machines fetch the new image.  By target: see :func:`rollout.step`."""
+        """Ask the targets' machines to pull the new image.  The result is ``images`` of :func:`rollout.step`."""
         found: dict[str, str | None] = {}
         is_global = record.kind is RolloutKind.GLOBAL
         for machine, unit in self._places():
@@ -242,7 +242,7 @@ class Rollouts(LeaderActor):
         term, why = self.term, None
         try:
             why = str(await self.ask(control, deploy_verbs.FETCH_HERE(unit=what.unit, content=content), FETCH_S))
-        except Exception as error:  # the next look asks again
+        except Exception as error:  # the next poll asks again
             if getattr(error, "code", "") == BadRequest.code:
                 why = ""  # an earlier version, which fetches an image when it starts the unit
         if term == self.term:

@@ -1,9 +1,9 @@
 """The scheduler: decides which machine each unit runs on.
 
 Every host has one, and only the one on the Raft leader's host acts.  It compares the units that
-are wanted with the machines, places and states that are stored, and writes places until they
-agree.  A pass starts from what is stored, not from events, so a lost event does no harm.  It looks
-only at units that something happened to and at those that wait: its cost does not grow with the fleet.
+are wanted with the machines, placements and states that are stored, and writes placements until they
+agree.  A pass starts from what is stored, not from events, so a lost event does no harm.  It examines
+only units that have changed and those that wait: its cost does not grow with the fleet.
 
 A unit never runs twice: it is placed elsewhere only in a transaction that finds no state of it on
 any other machine.  A machine writes that state before it starts the unit and removes it after the
@@ -66,18 +66,18 @@ RECOVERY_BOUNDS_S = (0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 7.5, 10.0, 20.0, 30.0, 60.0,
 REFUSED_LOGGED_MAX = 10
 #: Seconds between passes while units wait for time to pass, and after a write that failed.
 RETRY_S, WRITE_RETRY_S = 1.0, 0.2
-#: Units that one pass looks at; the next one takes the others, after the host has served whoever waits.
+#: Units that one pass examines; the next one takes the others, after the host has handled other messages.
 PASS_UNITS_MAX = 500
-#: New placements whose machines may have yet to report before the next pass waits, and seconds that each counts.
+#: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
 UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
 #: Keys that a new leader reads at a time: all of a large fleet would take longer than the election timeout.
 READ_KEYS_MAX = 5_000
-#: One pass tries units again that found no machine: so many times machines, within these bounds.
+#: The budget of a pass for retrying unplaced units, as units times machines, and bounds on the number of units.
 RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
 
 
 class Scheduler(LeaderActor):
-    """See the module docstring."""
+    """Reconciles the placements with the wanted units and the live machines, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (
         UNITS,
@@ -104,8 +104,8 @@ class Scheduler(LeaderActor):
         self._due = Backlog()
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
         self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
-        self._waiting: set[str] = set()  # units to look at again when time has passed
-        self._is_pending = False  # another pass is due when time has passed
+        self._waiting: set[str] = set()  # units to examine again after a delay
+        self._is_pending = False  # another pass is due after a delay
         self._machines_changed = False  # global units may belong elsewhere
         self._room_changed = False  # units that found no machine may find one
         self._first_retried = 0
@@ -113,7 +113,7 @@ class Scheduler(LeaderActor):
         self._involved: set[str] = set()  # units whose states matter to the next decision
         self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
         self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
-        self._refused: set[str] = set()  # units that no machine takes, which the log has said
+        self._refused: set[str] = set()  # units that every machine refuses, and that have been logged
         #: units that have no machine, and why
         self.unplaced: dict[str, str] = {}
         self.recovery_seconds = Histogram(RECOVERY_BOUNDS_S)
@@ -136,7 +136,7 @@ class Scheduler(LeaderActor):
             yield Sample("argosy_scheduler_reschedules", self.reschedules[reason], (reason,))
 
     def on_start(self) -> None:
-        """Wait for leadership; look again at what waits for time to pass."""
+        """Wait for leadership; periodically retry what waits for a delay."""
         super().on_start()
         self.every(RETRY_S, self._retry)
 
@@ -145,13 +145,13 @@ class Scheduler(LeaderActor):
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
         self._view, self._due, self._waiting = None, Backlog(), set()
 
-    def on_picture(self) -> None:
-        """Look at everything."""
+    def on_mirror_ready(self) -> None:
+        """Rebuild the view, and examine all units."""
         self._view = None
         self._arm()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Look at the units that a change concerns."""
+        """Examine the units that a change affects."""
         touched = self._view.update(key) if self._view is not None else set()
         if touched is None:
             self._view = None
@@ -203,7 +203,7 @@ class Scheduler(LeaderActor):
             if self._losses.are_recent:
                 try:
                     silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
-                except Exception:  # the Raft peer starts again, or leads no more
+                except Exception:  # the Raft peer is restarting, or is no longer the leader
                     self._armed = False
                     self._arm()
                     return
@@ -248,7 +248,7 @@ class Scheduler(LeaderActor):
         finish_jobs(turn)
         forget_destroyed(turn)
         self._store_data(turn)
-        self._take_over(turn)
+        self._keep_results(turn)
         return turn
 
     def _look(self) -> View:
@@ -267,7 +267,7 @@ class Scheduler(LeaderActor):
         return self._view
 
     def _next_units(self, view: View) -> list[str]:
-        """The units to look at: those that are due, and those with rules about others."""
+        """The units to examine: those that are due, and those with rules about others."""
         if self._room_changed:
             self._room_changed = False
             self._due.add([*self._unplaced_again(view), *sorted(self._waiting)])
@@ -301,7 +301,7 @@ class Scheduler(LeaderActor):
         return known[1]
 
     def _store_data(self, turn: Pass) -> None:
-        """Store where volumes are, once no earlier version can lead: that would move their units all the same."""
+        """Store where volumes are, once no earlier version can lead: it would move their units regardless."""
         steps = list(turn.view.data_steps())
         if steps and older_voters((item.value for item in self.items(MACHINES).values()), KEEPS_VOLUMES):
             specs = turn.view.specs
@@ -310,7 +310,7 @@ class Scheduler(LeaderActor):
         for guard, step in steps:
             turn.steps.add([guard], [step])
 
-    def _take_over(self, turn: Pass) -> None:
+    def _keep_results(self, turn: Pass) -> None:
         """Keep what later passes and the metrics need."""
         self._waiting |= turn.waiting
         self._is_pending = turn.is_pending
@@ -330,7 +330,7 @@ class Scheduler(LeaderActor):
             logger.warning("units that no machine takes, %d: %s (`argosy unit why UNIT`)", len(fresh), some)
 
     async def _write(self, turn: Pass) -> None:
-        """Write the decisions, one round after the other; look again at what did not hold."""
+        """Write the decisions, round by round; examine units again whose conditions failed."""
         rounds = turn.steps.rounds()
         for transactions in rounds:
             pause = 0.0

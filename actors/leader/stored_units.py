@@ -51,7 +51,7 @@ class StoredUnit(NamedTuple):
 
 
 class StoredUnits(Mapping[str, StoredUnit]):
-    """The units of the store, decoded when they are asked for."""
+    """The stored units, decoded on demand."""
 
     def __init__(self, items: Mapping[bytes, Item]) -> None:
         self._items = {name_in(UNITS, key): item for key, item in items.items()}
@@ -59,7 +59,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
         self._related: set[str] | None = None  # units whose files may name others
 
     def update(self, unit: str, item: Item | None) -> bool:
-        """Take over a unit's new record, or its removal (None); False if aliases may have changed: read all again."""
+        """Apply a unit's new record, or its removal (None); False if aliases may have changed: reread all units."""
         before = self._items.get(unit)
         if item is not None:
             self._items[unit] = item

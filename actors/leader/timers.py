@@ -1,4 +1,4 @@
-"""Timers: starts services when their timers elapse, beside the Raft leader.
+"""Timers: starts services when their timers elapse, on the Raft leader.
 
 One transaction records the elapse and starts the service.  It holds only while this host leads and
 nobody has changed either, so each elapse starts the service once in the whole cluster, also when
@@ -27,14 +27,14 @@ from .stored_units import StoredUnits, start
 
 logger = logging.getLogger("argosy.timers")
 
-#: Seconds between two looks at most: the wall clock may be set.
-LOOK_S_MAX = 30.0
+#: The longest time between two polls, in seconds: the wall clock may be set.
+POLL_S_MAX = 30.0
 #: Seconds before a failed write is tried again.
 RETRY_S = 0.5
 
 
 class Timers(LeaderActor):
-    """See the module docstring."""
+    """Starts the service of each timer that elapses, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (UNITS, TIMERS)
 
@@ -47,7 +47,7 @@ class Timers(LeaderActor):
         self._state_keys = UnitKeys()
         self.fired = 0
 
-    def on_picture(self) -> None:
+    def on_mirror_ready(self) -> None:
         """A timer may be due."""
         self._names, self._state_keys = set(), UnitKeys()
         timers = [key for key in self.items(UNITS) if key.endswith(b".timer")]
@@ -73,9 +73,9 @@ class Timers(LeaderActor):
     def _arm(self, seconds: float) -> None:
         if self._next is not None:
             self._next.cancel()
-        self._next = self.after(seconds, self._look)
+        self._next = self.after(seconds, self._poll)
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Act on the first timer that is due, if any; then wait for the next."""
         self._next = None
         if self.active and self._pictures:
@@ -84,7 +84,7 @@ class Timers(LeaderActor):
             return
         now = self._ports.clock.wall()
         wanted = self._wanted()
-        wait = LOOK_S_MAX
+        wait = POLL_S_MAX
         for name, (unit, spec) in sorted(wanted.items()):
             item = self.items(TIMERS).get(key_of(TIMERS, name))
             record = TimerRecord.load(item.value) if item is not None else None
@@ -99,7 +99,7 @@ class Timers(LeaderActor):
             if elapse is not None:
                 wait = min(wait, elapse - now)
         for key, item in self.items(TIMERS).items():
-            if name_in(TIMERS, key) not in wanted:  # it begins anew when it is started again
+            if name_in(TIMERS, key) not in wanted:  # its record is created again when it is restarted
                 await self._write([commands.modified_at(key, item.mod)], [commands.delete(key)])
                 return
         if self.items(TIMERS):
@@ -120,7 +120,7 @@ class Timers(LeaderActor):
         if key not in self._specs:
             try:
                 self._specs[key] = parser.load_timer(name, wanted.content)
-            except ValueError as error:  # checked at submit; another version may have taken it
+            except ValueError as error:  # checked at submit; another version may have accepted it
                 logger.error("%s", error)
                 self._specs[key] = None
         return self._specs[key]
@@ -138,11 +138,11 @@ class Timers(LeaderActor):
     def _start(self, name: str, unit: str) -> tuple[list[Compare], list[Operation]]:
         """Conditions and steps that start a service as another run; none while it runs."""
         if any(state.is_busy for state in self._states(unit)):
-            logger.info("%s elapsed while %s runs still: nothing is started", name, unit)
+            logger.info("%s elapsed while %s is still running: nothing is started", name, unit)
             return [], []
         stored = StoredUnits(self.items(UNITS))
         if not stored.source(unit):
-            logger.warning("%s elapsed, but no unit is called %s", name, unit)
+            logger.warning("%s elapsed, but the unit %s does not exist", name, unit)
         return start(stored, unit, lambda other: other == unit or any(state.is_over for state in self._states(other)))
 
     async def _store(self, name: str, record: TimerRecord, compares: list[Compare], changes: list[Operation]) -> None:

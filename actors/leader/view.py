@@ -44,12 +44,12 @@ from fleet.unitfile.spec import UnitSpec
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
 from .stored_units import StoredUnits
 
-#: Prefixes of what is stored about a unit beside the unit itself.
+#: Prefixes of the further records of a unit.
 BESIDE_UNITS = (REACTED, MOVES, DONE)
-#: Moves that are stored of a unit.
+#: The number of moves that are stored for a unit.
 MOVES_KEPT = 10
-#: Seconds between two looks for machines to avoid: those that were lost repeatedly, or failed a unit.
-AVOIDED_LOOK_S = 1.0
+#: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
+AVOIDED_POLL_S = 1.0
 
 
 class View:
@@ -85,7 +85,7 @@ class View:
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
         self._index_places(items)
         self._moves: dict[str, tuple[list[Move], Operation]] = {}  # of this pass, with the steps that store them
-        #: (machine, unit) of places and states that changed, or were assumed to, since they were last taken over
+        #: (machine, unit) of placements and states that changed, or were assumed to, since they were last applied
         self._stale: dict[tuple[str, str], None] = {}
         self._assumed_data: dict[tuple[str, str], VolumeCopy] = {}  # by machine and volume
         self.placements = placements(items, self.specs, now)
@@ -108,20 +108,20 @@ class View:
             self._classify(unit, spec)
             self._note_target(unit)
             self._note_missing(unit)
-        self._draw_graph()
-        self._looked_for_avoided = now
+        self._build_graph()
+        self._avoided_polled_at = now
 
     def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
         return {} if prefix in (UNITS, PLACES, STATES, MOVES) else self._items(prefix)
 
     def read_more(self, keys: int) -> bool:
-        """Take over some of the keys that were left out; whether the view is complete."""
+        """Read some of the remaining keys; returns whether the view is complete."""
         if self._unread:
             for _ in range(min(keys, len(self._unread))):
                 self.update(self._unread.pop())
             self._settle_stale()
             if not self._unread:
-                self._draw_graph()
+                self._build_graph()
         return not self._unread
 
     def _index_places(self, items: Items) -> None:
@@ -147,8 +147,8 @@ class View:
             self._update_volume(machine, volume)
         self._moves = {}
         self._kin = None
-        if now - self._looked_for_avoided >= AVOIDED_LOOK_S:
-            self._looked_for_avoided = now
+        if now - self._avoided_polled_at >= AVOIDED_POLL_S:
+            self._avoided_polled_at = now
             self.placements.failed_on = self._setbacks.failed_on(now)
             unsteady = self._setbacks.flapping(now)
             for machine, known in list(self.placements.machines.items()):
@@ -156,7 +156,7 @@ class View:
                     self.placements.set_machine(replace(known, flapping=machine in unsteady))
 
     def update(self, key: bytes) -> set[str] | None:
-        """Take over a change of a key.  Returns the units to look at again; None: make a new view."""
+        """Apply a change of a key.  Returns the units to examine again; None if the view must be rebuilt."""
         if key.startswith(UNITS):
             return self._update_unit(name_in(UNITS, key))
         for prefix in (PLACES, STATES):
@@ -173,7 +173,7 @@ class View:
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))
-            self._looked_for_avoided = 0.0
+            self._avoided_polled_at = 0.0
         return {key.rpartition(b"/")[2].decode()} if key.startswith((MOVES, DONE, REACTED)) else set()
 
     def _update_unit(self, unit: str) -> set[str] | None:
@@ -196,7 +196,7 @@ class View:
         if before is not spec:
             self.placements.set_spec(unit, spec)
             if not self._unread and any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
-                self._draw_graph()
+                self._build_graph()
             if spec is not None and before is not None:
                 self._settle_stale()
                 # its new rules may leave no room for others
@@ -235,7 +235,7 @@ class View:
         self.timers_of[now] += 1
         return {before, now} - {""}
 
-    def _draw_graph(self) -> None:
+    def _build_graph(self) -> None:
         """Relate the units that have rules about others, and those that these name."""
         related = {unit: spec for unit in self.related if (spec := self.specs[unit]) is not None}
         self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
@@ -256,7 +256,7 @@ class View:
             if self.placements.machines[machine].draining:
                 self.draining.add(machine)
             if known is None:
-                self._looked_for_avoided = 0.0
+                self._avoided_polled_at = 0.0
         else:
             self.alive.pop(machine, None)
             self.placements.drop_machine(machine)
@@ -274,7 +274,7 @@ class View:
             self._settle(machine, unit)
 
     def _settle(self, machine: str, unit: str) -> None:
-        """Take over what is stored of a unit on a machine."""
+        """Apply the stored placement and state of a unit on a machine."""
         place = self._items(PLACES).get(key_of(PLACES, machine, unit))
         state = self._items(STATES).get(key_of(STATES, machine, unit))
         is_alive = machine in self.placements.machines
@@ -369,7 +369,7 @@ class View:
         return key_of(MACHINES, machine) in self._items(MACHINES)
 
     def places_of(self, units: Iterable[str]) -> list[tuple[str, str, Item]]:
-        """(machine, unit, item) of each place of these units, in order."""
+        """(machine, unit, item) of each placement of these units, in order."""
         pairs = sorted((machine, unit) for unit in units for machine in self.placed.get(unit, ()))
         return [(machine, unit, self.places[machine, unit]) for machine, unit in pairs]
 
@@ -420,7 +420,7 @@ class View:
         return self._kin.get(spec.name.template, [unit]) if spec is not None else [unit]
 
     def job_end(self, unit: str) -> JobEnd | None:
-        """The end of a job, if it has done its work in the run that is wanted."""
+        """The completion of a job in the wanted run, if there is one."""
         item = self.kept(DONE, unit)
         record = JobEnd.load(item.value) if item is not None else None
         return record if record is not None and record.run_id == self.units[unit].run_id else None
@@ -431,7 +431,7 @@ class View:
         return sum(move.why.startswith(FAILED_THERE) and self.now - move.time < within for move in moves)
 
     def kept(self, prefix: bytes, unit: str) -> Item | None:
-        """What is stored of a unit below another prefix."""
+        """A unit's record below another prefix."""
         return self._items(prefix).get(key_of(prefix, unit))
 
     def remembered(self) -> set[str]:

@@ -1,7 +1,7 @@
-"""Moves and restores volumes, beside the Raft leader.
+"""Moves and restores volumes, on the Raft leader.
 
 ``fleet/volumes/operations.py`` decides the next step.  This actor reads the facts, has the machines do the work, and
-stores the result.  Every phase can be begun again, so the next leader goes on from what is stored.
+stores the result.  Every phase can be repeated, so the next leader continues from what is stored.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ from .volume_work import VolumeWork
 
 logger = logging.getLogger("argosy.volumes")
 
-#: Seconds between two looks at an operation that waits, and between two records of its progress.
-LOOK_S, PROGRESS_S = 0.25, 1.0
+#: Seconds between two polls of a waiting operation, and between two records of its progress.
+POLL_S, PROGRESS_S = 0.25, 1.0
 #: Attempts at the work of a phase that may end without an answer, and seconds between them.
 ATTEMPTS_MAX, RETRY_S = 12, 2.0
-#: Seconds between two looks for operations to forget.
+#: Seconds between two searches for expired operations.
 FORGET_S = 600.0
 
 
 class _Outdated(Exception):
-    """The work is not due any more."""
+    """The work is no longer due."""
 
 
 class VolumeOperations(LeaderActor):
@@ -61,14 +61,14 @@ class VolumeOperations(LeaderActor):
     def on_start(self) -> None:
         """Wait for leadership."""
         super().on_start()
-        self.every(FORGET_S, self.on_picture)
+        self.every(FORGET_S, self.on_mirror_ready)
 
     def on_lead(self) -> None:
         """The tasks of another term end by themselves."""
         self._runs = {}
 
-    def on_picture(self) -> None:
-        """Take up what is not finished, and forget what is old."""
+    def on_mirror_ready(self) -> None:
+        """Resume unfinished operations, and delete expired ones."""
         finished = []
         for operation in stored_operations(self.items):
             if operation.phase.is_over and not operation.leftovers:
@@ -86,10 +86,10 @@ class VolumeOperations(LeaderActor):
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """An operation may have begun or ended."""
         if item is not None:
-            self.on_picture()
+            self.on_mirror_ready()
 
     def is_current(self, run: _Run) -> bool:
-        """Whether a task is still to go on."""
+        """Whether a task should continue."""
         return self._runs.get(run.id) is run
 
     def wall(self) -> float:
@@ -110,21 +110,21 @@ class _Run:
         self._reported = actor.now()
 
     async def carry_out(self) -> None:
-        """Until the operation is finished, or the term is over."""
+        """Run until the operation is finished, or the term is over."""
         while self._actor.is_current(self):
-            pause = LOOK_S
+            pause = POLL_S
             with suppress(NotWritten, _Outdated):
-                pause = await self._go_on()
+                pause = await self._take_step()
             if pause:
                 await self._actor.sleep(pause)
 
-    async def _go_on(self) -> float:
+    async def _take_step(self) -> float:
         """Take one step; returns the seconds to wait before the next."""
         stored = await self._read()
         decision = operations.decide(stored.operation, stored.facts)
         if decision is Work.WAIT:
             is_for_units = stored.operation.phase is VolumePhase.STOPPING
-            return LOOK_S if is_for_units else RETRY_S
+            return POLL_S if is_for_units else RETRY_S
         update = await self._attempt(stored.operation, decision) if isinstance(decision, Work) else (stored, decision)
         if update is None:
             return RETRY_S
@@ -178,7 +178,7 @@ class _Run:
         return stored
 
     async def _read(self) -> Stored:
-        """The operation as a quorum knows it."""
+        """The operation, from a linearizable read."""
         actor, now = self._actor, self._actor.wall()
         query = Query(lambda store: volume_records.read(store, self.id, now), True)
         try:

@@ -1,4 +1,4 @@
-"""What an operation on volumes reads from the store, and the transaction that takes it one step further."""
+"""What an operation on volumes reads from the store, and the transaction that advances it."""
 
 from __future__ import annotations
 

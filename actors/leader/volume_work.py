@@ -20,7 +20,7 @@ ANSWER_S = POLL_S + 4.0
 
 
 class VolumeWork:
-    """One attempt.  It raises :class:`VolumeError` if a machine has failed; any other error leaves that open."""
+    """One attempt.  It raises :class:`VolumeError` if a machine has failed; after any other error that is unknown."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class VolumeWork:
         self._copied = 0
 
     async def do(self, work: Work) -> VolumeOperation:
-        """Returns the operation with what has been learned."""
+        """Do the work; returns the operation with the results."""
         operation = self._operation
         if work is Work.CHECK:
             return await self._check()
@@ -118,6 +118,6 @@ class VolumeWork:
         return progress
 
     def _named(self, machine: str, error: Exception) -> Exception:
-        """A machine's failure with its name."""
+        """Add the machine's name to its error."""
         name = self._operation.target_name if machine == self._operation.target else self._operation.source_name
         return VolumeError(f"on {name}: {error}") if code_of(error) == VolumeError.code else error

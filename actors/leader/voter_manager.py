@@ -1,7 +1,7 @@
-"""The electorate: gives votes to machines, and takes them from lost ones, beside the Raft leader.
+"""Promotes machines to voters and replaces lost voters, on the Raft leader.
 
-``fleet/cluster/voters.py`` decides what to change, from what the leader knows of its followers.  A new
-leader waits for lost voters from the beginning.
+``fleet/cluster/voters.py`` decides what to change, from what the leader knows of its followers.  A new leader starts
+the wait for lost voters again.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from .leader_actor import LeaderActor
 
 logger = logging.getLogger("argosy.electorate")
 
-#: Seconds between two looks at the members.
-LOOK_S = 0.5
+#: Seconds between two polls of the members.
+POLL_S = 0.5
 #: Seconds before a failed change is tried again.
 AGAIN_S = 2.0
 
@@ -48,22 +48,22 @@ class VoterManager(LeaderActor):
         self.changes = Counter[str]()  # by verb
 
     def on_start(self) -> None:
-        """Look from time to time: a member that falls silent changes no key."""
+        """Poll periodically: a member that falls silent changes no key."""
         super().on_start()
-        self.every(LOOK_S, self._look)
+        self.every(POLL_S, self._poll)
 
     def on_lead(self) -> None:
-        """Forget whom the leader before did not hear."""
+        """Forget which members were silent in the previous term."""
         self._silent_since = {}
         self._looking = False
 
-    def on_picture(self) -> None:
-        """The next look sees it."""
+    def on_mirror_ready(self) -> None:
+        """Nothing to do: the next poll reads the mirrors."""
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """The next look sees it."""
+        """Nothing to do: the next poll reads the mirrors."""
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Make the next change, if there is one."""
         if not self.may_decide or self._looking or self.now() < self._not_before:
             return
@@ -71,7 +71,7 @@ class VoterManager(LeaderActor):
         status: ReplicaStatus | None = None
         try:
             status = await self.ask(self.raft_ref, Status(), 3.0)
-        except Exception:  # the next look asks again
+        except Exception:  # the next poll asks again
             pass
         is_leader = status is not None and (status.role, status.term) == ("leader", term)
         if status is not None and is_leader and self.may_decide and not status.external:

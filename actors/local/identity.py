@@ -1,4 +1,4 @@
-"""Who this machine is, and its public record in the store."""
+"""The identity of this machine, and its public record in the store."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from fleet.version import VERSION
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who this machine is."""
+    """The names, addresses and properties of this machine."""
 
     id: str
     name: str
     address: str  # of its transport
-    endpoint: str  # its HTTP door, as units see it
+    endpoint: str  # its HTTP listener, as units reach it
     host: str  # the address that its units are announced with
     metadata: dict[str, str]
     role: str
     version: str
-    container_endpoint: str = ""  # HTTP door at the address of the engine's bridge
+    container_endpoint: str = ""  # its HTTP listener at the address of the engine's bridge
     #: processors and bytes that units may reserve; 0 is unknown, and without limit
     cpus: float = 0.0
     memory: int = 0
     architecture: str = ""  # as systemd names it
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs the processes of units
-    #: the system image that runs, of the two; empty on a machine without them
+    #: the slot of the running system image; empty on a machine without slots
     slot: str = ""
     #: the hash of that image, and whether it has been found damaged
     system: str = ""

@@ -40,7 +40,7 @@ _DISK_ERRORS = (errno.EIO, errno.EROFS, errno.ENOSPC, errno.EDQUOT)
 
 
 class MachineLease:
-    """See the module docstring."""
+    """Acquires and renews the machine's lease, and writes its deadline to the lease file."""
 
     def __init__(
         self,
@@ -189,7 +189,7 @@ class MachineLease:
 
     def _plan_renewal(self, sent: float) -> None:
         """Renewals keep their pace without answers, too: slow voters must not get more of them."""
-        self._renew_at = sent + self._seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the look nearest to the share
+        self._renew_at = sent + self._seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
 
     def _tell_shims(self, seconds: float, passed: float) -> bool:
         """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""

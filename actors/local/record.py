@@ -27,7 +27,7 @@ class RecordWriter:
         self._is_writing = False
 
     def changed(self) -> None:
-        """The store may have another record than the current one."""
+        """Note that the stored record may be out of date."""
         self._is_outdated = True
         self.resume()
 
@@ -38,7 +38,7 @@ class RecordWriter:
             self._turns.start_task(self._write())
 
     async def write_once(self) -> bool:
-        """One attempt to write the current record, also without a lease; whether it is confirmed."""
+        """Try once to write the current record, even without a lease; returns whether the write is confirmed."""
         record = self._record()
         return await self._store.report(put(key_of(MACHINES, record.id), record.dump()))
 

@@ -1,11 +1,10 @@
-"""Keeps what the store says of this machine's units true: their states, endpoints and announcements.
+"""Writes the states, endpoint records and announcements of this machine's units to the store.
 
-All of it is bound to the machine's lease.  Each write of a state has the condition that the state
-is still the one written last: a write that was left behind, by an earlier life or on its way
-through a voter that fell silent, does nothing.  A state and its announcements change in one
-transaction, so the stored states always show which announcements exist.
+All are bound to the machine's lease.  Each write of a state requires that the state is still the one written last, so a
+delayed write, from an earlier incarnation or through a voter that stopped answering, has no effect.  A state and its
+announcements change in one transaction, so the stored states always show which announcements exist.
 
-The stored state of a unit follows what its supervisor said last, be that a report or a claim.
+The stored state of a unit follows its supervisor's last report or claim.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ class _Write:
 
 
 class UnitStates:
-    """See the module docstring."""
+    """Turns the reports and claims of supervisors into batched, conditional writes."""
 
     def __init__(
         self,
@@ -79,8 +78,8 @@ class UnitStates:
         self._states: dict[str, StateRecord] = {}
         self._announced: dict[str, set[bytes]] = {}  # keys that were written for a unit
         self._endpoints = StoredEndpoints(turns, machine, self._rewrite_endpoint)
-        self._written: dict[bytes, bytes] = {}  # what the store has under the current lease; empty: of an earlier one
-        self._written_under = 0  # the lease of it
+        self._written: dict[bytes, bytes] = {}  # values under the current lease; empty: under an earlier one
+        self._written_under = 0  # the lease that these values are bound to
         self._revisions: dict[bytes, int] = {}  # in which each state was written last
         self._revisions_known = False
         self._reading = False
@@ -88,25 +87,25 @@ class UnitStates:
         self._write_due = False
         self._in_write: frozenset[str] = frozenset()
         self._claiming: set[str] = set()  # units whose claim is being written
-        self._last_claims: dict[str, StateRecord] = {}  # of units whose supervisor has said nothing since
+        self._last_claims: dict[str, StateRecord] = {}  # of units whose supervisor has not reported since
         self._batch = UNITS_PER_WRITE
         self._stopped = False
 
     # -- what the machine says ------------------------------------------------------------------
 
     def report(self, state: StateRecord) -> None:
-        """A supervisor says what is true of its unit."""
+        """Record a supervisor's report, and schedule its write."""
         self._states[state.unit] = state
         self._last_claims.pop(state.unit, None)
         self.touch(state.unit)
 
     def remove(self, unit: str) -> None:
-        """Nothing of a unit is left here."""
+        """Forget a unit that has left this machine."""
         self._states.pop(unit, None)
         self._last_claims.pop(unit, None)
 
     def touch(self, unit: str) -> None:
-        """See that the store says what is true of a unit."""
+        """Schedule the write or deletion of a unit's records."""
         self._changed[unit] = None
         self._schedule_write()
 
@@ -120,13 +119,13 @@ class UnitStates:
             if not self._written_under and self._lease.may_have_stale_endpoints:
                 self._turns.start_task(self._endpoints.find_stale(self._store))
             self._written_under = self._lease.id
-            self._written.clear()  # bound to the former lease, so it went with that
+            self._written.clear()  # deleted with the previous lease
         self._read_revisions()
         for unit in self._supervised:
             self.touch(unit)
 
-    def recall(self, stored: dict[bytes, Item]) -> None:
-        """Take back what an earlier life said of units that are gone."""
+    def delete_stale(self, stored: dict[bytes, Item]) -> None:
+        """Delete the stale states that an earlier incarnation wrote for units that are gone."""
         for key in stored:
             unit = name_in(self._prefix, key)
             if unit not in self._supervised:
@@ -205,7 +204,7 @@ class UnitStates:
         return unmodified(key, self._revisions.get(key, 0))
 
     def _read_revisions(self) -> None:
-        """Nothing is written until it is known what became of earlier writes."""
+        """Suspend writing until the outcome of earlier writes has been read."""
         self._revisions_known = False
         if not self._reading:
             self._reading = True
@@ -232,7 +231,7 @@ class UnitStates:
     def _note_stored(self, key: bytes, item: Item, is_current: bool) -> None:
         """Note a stored state and its announcements; ``is_current``: they are bound to the current lease.
 
-        What the host process before a restart said holds until the unit's supervisor speaks.
+        A state that the previous host process wrote is kept until the unit's supervisor reports.
         """
         unit, state = name_in(self._prefix, key), StateRecord.load(item.value)
         self._written[key] = item.value if is_current else b""
@@ -312,7 +311,7 @@ class UnitStates:
                     self._revisions[key] = revision
 
     async def _recover(self, units: list[str], error: Exception | None) -> None:
-        """A write was refused, or nobody knows what became of it."""
+        """Handle a write that was refused, or whose outcome is unknown."""
         why = error or "they were changed by another write"
         logger.info("states of %s were not written: %s", ", ".join(units), why)
         self._batch = 1  # one that is refused must not hold up the others
@@ -338,7 +337,7 @@ class UnitStates:
         return {key: None for key in sorted(self._announced.get(unit, ())) if key not in kept and key in self._written}
 
     def _changes_of(self, unit: str, announcements: dict[bytes, bytes]) -> dict[bytes, bytes | None]:
-        """Values by key that make the store say what is true of a unit; None deletes the key."""
+        """The changes that bring a unit's state and announcements up to date; None deletes the key."""
         state = self._states.get(unit)
         changes = self._withdrawals(unit, announcements)
         if state is None:
@@ -351,7 +350,7 @@ class UnitStates:
     async def stop(self) -> bool:
         """Before the host process ends: write nothing more, and keep what is written until the next one has started.
 
-        Answers whether the lease is kept that long.
+        Returns whether the lease is kept that long.
         """
         self._stopped = True
         while self._lease.held and (self._in_write or self._claiming or not self._revisions_known):

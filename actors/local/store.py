@@ -14,12 +14,12 @@ from ..store_client import PAGE_KEYS
 
 #: Seconds that a write may take to be committed.
 WRITE_S = 5.0
-#: Seconds until an answer is no longer awaited.
+#: Seconds to wait for an answer.
 ANSWER_S = 6.0
 
 
 def put(key: bytes, value: bytes, lease: int = 0) -> list[Any]:
-    """A step of a transaction that writes a key; it goes with its lease."""
+    """An operation that writes a key, bound to a lease if one is given."""
     return ["put", key, value, lease] if lease else ["put", key, value]
 
 
@@ -29,7 +29,7 @@ def unmodified(key: bytes, revision: int) -> list[Any]:
 
 
 class StoreAccess:
-    """The store, asked in an actor's turns.  Methods raise what the store refuses with, or ``AskTimeout``."""
+    """Access to the store from an actor's coroutines.  Methods raise the store's errors, or ``AskTimeout``."""
 
     def __init__(self, turns: Turns, peer: Any) -> None:
         """``peer``: this host's actor that has, or reaches, the store."""
@@ -53,12 +53,12 @@ class StoreAccess:
         return True
 
     async def get(self, key: bytes) -> Item | None:
-        """What the store has under a key now."""
+        """The current item of a key."""
         _, found = await self._turns.ask(self._peer, Range(key, linearizable=True), ANSWER_S)
         return found[0][1] if found else None
 
     async def list(self, prefix: bytes) -> dict[bytes, Item]:
-        """What the store has under a prefix now."""
+        """The current items with a prefix."""
         request = Range(prefix, prefix_end(prefix), linearizable=True)
         _, found = await self._turns.ask(self._peer, request, ANSWER_S)
         return dict(found)
@@ -74,12 +74,12 @@ class StoreAccess:
                 return keys[1:]
 
     async def grant(self, lease: int, seconds: float) -> float:
-        """Create a lease; how long it lasts: longer than asked for in a large fleet."""
+        """Create a lease; returns its TTL in seconds, which in a large fleet is longer than requested."""
         granted = await self._commit(["lease_grant", lease, int(seconds * 1000)])
         return float(granted["ttl_ms"] / 1000)
 
     async def renew(self, lease: int, answer_s: float) -> float:
-        """Renew a lease; the seconds that it lasts, 0 if it has ended."""
+        """Renew a lease; returns its TTL in seconds, or 0 if it has expired."""
         renewed = await self._turns.ask(self._peer, KeepAlive([lease]), answer_s)
         return float(renewed.get(str(lease), 0) / 1000)
 

@@ -1,4 +1,4 @@
-"""The labels that a cloud gives its machines, from the description of the machine that cloud-init leaves."""
+"""Derives a machine's labels from the instance data that cloud-init writes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _INSTANCE_TYPE_PATHS = (
 
 
 class _Standard(Struct):
-    """What cloud-init names alike in all clouds."""
+    """The keys that cloud-init standardizes across clouds."""
 
     cloud_name: str | None = None
     region: str | None = None
@@ -26,12 +26,12 @@ class _Standard(Struct):
 
 class _Instance(Struct):
     v1: _Standard
-    #: what the cloud itself says, in a form of its own
+    #: the provider's own metadata, in its own format
     ds: object = None
 
 
 def _text_at(node: object, path: tuple[str, ...]) -> str:
-    """The text below these keys; empty if there is none, or something else."""
+    """The string at this path of keys; empty if it is missing or of another type."""
     for key in path:
         node = node.get(key) if isinstance(node, dict) else None
     return node if isinstance(node, str) else ""

@@ -12,7 +12,7 @@ from kernel.errors import CodedError
 
 from ..records import EncryptedSecret
 
-#: Bytes of a key (AES-256), and how many keys are kept; older ones only open old snapshots.
+#: Bytes of a key (AES-256), and how many keys are kept; older ones are needed only for old snapshots.
 KEY_BYTES, KEYS_MAX = 32, 1000
 _HEADER = "# Keys of the secrets of an Argosy cluster.  Whoever has them and a snapshot can read its secrets.\n"
 _LINE = re.compile(r"([0-9a-f]{16}) ([0-9a-f]{64})\Z")
@@ -41,7 +41,7 @@ class Keyring:
         return _HEADER + "".join(f"{name} {key.hex()}\n" for name, key in self.keys.items())
 
     def add(self, other: Keyring) -> bool:
-        """Take over the keys that another keyring has; whether there were any."""
+        """Add the keys of another keyring; returns whether any were new."""
         new = {name: key for name, key in other.keys.items() if name not in self.keys}
         self.keys |= new
         while len(self.keys) > KEYS_MAX:
@@ -50,7 +50,7 @@ class Keyring:
 
     def encrypt(self, key: str, name: str, value: bytes, nonce: bytes) -> bytes:
         """The stored form of a secret; a nonce is used once."""
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # loading it takes time
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
         return EncryptedSecret(key, nonce, AESGCM(self.keys[key]).encrypt(nonce, value, name.encode())).dump()
 
@@ -68,7 +68,7 @@ class Keyring:
             raise SecretError(
                 "missing_key",
                 f"the secret {name} is encrypted with the key {secret.key}, which no voter has; bring the key back "
-                f"(argosy secret recover FILE), or set the secret anew (argosy secret set {name})",
+                f"(argosy secret recover FILE), or set the secret again (argosy secret set {name})",
             )
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -77,5 +77,5 @@ class Keyring:
             return AESGCM(self.keys[secret.key]).decrypt(secret.nonce, secret.ciphertext, name.encode())
         except (InvalidTag, ValueError):
             raise SecretError(
-                "damaged_secret", f"the secret {name} was changed in the store; set it anew (argosy secret set {name})"
+                "damaged_secret", f"the secret {name} was changed in the store; set it again (argosy secret set {name})"
             ) from None

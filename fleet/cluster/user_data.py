@@ -1,4 +1,4 @@
-"""What a new machine is given so that it joins by itself: the settings of its host, and user-data for cloud-init."""
+"""Generates the host configuration and the cloud-init user-data with which a new machine joins by itself."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from kernel.documents import Value, dump_toml, dump_yaml
 from kernel.host_port import join_host_port
 
-#: Where the Debian package has the settings of a host.
+#: The configuration file of the Debian package.
 SETTINGS = "/etc/argosy/host.toml"
 #: The WireGuard interface of a machine that reaches the cluster through a tunnel.
 TUNNEL = "argosy"
-#: Where the first boot keeps a package that it downloads.
+#: Where the first boot saves a downloaded package.
 _DOWNLOADED = "/run/argosy.deb"
 #: A program and its arguments.
 Command = tuple[str, ...]
@@ -61,12 +61,12 @@ def transport_address(host: str) -> str:
 
 
 def install_command(package: str) -> Command:
-    """Installs a package file; settings that are there already are kept."""
+    """The command that installs a package file and keeps existing configuration files."""
     return ("apt-get", "install", "-y", "-q", "-o", "Dpkg::Options::=--force-confold", package)
 
 
 def installation(package: str) -> list[Command]:
-    """What installs Argosy at the first boot.
+    """The commands that install Argosy at the first boot.
 
     ``package``: its path on the machine, ``https://...``, or ``http://...#sha256=DIGEST``; empty if the image has
     Argosy.  Raises ValueError for any other.

@@ -1,4 +1,4 @@
-"""The electorate: which machine gets a vote next, or loses it.
+"""Decides which machine is promoted to a voter next, or demoted.
 
 Three voters as soon as three machines may vote, then an odd number up to the configured size: a
 fourth voter alone would only enlarge the quorum.  A voter that stays lost is replaced by a machine
@@ -25,9 +25,9 @@ class Member:
 
     id: str
     votes: bool
-    #: seconds since the leader last heard it; 0 for one that answers
+    #: seconds since the leader last heard from it; 0 while it responds
     silent_s: float = 0.0
-    #: for one without a vote: whether it may get one, and has the log
+    #: of a learner: whether it may be promoted, and has caught up with the log
     is_ready: bool = False
 
 

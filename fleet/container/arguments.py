@@ -11,7 +11,7 @@ from ..unitfile import secrets
 from ..unitfile.spec import ExecCommand
 from .section import LOG_OPTIONS_DEFAULT, ContainerSpec, mounted_at
 
-#: Variables of a process on the machine that an image sets for itself.
+#: Variables of the machine that a container does not inherit, because its image sets them.
 _IMAGES_OWN = frozenset({"PATH", "LANG", "HOME", "USER", "LOGNAME", "SHELL"})
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
 
@@ -26,7 +26,7 @@ def port_number(name: str, ports: dict[str, int]) -> int:
         if name == f"PORT_{known.upper()}":
             return number
     listed = ", ".join(ports) or "none"
-    raise ValueError(f"PublishPort: no Port= of [X-Argosy] is called {name!r}; there are: {listed}")
+    raise ValueError(f"PublishPort: unknown Port= {name!r}; [X-Argosy] has: {listed}")
 
 
 def _expanded(words: list[str], environment: dict[str, str]) -> list[str]:
@@ -138,7 +138,7 @@ def _log_config(spec: ContainerSpec) -> dict[str, Any]:
 
 def _security_options(spec: ContainerSpec) -> list[str]:
     out = ["no-new-privileges"] if spec.no_new_privileges else []
-    if spec.seccomp_profile:  # the engine wants the profile itself: whoever starts the container reads it
+    if spec.seccomp_profile:  # the engine expects the profile's content: the runner reads the file
         out.append(f"seccomp={spec.seccomp_profile}")
     if spec.apparmor:
         out.append(f"apparmor={spec.apparmor}")
@@ -149,12 +149,12 @@ def _security_options(spec: ContainerSpec) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class ImageSource:
-    """An image, and how to get it."""
+    """An image, and how to pull it."""
 
     image: str
     pull: str  # Pull=
     retries: int
-    retry_delay: float  # seconds; doubled from one to the next
+    retry_delay: float  # seconds; doubled with each attempt
     login: dict[str, str] | None  # username and password of its registry
 
 
@@ -171,7 +171,7 @@ class ContainerRun:
 
     create: dict[str, Any]  # see :func:`create_arguments`
     source: ImageSource
-    name: str = ""  # empty: one that follows from the unit's
+    name: str = ""  # empty: derived from the unit's name
     secrets: tuple[tuple[secrets.Secret, bytes], ...] = ()  # as files
 
 

@@ -15,25 +15,25 @@ from . import values
 from .section import ContainerSpec
 from .values import absolute, finite, matching
 
-#: Labels that start so are Argosy's own.
+#: Labels with this prefix are reserved for Argosy.
 LABEL_PREFIX = "argosy."
 Parser = Callable[[ContainerSpec, str], None]
 
-#: Keys without effect here, each with why that does no harm.
+#: Keys that have no effect here, each with the reason why that is harmless.
 IGNORED = {
     "AutoUpdate": "images are not updated by themselves; submit the unit with the new image",
     "CgroupsMode": "the engine chooses the control groups of its containers",
     "HealthLogDestination": "the engine keeps the results of the health checks",
     "HealthMaxLogCount": "the engine keeps the results of the last health checks",
     "HealthMaxLogSize": "the engine limits what it keeps of a health check",
-    "HttpProxy": "the engine hands on proxies as its own configuration says",
+    "HttpProxy": "the engine passes on the proxies of its own configuration",
     "StartWithPod": "there are no pods",
 }
 _MAPS = "the Docker Engine maps user ids for all containers or for none"
 _STARTUP = "the Docker Engine has no check of its own for the start; HealthStartPeriod= gives it time"
 _MASKED = "the Docker Engine masks a fixed set of paths"
 _REMAP = "it is deprecated by Quadlet itself, and the Docker Engine has no user id maps per container"
-#: Keys of Quadlet that cannot be kept with the Docker Engine, each with the reason.
+#: Keys of Quadlet that the Docker Engine cannot support, each with the reason.
 REFUSED = {
     "Annotation": "the Docker Engine keeps labels: Label= is accepted",
     "ContainersConfModule": "it configures Podman, and containers run in the Docker Engine",
@@ -57,7 +57,7 @@ REFUSED = {
     "RemapUsers": _REMAP,
     "Rootfs": "only images are supported: Image= is accepted",
     "SecurityLabelNested": "the Docker Engine does not nest security labels",
-    "ServiceName": "a unit is called as its file is",
+    "ServiceName": "a unit is named after its file",
     "SubGIDMap": _MAPS,
     "SubUIDMap": _MAPS,
     "Timezone": "the Docker Engine has no time zones; Environment=TZ=... is accepted where the image has them",
@@ -121,7 +121,7 @@ def _pairs(attribute: str, check: Callable[[str, str], None]) -> Parser:
 
 def _image(spec: ContainerSpec, value: str) -> None:
     if value.endswith((".image", ".build")):
-        raise ValueError(f"{value!r}: units of that kind are not supported; the name of an image is")
+        raise ValueError(f"{value!r}: units of that kind are not supported; use the name of an image")
     # the reference grammar of distribution, without its length rules
     part = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
     domain = r"(?:[A-Za-z0-9.-]+(?::\d+)?|\[[0-9a-fA-F:]+\](?::\d+)?)"
@@ -164,12 +164,12 @@ def _volume(spec: ContainerSpec, value: str) -> None:
         if option not in accepted:
             raise ValueError(f"option {option!r} is not one of {', '.join(accepted)}")
     if source.startswith("/"):
-        if "z" in options or "Z" in options:  # only this form relabels; it also makes a missing source
+        if "z" in options or "Z" in options:  # only this form relabels; it also creates a missing source
             spec.binds.append(f"{source}:{target}:{','.join(options)}")
         else:
             spec.volumes.append(values.bind(source, target, options))
     elif source.endswith(".volume"):
-        raise ValueError(f"{source!r}: units of that kind are not supported; the name of a volume is")
+        raise ValueError(f"{source!r}: units of that kind are not supported; use the name of a volume")
     elif values.VOLUME_NAME.fullmatch(source):
         spec.binds.append(f"{source}:{target}" + (f":{','.join(options)}" if options else ""))
     else:
@@ -227,7 +227,7 @@ def _health(attribute: str, parse: Callable[[str], Any], zero: bool = False) -> 
             raise ValueError("'disable' is Podman's; a time like 30s is accepted, or HealthCmd=none")
         found = parse(value)
         if found < 0 or (found == 0 and not zero):
-            raise ValueError(f"{value!r}: more than zero")
+            raise ValueError(f"{value!r}: must be greater than zero")
         setattr(spec, attribute, found)
         spec.health_given = True
 

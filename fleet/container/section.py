@@ -1,4 +1,4 @@
-"""The [Container] section of a unit; its keys are in ``container_keys.py``."""
+"""The [Container] section of a unit; its keys are in ``keys.py``."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Any
 from ..unitfile import secrets
 from ..unitfile.secrets import Secret
 
-#: Podman's limit on processes, kept where PidsLimit= says nothing.
+#: The default of PidsLimit=, as in Podman.
 PIDS_DEFAULT = 2048
-#: What the engine keeps of a container's output; the unit's own log is made from it.
+#: How much of a container's output the engine keeps; the unit's log is copied from it.
 LOG_DRIVER_DEFAULT = "json-file"
 LOG_OPTIONS_DEFAULT = {"max-size": "10m", "max-file": "3"}
 
@@ -27,14 +27,14 @@ class Publish:
 
 @dataclass(slots=True)
 class ContainerSpec:
-    """Everything a [Container] section says, with Quadlet's defaults; times in seconds."""
+    """The settings of a [Container] section, with Quadlet's defaults; times in seconds."""
 
     image: str = ""
     exec: list[str] = field(default_factory=list)
     entrypoint: list[str] = field(default_factory=list)
     name: str = ""
     environment: dict[str, str] = field(default_factory=dict)
-    #: (path, whether it may be missing); whoever starts the container reads them
+    #: (path, whether it is optional); the files are read when the container starts
     environment_files: list[tuple[str, bool]] = field(default_factory=list)
     working_dir: str = ""
     hostname: str = ""
@@ -45,7 +45,7 @@ class ContainerSpec:
     run_init: bool = False
     # storage
     binds: list[str] = field(default_factory=list)
-    #: Volume= of a path, as mounts: unlike a bind, these do not make a source that is missing
+    #: Volume= with a path, as mounts: unlike binds, these do not create a missing source
     volumes: list[dict[str, Any]] = field(default_factory=list)
     mounts: list[dict[str, Any]] = field(default_factory=list)
     anonymous_volumes: list[str] = field(default_factory=list)
@@ -62,7 +62,7 @@ class ContainerSpec:
     dns_options: list[str] = field(default_factory=list)
     dns_search: list[str] = field(default_factory=list)
     secrets: list[Secret] = field(default_factory=list)
-    # limits and rights
+    # limits and privileges
     memory: int = 0  # bytes; 0: no limit
     nano_cpus: int = 0  # 0: no limit; from [Service]'s CPUQuota=
     pids_limit: int = PIDS_DEFAULT  # -1: no limit
@@ -84,9 +84,9 @@ class ContainerSpec:
     health_start_period: float = 0.0
     health_given: bool = False
     health_on_failure: str = "none"
-    #: READY comes with the first healthy check instead of the start
+    #: the unit is ready after its first successful health check, not at its start
     notify_healthy: bool = False
-    # its life
+    # life cycle
     pull: str = "missing"
     retry: int = 3
     retry_delay: float = 2.0
@@ -100,7 +100,7 @@ class ContainerSpec:
 
     @property
     def has_health(self) -> bool:
-        """Whether the engine is asked to look after its health."""
+        """Whether the engine runs a health check."""
         return bool(self.health_cmd) and self.health_cmd != ["NONE"]
 
     def named_ports(self) -> list[str]:
@@ -109,7 +109,7 @@ class ContainerSpec:
 
 
 def finish(spec: ContainerSpec) -> list[tuple[str, str]]:
-    """(key, problem) for every rule between keys that is broken."""
+    """Check the rules between keys; returns pairs of a key and its error message."""
     out: list[tuple[str, str]] = []
     if not spec.image:
         out.append(("Image", "a container needs one"))
@@ -146,7 +146,7 @@ def finish(spec: ContainerSpec) -> list[tuple[str, str]]:
 
 
 def mounted_at(spec: ContainerSpec) -> list[str]:
-    """Where something is mounted in the container."""
+    """The mount points in the container."""
     out = [bind.split(":")[1] for bind in spec.binds]
     out += [mount["Target"] for mount in spec.volumes + spec.mounts]
     return [t.rstrip("/") or "/" for t in (*out, *spec.anonymous_volumes, *spec.tmpfs)]

@@ -1,4 +1,4 @@
-"""Values of the keys in [Container], from text to what the engine is given; all raise ``ValueError``."""
+"""Parsers that convert the values of [Container] to the engine's arguments; all raise ``ValueError``."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from ..unitfile import syntax
 from ..unitfile.values import signal_number
 from .section import Publish
 
-#: Smallest memory limit that the engine takes, in bytes.
+#: The smallest memory limit that the engine accepts, in bytes.
 MEMORY_BYTES_MIN = 6 * 1024 * 1024
-#: Ports that one PublishPort= may name as a range.
+#: The maximum number of ports in a range of PublishPort=.
 PORT_RANGE_MAX = 1000
 PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
 VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
@@ -32,7 +32,7 @@ _ULIMITS = """
 
 
 def number(value: str, low: int, high: int) -> int:
-    """A whole number in these limits."""
+    """An integer within bounds."""
     try:
         number = int(value)
     except ValueError:
@@ -48,10 +48,10 @@ def between(low: int, high: int) -> Callable[[str], int]:
 
 
 def finite(value: str) -> float:
-    """Seconds that end."""
+    """A finite time span, in seconds."""
     seconds = syntax.duration(value)
     if not math.isfinite(seconds):
-        raise ValueError(f"{value!r}: a time that ends, as 30s")
+        raise ValueError(f"{value!r}: expected a finite time span, such as 30s")
     return seconds
 
 
@@ -63,7 +63,7 @@ def absolute(value: str) -> str:
 
 
 def matching(pattern: str, accepted: str) -> Callable[[str], str]:
-    """A parser for text of a form; ``accepted`` names that form."""
+    """A parser for strings that match a pattern; ``accepted`` describes it in errors."""
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, value):
@@ -113,7 +113,7 @@ _MOUNT_OPTIONS = {
 
 
 def bind(source: str, target: str, options: list[str]) -> dict[str, Any]:
-    """A path of the machine as a mount."""
+    """A bind mount of a path of the machine."""
     out: dict[str, Any] = {"Type": "bind", "Source": source, "Target": target, "ReadOnly": "ro" in options}
     propagation = [o for o in options if o in PROPAGATION]
     if propagation:
@@ -122,7 +122,7 @@ def bind(source: str, target: str, options: list[str]) -> dict[str, Any]:
 
 
 def mount(value: str) -> list[dict[str, Any]]:
-    """A mount, as Podman's ``--mount`` has it."""
+    """A mount, in the syntax of Podman's ``--mount``."""
     options: dict[str, str] = {}
     for word in value.split(","):
         key, equals, text = word.strip().partition("=")
@@ -168,9 +168,9 @@ def _tmpfs_options(options: dict[str, str]) -> dict[str, int]:
 
 
 def device(value: str) -> list[tuple[str, str, str]]:
-    """(device, path in the container, rights)."""
+    """(device, path in the container, permissions)."""
     if value.startswith("-"):
-        raise ValueError("a device that may be missing is not supported; the path of one that is there is")
+        raise ValueError("optional devices are not supported; use the path of an existing device")
     source, *rest = value.split(":")
     rights = "rwm"
     if rest and re.fullmatch(r"[rwm]+", rest[-1]):
@@ -184,7 +184,7 @@ def device(value: str) -> list[tuple[str, str, str]]:
 def network(value: str) -> list[str]:
     """The name of a network."""
     if value.endswith((".network", ".container")):
-        raise ValueError(f"{value!r}: units of that kind are not supported; the name of a network is")
+        raise ValueError(f"{value!r}: units of that kind are not supported; use the name of a network")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", value):
         raise ValueError(f"{value!r} is not host, bridge, none or the name of a network of the engine")
     if value in ("pasta", "slirp4netns", "private"):
@@ -271,7 +271,7 @@ def capability(word: str) -> str:
     name = word.upper().removeprefix("CAP_")
     if name not in _CAPABILITIES:
         hint = syntax.nearest(name, _CAPABILITIES)
-        raise ValueError(f"no capability is called {word!r}{hint}")
+        raise ValueError(f"unknown capability {word!r}{hint}")
     return name if name == "ALL" else f"CAP_{name}"
 
 
@@ -280,7 +280,7 @@ def ulimit(value: str) -> tuple[str, tuple[int, int]]:
     name, equals, text = value.partition("=")
     if name not in _ULIMITS:
         hint = syntax.nearest(name, _ULIMITS)
-        raise ValueError(f"no limit is called {name!r}{hint}; NAME=SOFT[:HARD] is accepted")
+        raise ValueError(f"unknown limit {name!r}{hint}; NAME=SOFT[:HARD] is accepted")
     soft, _, hard = text.partition(":")
     if not equals or not all(re.fullmatch(r"-1|\d+", part) for part in (soft, hard or soft)):
         raise ValueError(f"{value!r} is not {name}=SOFT[:HARD], with -1 for no limit")
@@ -291,7 +291,7 @@ def ulimit(value: str) -> tuple[str, tuple[int, int]]:
 
 
 def memory(value: str) -> int:
-    """Bytes that the engine takes for a limit."""
+    """A memory limit in bytes."""
     number = syntax.size(value)
     if number < MEMORY_BYTES_MIN:
         raise ValueError(f"{value!r} is too small: the engine takes 6M or more")

@@ -9,7 +9,7 @@ when they come from
 - a list of all files in the same tracked folders, if one of them is a unit of that application; or
 - anywhere else but another repository, if all of them are units of that application and at least one is unchanged.
 
-The last rule is a guess from content, so it never links a new place to units that the files leave out.
+The last rule is a guess from content, so it never links a new location to units that the files leave out.
 
 Units without an origin, as version 0.2.0 stores them, form one application if one transaction created them.
 """
@@ -27,7 +27,7 @@ from ..unitfile import names
 
 #: Kinds of origins: a repository with a URL, a repository without one, and a path that no repository tracks.
 REMOTE, LOCAL, PATH = KINDS = ("remote", "local", "path")
-#: Characters of an origin's place.
+#: The maximum length of an origin's location.
 PLACE_CHARS_MAX = 300
 #: Folders that an origin lists, and characters of each of its digests.
 FOLDERS_MAX, DIGEST_CHARS = 16, 16
@@ -41,13 +41,13 @@ class Stored(NamedTuple):
 
     @property
     def application(self) -> str:
-        """What the units of one application have in common."""
+        """The identifier that the units of one application share."""
         origin = self.record.origin
         return origin.application if origin is not None else f"revision-{self.created}"
 
 
 class Verdict(NamedTuple):
-    """The application that the files belong to, and what becomes of the set's units that have no file among them."""
+    """The application that the files belong to, and what happens to the set's units that have no file among them."""
 
     application: str
     gone: list[str]  # certainly this application's

@@ -1,4 +1,4 @@
-"""Rollouts: how targets get a new version, decided one look at a time.
+"""Rollouts: how targets get a new version, decided one step at a time.
 
 :func:`step` gets the record of a rollout and the present state of its targets, and returns what to
 change next.  All that it remembers is in the record, so any leader can continue.  Pure.
@@ -19,7 +19,7 @@ from ..unitfile import names, syntax
 Phase = RolloutPhase
 Policy = RolloutPolicy
 
-#: Targets that are changed at once, at most, and instances that run beside them.
+#: The maximum number of targets that are changed at once, and of surge instances.
 PARALLEL_MAX, SURGE_MAX = 1_000, 20
 
 _ORDERS = ("stop-first", "start-first")
@@ -54,7 +54,7 @@ def _value(key: str, value: str) -> Any:
     if key in ("monitor", "deadline"):
         seconds = syntax.duration(value)
         if seconds == syntax.INFINITY or (key == "deadline" and not seconds):
-            raise ValueError(f"{key} {value}: a time span that ends")
+            raise ValueError(f"{key} {value}: expected a finite time span")
         return seconds
     accepted = _ORDERS if key == "order" else _ON_FAILURE
     if value not in accepted:
@@ -67,12 +67,12 @@ class Target:
     """The present state of one target."""
 
     version: str  # the hash of the file that it is to run
-    #: it runs that version, and is active and healthy, or has done its work
+    #: it runs that version, and is active and healthy, or has completed
     well: bool
     #: it failed with that version
     failed: bool = False
     reason: str = ""
-    #: when it became well, by the clock that ``now`` is of
+    #: when it became healthy, on the same clock as ``now``
     since: float = 0.0
 
 
@@ -164,13 +164,13 @@ def step(
 
 @dataclass(frozen=True, slots=True)
 class _Survey:
-    """The targets that exist, sorted by how far they are."""
+    """The existing targets, grouped by their progress."""
 
     targets: dict[str, Target]
     failures: dict[str, str]  # with the reasons
-    given_up: list[str]  # targets that failed, and were not well before either
+    given_up: list[str]  # targets that failed, and were not healthy before either
     settled: list[str]
-    moving: list[str]  # they have the version, and may become well
+    moving: list[str]  # they have the version, and may become healthy
     todo: list[str]
 
 
@@ -202,7 +202,7 @@ def _failure(target: Target, changed: float | None, goal: str, how: Policy, now:
 
 
 def _is_settled(target: Target, changed: float | None, goal: str, monitor: float, now: float) -> bool:
-    """Whether a target has been well with the version for long enough to go on."""
+    """Whether a target has been healthy with the version for long enough to continue."""
     if target.version != goal or not target.well:
         return False
     return changed is None or now - max(target.since, changed) >= monitor
@@ -226,8 +226,8 @@ def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target
         first = list(targets)[: how.canary]
         if all(name in survey.settled or name in survey.given_up or name in failures for name in first):
             healthy = sum(name in survey.settled for name in first)
-            told = f"{healthy} of {len(first)} canaries are healthy: promote, or roll back"
-            return Step(replace(record, phase=Phase.WAITING, reason=told))
+            detail = f"{healthy} of {len(first)} canaries are healthy: promote, or roll back"
+            return Step(replace(record, phase=Phase.WAITING, reason=detail))
         todo, width = [name for name in todo if name in first], how.canary
     chosen = todo[: max(0, width - len(survey.moving))]
     ailing = [name for name in chosen if not targets[name].well and name not in record.ailing]
@@ -244,8 +244,8 @@ def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target
 
 
 def _return(record: RolloutRecord, survey: _Survey, now: float) -> Step:
-    """Change targets back to the old version; those that do not work at once, for they have nothing to lose."""
-    moving = [name for name in survey.moving if name in record.changed]  # others were not well before either
+    """Roll targets back to the old version; failing ones at once, because they serve nobody."""
+    moving = [name for name in survey.moving if name in record.changed]  # the others were not healthy before either
     down = [name for name in survey.todo if not survey.targets[name].well]
     working = [name for name in survey.todo if name not in down]
     chosen = [*down, *working[: max(0, record.policy.parallel - len(moving))]]
@@ -254,25 +254,27 @@ def _return(record: RolloutRecord, survey: _Survey, now: float) -> Step:
         reason = _progress(survey, [*moving, *chosen], survey.failures)
         return Step(replace(record, changed=changed, reason=reason), tuple(chosen), record.old)
     failures = sorted(survey.failures)
-    told = "; the version before does not work either: " + ", ".join(failures) if failures else ""
+    detail = "; the version before does not work either: " + ", ".join(failures) if failures else ""
     return Step(
         replace(
             record,
             phase=Phase.FAILED if failures else Phase.ROLLED_BACK,
             ended=round(now, 3),
             failed=tuple(sorted({*failures, *survey.given_up})),
-            reason=record.cause + told,
+            reason=record.cause + detail,
         ),
         version=record.old,
     )
 
 
 def _fetch(record: RolloutRecord, images: Mapping[str, str | None], now: float) -> Step:
-    """Change nothing before every machine has the image, and nothing at all if one cannot have it."""
+    """Wait until every machine has the image; stop the rollout if one cannot pull it."""
     refused = {name: why for name, why in images.items() if why}
     if refused:
         is_pause = record.policy.on_failure == "pause"
-        return Step(_stopped(record, refused) if is_pause else back(record, f"rolled back, because {_told(refused)}"))
+        return Step(
+            _stopped(record, refused) if is_pause else back(record, f"rolled back, because {_describe(refused)}")
+        )
     waiting = sorted(name for name, why in images.items() if why is None)
     if waiting:
         return Step(replace(record, reason=f"fetching the new image for {_some(waiting)}"))
@@ -280,17 +282,17 @@ def _fetch(record: RolloutRecord, images: Mapping[str, str | None], now: float) 
 
 
 def _stopped(record: RolloutRecord, failures: Mapping[str, str]) -> RolloutRecord:
-    """The record after failures, by the policy."""
+    """The record after failures, as the policy requires."""
     if record.policy.on_failure == "pause":
-        return pause(record, f"paused, because {_told(failures)}")
-    return back(record, f"rolled back, because {_told(failures)}")
+        return pause(record, f"paused, because {_describe(failures)}")
+    return back(record, f"rolled back, because {_describe(failures)}")
 
 
 # -- what operators do with a rollout -------------------------------------------------------------
 
 
 def back(record: RolloutRecord, why: str) -> RolloutRecord:
-    """Return to the old version."""
+    """Begin a rollback to the old version."""
     return replace(record, phase=Phase.ROLLING_BACK, cause=why, reason=why, changed={})
 
 
@@ -300,7 +302,7 @@ def pause(record: RolloutRecord, why: str) -> RolloutRecord:
 
 
 def resume(record: RolloutRecord, now: float) -> RolloutRecord:
-    """Go on; failed targets are started again."""
+    """Continue the rollout; failed targets are restarted."""
     return replace(
         record,
         phase=Phase(record.resume or Phase.ROLLING),
@@ -312,14 +314,14 @@ def resume(record: RolloutRecord, now: float) -> RolloutRecord:
 
 
 def promote(record: RolloutRecord) -> RolloutRecord:
-    """Go on after the canaries."""
+    """Continue after the canaries."""
     return replace(record, phase=Phase.ROLLING, reason="promoted")
 
 
 # -- what a rollout says of itself ------------------------------------------------------------------
 
 
-def _told(failures: Mapping[str, str]) -> str:
+def _describe(failures: Mapping[str, str]) -> str:
     return "; ".join(f"{name}: {why}" for name, why in sorted(failures.items())[:3])
 
 

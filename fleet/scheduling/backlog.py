@@ -1,4 +1,4 @@
-"""The units that the scheduler has yet to look at."""
+"""The queue of units that the scheduler has yet to examine."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Backlog:
         return unit in self._new or any(unit in units for units in self._ranked.values())
 
     def add(self, units: Iterable[str]) -> None:
-        """Queue units.  One that is queued already keeps its place, and gets another if its priority has changed."""
+        """Queue units.  One that is queued already keeps its position, and is also queued at a changed priority."""
         self._new.update(dict.fromkeys(units))
 
     def take(self, most: int, priority: Callable[[str], int]) -> list[str]:

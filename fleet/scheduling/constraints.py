@@ -11,10 +11,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-#: Weights of one affinity.
+#: The maximum weight of an affinity.
 WEIGHT_MAX = 100
 WEIGHT_DEFAULT = 50
-#: The key of Affinity= that stands for units on the machine.
+#: The key of Affinity= that matches the units on a machine.
 UNIT_KEY = "unit"
 _KEY = r"[A-Za-z0-9_][A-Za-z0-9_./-]*"
 _FORMS = (

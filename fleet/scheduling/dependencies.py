@@ -20,12 +20,12 @@ from ..unitfile.spec import UnitSpec
 RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
 #: Keys whose units are started with the unit.
 _PULLS = ("Wants", "Requires", "BindsTo", "Upholds")
-#: Keys whose units take the unit with them when they are stopped or restarted.
+#: Keys through which a stop or restart of the named unit propagates to this one.
 _FOLLOWS = ("Requires", "Requisite", "BindsTo", "PartOf")
 
 
 class Phase(Enum):
-    """What a unit does, for the units that wait for it."""
+    """The state of a unit, as it matters to the units that depend on it."""
 
     OFF = "not started"
     WAITING = "about to start"
@@ -90,7 +90,7 @@ class Graph:
 
     specs: Mapping[str, UnitSpec]
     after: dict[str, set[str]] = field(default_factory=dict)
-    #: the units that come after each
+    #: by unit, the units that are ordered after it
     followers: dict[str, set[str]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -99,7 +99,7 @@ class Graph:
                 continue
             for other in spec.related.get("Before", ()):
                 self._order(unit, other)
-            for key in ("After", "BindsTo"):  # what is bound to a unit cannot be up before it
+            for key in ("After", "BindsTo"):  # a unit cannot be up before the one that it is bound to
                 for other in spec.related.get(key, ()):
                     self._order(other, unit)
 
@@ -167,7 +167,7 @@ class Graph:
 
 @dataclass(slots=True)
 class Plan:
-    """What a command does to units beside those that it names, in order."""
+    """The effects of a command on units other than those that it names, in order."""
 
     launch: list[str] = field(default_factory=list)
     stop: list[str] = field(default_factory=list)
@@ -187,7 +187,7 @@ def plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec], find: Calla
 def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[[str], UnitSpec | None]) -> Plan:
     out = Plan()
     seen, queue = set(units), list(units)
-    for unit in queue:  # which grows meanwhile
+    for unit in queue:  # the queue grows during the loop
         spec = find(unit)
         if spec is None:
             continue
@@ -207,7 +207,7 @@ def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[
 
 def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:
     seen, queue = set(units), list(units)
-    for unit in queue:  # which grows meanwhile
+    for unit in queue:  # the queue grows during the loop
         for other, spec in sorted(specs.items()):
             if other not in seen and any(unit in spec.related.get(key, ()) for key in _FOLLOWS):
                 seen.add(other)

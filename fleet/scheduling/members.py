@@ -1,4 +1,4 @@
-"""Many small sets by key, as the machines of each unit: nearly all have one member, and equal ones are one object."""
+"""Many small sets by key, such as the machines of each unit.  Nearly all have one member, and equal ones are shared."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import lru_cache
 
 #: By key; only :func:`keep` changes the sets.
 Members = dict[str, AbstractSet[str]]
-#: Members for which the set of just that one is kept.
+#: The size of the cache of sets with one member.
 ALONE_MAX = 16_384
 
 

@@ -26,7 +26,7 @@ from .members import Members, keep
 BRAKE_SHARE = 0.5
 #: A unit may displace others whose Priority= is lower by at least this much.
 PREEMPT_BY = 10
-#: Waiting instances of a template from which on a machine gets several in a row, and how many at most.
+#: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
 SERIES_FROM, SERIES_MAX = 1_000, 20
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
@@ -66,7 +66,7 @@ class Candidate:
     engine_version: str | None = None
     architecture: str = ""
     systemd: str = ""
-    #: what runs its units, ``systemd`` or ``built-in``; empty: its Argosy does not say
+    #: what runs its units, ``systemd`` or ``built-in``; empty if its version does not report that
     supervisor: str = ""
     #: processors and bytes that units may reserve; 0: unknown, so there is no limit
     cpus: float = 0.0
@@ -83,7 +83,7 @@ class Candidate:
 
     @property
     def facts(self) -> dict[str, str]:
-        """Its metadata, which overrides its name and what it has detected."""
+        """Its metadata, merged over its name and its detected properties."""
         found = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
         return {MACHINE_KEY: self.name, **{key: value for key, value in found.items() if value}, **dict(self.metadata)}
 
@@ -104,11 +104,11 @@ class Placements:
     volumes: Volumes = field(default_factory=Volumes)
     #: seconds since 1970
     now: float = 0.0
-    #: made on first use
+    #: computed on first use
     _links: Links | None = None
-    #: (number of units, id) of each machine; made on first use
+    #: (number of units, id) of each machine; computed on first use
     _by_load: SortedList[tuple[int, str]] | None = None
-    #: by machine, units whose rules affect others there (Conflicts=, Replaces=); made on first use
+    #: by machine, units whose rules affect others there (Conflicts=, Replaces=); computed on first use
     _binding: dict[str, set[str]] = field(default_factory=dict)
 
     def place(self, unit: str, machine: str) -> None:
@@ -216,7 +216,7 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 
 
 def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """A unit must not take the place of one that is stopped while its volume is moved or restored."""
+    """Refuse a unit that would displace one that is stopped while its volume is moved or restored."""
     expected = state.volumes.expected(machine.id, state.now)
     if not expected or spec.name.full in expected:
         return ""
@@ -227,7 +227,7 @@ def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> 
 
 
 def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """The same, for rules that do not depend on free room."""
+    """As :func:`refusal`, for the rules that do not depend on free capacity."""
     if spec.container is not None and not machine.has_engine:
         return NO_ENGINE
     if why := _supervisor_refusal(spec, machine, state):
@@ -243,7 +243,7 @@ def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str
 
 
 def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Keys that only systemd carries out.  A host of an earlier version goes on with what it runs."""
+    """Check the keys that only systemd implements.  A host of an earlier version keeps the units that it runs."""
     is_kept = not machine.supervisor and spec.name.full in state.on.get(machine.id, ())
     if spec.container is not None or machine.supervisor == "systemd" or is_kept:
         return ""
@@ -298,7 +298,7 @@ def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -
 
 
 def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without: Iterable[str] = ()) -> str:
-    """Why there is no room for a unit: MaxPerMachine=, ports, Cpu=, Memory=; ``without``: units to ignore."""
+    """Why a unit does not fit: MaxPerMachine=, ports, Cpu=, Memory=.  ``without``: units to ignore."""
     if spec.max_per_machine:
         kin = [u for u in siblings(spec, state, machine.id) if u not in set(without)]
         if len(kin) >= spec.max_per_machine:
@@ -460,7 +460,7 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
         if candidate.cannot_write and not state.volumes.is_home(spec, machine):
             continue
         if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
-            return Eviction(machine, [])  # room is being made
+            return Eviction(machine, [])  # an eviction is in progress
         victims = _victims(spec, candidate, state)
         if victims:
             highest = max(state.units[unit].priority for unit in victims)
@@ -483,7 +483,7 @@ def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]
             break
     else:
         return []
-    for unit in list(chosen):  # the last ones may make enough room alone
+    for unit in list(chosen):  # the later victims alone may free enough
         rest = [u for u in chosen if u != unit]
         if not room_refusal(spec, machine, state, rest):
             chosen = rest
@@ -510,7 +510,7 @@ def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
 
 
 def _relief(state: Placements, fullest: str, order: list[str], stuck: set[tuple[str, str]]) -> PlannedMove | None:
-    """The move of a unit from a machine to one that has at least two units less."""
+    """A move of a unit from a machine to one that has at least two units fewer."""
     units = sorted(state.on.get(fullest, ()))
     emptier = [m for m in order if len(state.on.get(m, ())) + 1 < len(units)]
     for unit in units:

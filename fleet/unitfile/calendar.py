@@ -68,7 +68,7 @@ class Calendar:
         already in the second pass.
         """
         if not math.isfinite(moment):
-            raise ValueError(f"{moment} is not a moment: a finite Unix time in seconds is")
+            raise ValueError(f"{moment} is not a finite Unix time in seconds")
         where = zone_named(self.zone) if self.zone else zone
         numerator, denominator = float(moment).as_integer_ratio()
         base = max(numerator * _SECOND // denominator, -1)
@@ -78,7 +78,7 @@ class Calendar:
                 return None
             if found / _SECOND > moment:
                 return found / _SECOND
-            base = found  # rounded to the same float: search on
+            base = found  # it rounded to the same float: continue the search
         return None
 
     def normalized(self) -> str:
@@ -215,7 +215,7 @@ def _instant(wall: datetime, zone: tzinfo | None) -> int:
 
 def _gap_end(wall: datetime, zone: tzinfo | None) -> datetime:
     """The first local time after the gap in which ``wall`` lies."""
-    low = _instant(wall.replace(fold=1), zone) // _SECOND  # before the gap, see PEP 495
+    low = _instant(wall.replace(fold=1), zone) // _SECOND  # before the gap; see PEP 495
     high = _instant(wall.replace(fold=0), zone) // _SECOND  # after it
     while high - low > 1:
         middle = (low + high) // 2
@@ -286,7 +286,7 @@ def _parse(text: str) -> Calendar:
 def _end(rest: Iterator[str]) -> None:
     word = next(rest, None)
     if word is not None:
-        raise ValueError(f"{word!r} is one word too many; {_FORM}")
+        raise ValueError(f"{word!r} is an extra word; {_FORM}")
 
 
 def zone_named(name: str) -> tzinfo:
@@ -378,7 +378,7 @@ def _span(part: str, entry: str, low: int, high: int, from_end: bool) -> Span:
         -1 if digits is None else _microseconds(digits) if seconds else int(digits) for digits in match.groups()
     )
     if step == 0 or step > _NUMBER_MAX:
-        raise ValueError(f"the {part} {entry!r} has a step that cannot be: 1 or more is accepted")
+        raise ValueError(f"the {part} {entry!r} has an invalid step: 1 or more is accepted")
     if part == "year":
         start, stop = _full_year(start), _full_year(stop)
     if not low <= start <= high or stop > high or (match[2] and stop < low):

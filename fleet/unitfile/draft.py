@@ -1,4 +1,4 @@
-"""A unit file that is being read: the spec that the handlers of keys fill in, and its specifiers."""
+"""A unit file while it is parsed: the spec that the key handlers fill in, and the values of specifiers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ S = TypeVar("S")
 
 @dataclass(frozen=True, slots=True)
 class MachineSpecifiers:
-    """What specifiers say of a machine; placeholders while a file is checked."""
+    """The values of specifiers that depend on the machine; placeholders while a file is only checked."""
 
     id: str = "0" * 32
     name: str = "machine"
@@ -26,13 +26,13 @@ class MachineSpecifiers:
 
 @dataclass(slots=True)
 class Draft(Generic[S]):
-    """A spec that is not complete yet, and what the keys say beside it."""
+    """An incomplete spec, and further results of the key handlers."""
 
     spec: S
     name: names.UnitName
     file: str  # for messages
     machine: MachineSpecifiers
-    notes: list[str] = field(default_factory=list)  # remarks for those who ask for them
+    notes: list[str] = field(default_factory=list)  # remarks that only ``unit verify`` shows
     health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
     has_start_timeout: bool = False
 
@@ -41,7 +41,7 @@ class Draft(Generic[S]):
         return syntax.specifiers(text, self._specifier)
 
     def words(self, text: str) -> list[str]:
-        """The words of a value, each with its specifiers replaced: what these stand for is never split."""
+        """Split a value into words, then replace specifiers in each, so that their values are never split."""
         return [self.expand(word) for word in syntax.split_words(text)]
 
     def _specifier(self, letter: str) -> str | None:
@@ -85,7 +85,7 @@ _FIXED = {
 
 
 def _unescaped(text: str) -> str:
-    """A name as systemd-escape(1) would give it back: - is a slash, \\xNN a byte."""
+    """Reverse systemd-escape(1): - is a slash, \\xNN a byte."""
     out = bytearray()
     at = 0
     while at < len(text):

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from .syntax import Problem, UnitFileError
 
-#: Drop-ins of one unit.
+#: The maximum number of drop-ins of one unit.
 DROPINS_MAX = 100
 
 
@@ -29,7 +29,7 @@ class Origins:
         return (self.paths[at], line - self.first[at] + 1) if at >= 0 else ("", line)
 
     def place(self, problem: Problem) -> Problem:
-        """The same problem, at its place in the original file."""
+        """The same problem, with its position in the original file."""
         file, line = self.of(problem.line)
         return replace(problem, file=file, line=line) if file else problem
 
@@ -55,7 +55,7 @@ def merge(path: str, text: str, dropins: Iterable[tuple[str, str]]) -> tuple[str
         begun = next((n for n, line in enumerate(lines, 1) if line and line[0] not in "#;"), 0)
         if begun and not lines[begun - 1].startswith("["):
             raise UnitFileError(
-                [Problem(name, begun, "", "is before the first section; write [Service], or whichever is meant")]
+                [Problem(name, begun, "", "is before the first section; add a section header such as [Service]")]
             )
         whole += (
             "" if whole.endswith("\n") else "\n"

@@ -11,9 +11,9 @@ from .native import Native
 from .spec import DIRECTORY_ROOTS, ExecCommand, UnitSpec
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-#: Mode of a unit's directory whose file says none.
+#: The default mode of a unit's directories.
 DIRECTORY_MODE = 0o755
-#: Limits of a control group by the shim's names, in the order in which they are set.
+#: The shim's names of the limits of a control group, in the order in which they are set.
 _GROUP_LIMITS = ("memory_max", "memory_swap_max", "memory_high", "cpu_quota", "tasks_max")
 
 
@@ -31,7 +31,7 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     cwd: str = "/"
     cwd_optional: bool = False
     umask: int = 0o022
-    nice: int | None = None  # None: as the shim
+    nice: int | None = None  # None: inherited from the shim
     user: str = ""
     group: str = ""
     groups: tuple[str, ...] = ()
@@ -45,11 +45,11 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     access: str = "none"
     directories: tuple[tuple[str, str, int, bool], ...] = ()  # root, name, mode, whether the unit's user owns it
     cgroup: ControlGroup | None = None
-    kill_signal: int = int(signal.SIGTERM)  # for those that stop the unit without the host process
+    kill_signal: int = int(signal.SIGTERM)  # used by the fence, which stops the unit without the host process
 
 
 def arguments(spec: UnitSpec, command: ExecCommand, main: bool, group: str) -> Setup:
-    """The set-up of a process of a unit.  ``group``: the name of the unit's control group, should it need one."""
+    """The setup of a unit's process.  ``group``: the name of the unit's control group, if it needs one."""
     return Setup(
         argv0=command.argv0,
         cwd=spec.working_directory,
@@ -76,7 +76,7 @@ def arguments(spec: UnitSpec, command: ExecCommand, main: bool, group: str) -> S
 
 
 def native(spec: UnitSpec, step: str, privileged: bool = False) -> Native:
-    """What systemd needs to know of a unit, if it runs this command of it."""
+    """The settings that systemd needs to run this command of a unit."""
     return Native(
         description=spec.description,
         keys=tuple(spec.native),

@@ -23,7 +23,7 @@ RESTART = ("no", "on-success", "on-failure", "on-abnormal", "on-watchdog", "on-a
 KILL_MODES = ("control-group", "mixed", "process", "none")
 FAILURE_MODES = ("terminate", "abort", "kill")
 TYPES = ("simple", "exec", "oneshot", "notify", "notify-reload", "forking", "idle")
-#: Conditions and Asserts that are understood (systemd.unit(5)).
+#: The supported Conditions and Asserts (systemd.unit(5)).
 CONDITIONS = (
     "PathExists PathExistsGlob PathIsDirectory PathIsSymbolicLink PathIsMountPoint PathIsReadWrite DirectoryNotEmpty "
     "FileNotEmpty FileIsExecutable Host Architecture KernelVersion Memory CPUs Environment User Group"
@@ -78,7 +78,7 @@ def _duration(attribute: str) -> Handler:
 
 
 def _timeout(attribute: str) -> Handler:
-    """A time span in which 0 is no limit."""
+    """A time span; 0 means no limit."""
     return _parsed(attribute, lambda value: syntax.duration(value) or syntax.INFINITY)
 
 
@@ -146,7 +146,7 @@ def _alias(draft: Draft[UnitSpec], value: str) -> None:
         if draft.name.is_template and not alias.is_template and "%" not in word and not alias.instance:
             raise ValueError(f"{word}: the alias of a template is a template, like {alias.prefix}@{alias.suffix}")
         if "%" in word and not draft.name.instance:
-            continue  # of its instances
+            continue  # it is an alias of the template's instances
         if alias.full != draft.name.full and not (draft.name.instance and alias.is_template):
             draft.spec.aliases.append(alias.full)
 
@@ -293,7 +293,7 @@ def _health_setting(name: str, parse: Callable[[str], Any]) -> Handler:
     def take(draft: Draft[UnitSpec], value: str) -> None:
         parsed = parse(draft.expand(value))
         if parsed <= 0 and name != "start_period":
-            raise ValueError(f"{value!r}: more than zero")
+            raise ValueError(f"{value!r}: must be greater than zero")
         draft.health[name] = parsed
 
     return take
@@ -319,7 +319,7 @@ _START_LIMITS: dict[str, Handler] = {
     "StartLimitBurst": _number("start_limit_burst", 0, 1_000_000),
 }
 
-#: What is accepted in each section.
+#: The accepted keys of each section, with their handlers.
 KEYS: dict[str, dict[str, Handler]] = {
     "Unit": {
         "Description": _text("description"),

@@ -1,4 +1,4 @@
-"""Unit names: what is legal, templates and instances, ranges."""
+"""Unit names: their syntax, templates and instances, and ranges."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from msgspec import Struct
 
 #: Longest unit name, in characters (fleet's limit).
 NAME_CHARS_MAX = 256
-#: Names one range may expand to.
+#: The maximum number of names that one range expands to.
 RANGE_NAMES_MAX = 10_000
-#: Recent names that are kept parsed: a command and the scheduler ask for each name a dozen times.
+#: The size of the cache of parsed names: a command and the scheduler parse each name a dozen times.
 PARSED_MAX = 4_096
 SUFFIXES = (".service", ".timer")
 FILE_SUFFIXES = (*SUFFIXES, ".container")
-#: Kinds of units that systemd and podman have beside these.
+#: Unit types of systemd and Podman that are not supported.
 _FOREIGN = "socket path device mount automount swap slice scope target pod volume network kube build image"
 FOREIGN = tuple(f".{kind}" for kind in _FOREIGN.split())
 _LEGAL = re.compile(r"^[A-Za-z0-9:_.\\@-]+$")
@@ -24,7 +24,7 @@ _RANGE = re.compile(r"\{(\d+)\.\.(\d+)\}|\{([^{}]+)\}")
 
 
 class NameError_(ValueError):
-    """A unit name is not valid; the text says what is accepted."""
+    """A unit name is invalid; the message says what is accepted."""
 
 
 class UnitName(Struct, frozen=True, gc=False):

@@ -1,7 +1,7 @@
-"""Keys of [Service] that systemd itself carries out, where it runs the units of a machine.
+"""Keys of [Service] that only systemd implements, on machines where it runs the units.
 
-The built-in supervisor does not set them up.  It runs a unit without those that only confine or
-account for it, and refuses one that would run as another user or miss files without them.
+The built-in supervisor ignores the keys that only confine a unit or account for it.  It refuses a unit that would run
+as another user, or lack files, without its keys.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ OPTIONAL = frozenset(
         "LogRateLimitBurst StandardInput StandardInputText StandardInputData Delegate OOMPolicy"
     ).split()
 )
-#: Keys without which a service is another one: it has other rights, or other files.
+#: Keys that must not be ignored: the service would have other privileges, or other files.
 NEEDED = frozenset(
     (
         "DynamicUser LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted "
@@ -40,14 +40,14 @@ NEEDED = frozenset(
     ).split()
 )
 KEYS = OPTIONAL | NEEDED
-#: Those that are switched off with ``no``, not with an empty value.
+#: Keys that are switched off with ``no``, not with an empty value.
 _SWITCHES = frozenset(("DynamicUser", "MountAPIVFS"))
-#: Keys that give a service something of its own, which all its commands share while it runs.
+#: Keys that give a service a private resource, which all its commands share while it runs.
 SHARED = frozenset(("PrivateTmp", "PrivateNetwork", "PrivateIPC", "DynamicUser"))
 
 
 def needs_systemd(keys: Iterable[tuple[str, str]]) -> str:
-    """A key without which a unit with these must not run; empty if there is none."""
+    """One of these keys that the built-in supervisor must not ignore; empty if there is none."""
     found: dict[str, bool] = {}
     for key, value in keys:
         if key in _SWITCHES:
@@ -58,7 +58,7 @@ def needs_systemd(keys: Iterable[tuple[str, str]]) -> str:
 
 
 class Native(msgspec.Struct, frozen=True):
-    """What only systemd needs to know of a unit."""
+    """The settings of a unit that only systemd needs."""
 
     description: str = ""
     #: keys of :data:`KEYS` with their values, in the order of the file, with specifiers replaced
@@ -76,5 +76,5 @@ class Native(msgspec.Struct, frozen=True):
 
     @property
     def shares(self) -> bool:
-        """Whether the unit's commands share something that ends with the last of them."""
+        """Whether the unit's commands share a resource that is removed when the last of them exits."""
         return any(key in SHARED for key, _ in self.keys)

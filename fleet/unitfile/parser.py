@@ -23,11 +23,11 @@ from .timer import TimerSpec
 
 __all__ = ["MachineSpecifiers", "check", "content_hash", "load", "load_timer", "secret_names", "verify"]
 
-#: Files of templates whose specs are kept for their instances.
+#: The size of the cache of template files, whose instances share a spec.
 TEMPLATES_MAX = 1_024
 #: Why a key that begins with X- has no effect.
 _FOREIGN = "it is not Argosy's"
-#: When a key that only systemd carries out has no effect.
+#: Warnings about keys that only systemd implements.
 _NATIVE = 'accepted, and without effect: only systemd sets it up (supervisor = "systemd" on its machine)'
 _NEEDED = 'the unit starts only where systemd runs the units (supervisor = "systemd")'
 
@@ -49,7 +49,7 @@ def load(unit: str, text: str, machine: MachineSpecifiers | None = None, file: s
 
 
 def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) -> UnitSpec:
-    """As :func:`load`, for those who hold the specs of many units and change none.
+    """As :func:`load`, for callers that keep the specs of many units and modify none.
 
     Instances of a template whose file has no specifiers share everything but their names.
     """
@@ -58,7 +58,7 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
         try:
             return _of_instances(name.template, text).renamed(name)
         except UnitFileError:
-            pass  # its problems are to name the unit itself
+            pass  # parse it again, so that the errors name the instance
     return load(unit, text, machine)[0]
 
 
@@ -126,7 +126,7 @@ def _read(
 
 
 def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
-    """Keep a key for systemd; an empty value clears what was assigned before, there as well."""
+    """Keep a key for systemd; as there, an empty value clears earlier assignments."""
     draft, key = target
     draft.spec.native.append((key, draft.expand(value)))
 
@@ -143,12 +143,12 @@ class _Reader:
         self._has_systemd = has_systemd
         self._keys: Mapping[str, Mapping[str, Any]] = timer.KEYS if self._is_timer else KEYS
         self._ignored = timer.IGNORED if self._is_timer else IGNORED
-        self._lines: dict[str, int] = {}  # of the keys
+        self._lines: dict[str, int] = {}  # the line of each key
         self.problems: list[Problem] = []
         self.warnings: list[str] = []
 
     def take(self, setting: Setting) -> None:
-        """Carry out one assignment."""
+        """Apply one assignment."""
         section, key = setting.section, setting.key
         if section == "Container" and not self._is_timer:
             self._take_container(setting)
@@ -157,7 +157,7 @@ class _Reader:
         elif section not in self._keys and section.startswith("X-"):
             self.warnings.append(f"{self._at(setting)}: [{section}] is not used here")
         elif section not in self._keys:
-            self._complain(setting, f"no section is called [{section}]{syntax.nearest(section, tuple(self._keys))}")
+            self._complain(setting, f"unknown section [{section}]{syntax.nearest(section, tuple(self._keys))}")
         elif key in self._keys[section]:
             self._set(setting, self._keys[section][key], self.draft, setting.value)
         else:

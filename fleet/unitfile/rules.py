@@ -13,14 +13,14 @@ from . import syntax
 from .draft import Draft
 from .spec import ExecCommand, HealthCheck, UnitSpec
 
-#: Units that MachineOf=, Conflicts= and Replaces= may name, each.
+#: The maximum number of units in each of MachineOf=, Conflicts= and Replaces=.
 PEERS_MAX = 200
-#: Keys of [Service] that are not for containers.
+#: Keys of [Service] that containers do not accept.
 _FOR_PROCESSES = (
     "ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost ExecReload ExecCondition PIDFile User Group"
 ).split()
 
-#: Keys, each with what is wrong about it.
+#: Pairs of a key and its error message.
 Problems = list[tuple[str, str]]
 
 
@@ -47,7 +47,7 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
 
 
 def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
-    """Type=, and what follows from it."""
+    """Check Type=, and set the defaults that depend on it."""
     spec = draft.spec
     problems: Problems = []
     if "Type" not in given and not spec.exec_start:
@@ -74,13 +74,13 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
 
 
 def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[str], is_readable: bool) -> Problems:
-    """A container takes the place of the main process."""
-    told = "is for processes; a container has Exec=, User=, ReloadCmd= in [Container]"
-    problems = [(key, told) for key in _FOR_PROCESSES if key in given and key not in keys.KEYS]
+    """Check a unit whose main process is a container."""
+    reason = "is for processes; a container has Exec=, User=, ReloadCmd= in [Container]"
+    problems = [(key, reason) for key in _FOR_PROCESSES if key in given and key not in keys.KEYS]
     if spec.secrets:
         problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
     if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
-        problems.append(("Type", f"{spec.type} is not for a container: exec, notify or oneshot is"))
+        problems.append(("Type", f"{spec.type} is not for a container: use exec, notify or oneshot"))
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
@@ -135,17 +135,17 @@ def _placement_problems(spec: UnitSpec) -> Problems:
     if is_single and spec.max_per_machine:
         problems.append(("MaxPerMachine", "is for templates (NAME@.service)"))
     if spec.remove_after != syntax.INFINITY and spec.type != "oneshot":
-        problems.append(("RemoveAfter", "is for Type=oneshot: other services do not end their work"))
+        problems.append(("RemoveAfter", "is for Type=oneshot: other services never complete"))
     return problems
 
 
 def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
-    """Which of the unit's volumes belong to a machine; a unit that keeps data runs once."""
+    """Determine which of the unit's volumes are local to a machine; a unit that keeps data is exclusive."""
     own = usage.used(spec)
     known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
     if own and not spec.is_global and "OnPartition" not in given:
         spec.on_partition = "stop"
-    if not spec.is_global:  # on every machine it has data of that machine
+    if not spec.is_global:  # a global unit has separate data on each machine
         spec.volumes = tuple(name for name in own if name not in spec.shared_volumes)
     missing = [name for name in spec.shared_volumes if name not in own]
-    return [("SharedVolumes", f"{name!r} is no volume of this unit: {known}") for name in missing]
+    return [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]

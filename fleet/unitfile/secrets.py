@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-#: Bytes of one secret, and secrets of a cluster.
+#: The maximum size of a secret in bytes, and the maximum number of secrets in a cluster.
 SECRET_BYTES_MAX = 512_000
 SECRETS_MAX = 1000
-#: Where a secret without a target of its own lies inside a container.
+#: The directory in a container for secrets that have no target.
 FOLDER = "/run/secrets"
-#: Registry of an image that names none.
+#: The registry of an image whose name has none.
 DEFAULT_REGISTRY = "docker.io"
-#: In place of a user or group: the one that the unit runs as.
+#: Stands for the user or group that the unit runs as.
 UNITS_OWN = -1
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}\Z")
 _REGISTRY = re.compile(r"([A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?\Z")
@@ -21,7 +21,7 @@ _LOGIN = "registry/"
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """One that a unit gets: as a file, or as a variable."""
+    """A secret that a unit receives, as a file or as a variable."""
 
     name: str
     is_variable: bool = False
@@ -32,7 +32,7 @@ class Secret:
 
 
 def check_name(name: str) -> str:
-    """A secret's name, or ``ValueError`` with what is accepted."""
+    """Return a valid name of a secret; raises ``ValueError`` for any other."""
     if not _NAME.match(name):
         raise ValueError(f"secret {name!r}: up to 200 letters, digits and . _ -")
     return name
@@ -51,7 +51,7 @@ def is_login(name: str) -> bool:
 
 
 def registry_of_login(name: str) -> str:
-    """The registry that a name of :func:`login_of` is of; empty for a plain secret."""
+    """The reverse of :func:`login_of`; empty for an ordinary secret."""
     return name.removeprefix(_LOGIN) if name.startswith(_LOGIN) else ""
 
 
@@ -84,7 +84,7 @@ def parse(value: str, in_container: bool = True) -> Secret:
             raise ValueError(f"target={target}: a variable has letters, digits and _, and no digit first")
     elif not in_container:
         if "/" in target or target in (".", ".."):
-            raise ValueError(f"target={target}: a file's name, without /; it lies in $CREDENTIALS_DIRECTORY")
+            raise ValueError(f"target={target}: a file's name, without /; it is created in $CREDENTIALS_DIRECTORY")
     elif not target.startswith("/"):
         if "/" in target or target in (".", ".."):
             raise ValueError(f"target={target}: a file's name, or a whole path")
@@ -111,5 +111,5 @@ def _number(given: dict[str, str], key: str, default: int, base: int) -> int:
     except ValueError:
         number = -1
     if not 0 <= number <= (0o777 if key == "mode" else 2**31 - 1):
-        raise ValueError(f"{key}={text} is no {'mode like 0400' if key == 'mode' else 'number of a user or group'}")
+        raise ValueError(f"{key}={text} is not {'a mode like 0400' if key == 'mode' else 'a user or group id'}")
     return number

@@ -62,12 +62,12 @@ class HealthCheck:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A Condition or Assert: ``kind`` is its key without that word, as ``PathExists``."""
+    """A Condition or Assert; ``kind`` is its key without that prefix, such as ``PathExists``."""
 
     kind: str
     argument: str
     negated: bool = False
-    #: ``|``: one of these is enough
+    #: ``|``: a triggering condition, of which one must hold
     triggering: bool = False
     #: an Assert that is not met fails the unit; a Condition skips it
     is_assert: bool = False
@@ -116,7 +116,7 @@ class Resources:
 
 
 class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 100 fields for each unit
-    """Everything a unit file says, with systemd's defaults; times in seconds."""
+    """The settings of a unit file, with systemd's defaults; times in seconds."""
 
     name: names.UnitName
     description: str = ""
@@ -125,7 +125,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     related: dict[str, list[str]] = msgspec.field(default_factory=dict)
     #: other names of the unit; of a template, other templates
     aliases: list[str] = msgspec.field(default_factory=list)
-    # [Service]: its life
+    # [Service]: life cycle
     type: str = "simple"
     remain_after_exit: bool = False
     guess_main_pid: bool = True
@@ -155,7 +155,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     success_exit_status: frozenset[int | str] = frozenset()
     restart_prevent_exit_status: frozenset[int | str] = frozenset()
     restart_force_exit_status: frozenset[int | str] = frozenset()
-    # [Service]: how it is killed
+    # [Service]: kill procedure
     kill_mode: str = "control-group"
     kill_signal: int = signal.SIGTERM
     restart_kill_signal: int = 0  # 0: as kill_signal
@@ -164,7 +164,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     reload_signal: int = signal.SIGHUP
     send_sighup: bool = False
     send_sigkill: bool = True
-    # [Service]: what its processes find
+    # [Service]: execution environment
     environment: dict[str, str] = msgspec.field(default_factory=dict)
     environment_files: list[tuple[str, bool]] = msgspec.field(default_factory=list)
     pass_environment: list[str] = msgspec.field(default_factory=list)
@@ -184,7 +184,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     directory_modes: dict[str, int] = msgspec.field(default_factory=dict)
     runtime_directory_preserve: str = "no"
     resources: Resources = msgspec.field(default_factory=Resources)
-    #: keys that systemd itself carries out (``fleet/unitfile/native.py``), with their values
+    #: keys that only systemd implements (``fleet/unitfile/native.py``), with their values
     native: list[tuple[str, str]] = msgspec.field(default_factory=list)
     #: the container that runs in place of a process
     container: ContainerSpec | None = None
@@ -216,19 +216,19 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     affinity: list[Affinity] = msgspec.field(default_factory=list)
     placement: str = "spread"
     priority: int = 50
-    #: how often in an hour the unit may move because it failed for good
+    #: how often in an hour the unit may be moved after a permanent failure
     reschedule: int = 0
     replicas: int | None = None
     #: instances of the template that a drain or a rebalance may have down at once
     max_unavailable: int = 1
     update: Policy = msgspec.field(default_factory=Policy)
-    #: seconds after which a oneshot that has done its work is destroyed
+    #: seconds after which a completed oneshot is destroyed
     remove_after: float = syntax.INFINITY
-    #: volumes that have the same data on every machine, as NFS
+    #: volumes that have the same data on every machine, such as NFS mounts
     shared_volumes: list[str] = msgspec.field(default_factory=list)
     #: volumes that the unit uses by their paths: it runs where they are
     with_volumes: list[str] = msgspec.field(default_factory=list)
-    #: volumes that belong to a machine: names of the engine's, paths of state directories
+    #: volumes that are local to a machine: names of engine volumes, and paths of state directories
     volumes: tuple[str, ...] = ()
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
@@ -251,7 +251,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
 
     @property
     def is_job(self) -> bool:
-        """Whether the unit's work comes to an end."""
+        """Whether the unit runs to completion."""
         return self.type == "oneshot" and not self.remain_after_exit and not self.is_global
 
     @property

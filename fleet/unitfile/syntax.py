@@ -15,7 +15,7 @@ from kernel.errors import ArgosyError
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A mistake in a unit file, and its position."""
+    """An error in a unit file, and its position."""
 
     file: str
     line: int
@@ -29,7 +29,7 @@ class Problem:
 
 
 class UnitFileError(ArgosyError, ValueError):
-    """A unit file was refused; the text lists every problem."""
+    """A unit file is invalid; the message lists every problem."""
 
     code = "unit_file"
 
@@ -51,7 +51,7 @@ class Setting:
 
 @dataclass(slots=True)
 class Parsed:
-    """The assignments of a file in order, and problems of its syntax."""
+    """The assignments of a file in order, and its syntax errors."""
 
     settings: list[Setting] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
@@ -71,7 +71,7 @@ def read(file: str, text: str) -> Parsed:
         out.problems.append(Problem(file, 0, "", f"larger than {FILE_BYTES_MAX} bytes"))
         return out
     section = ""
-    pieces: list[str] = []  # of a line that goes on
+    pieces: list[str] = []  # of a continued line
     start = indent = 0
     for number, raw in enumerate(text.split("\n"), 1):
         if len(out.problems) >= PROBLEMS_MAX:
@@ -105,14 +105,14 @@ def _take(out: Parsed, file: str, section: str, line: str, number: int, indent: 
         return section
     if line.startswith("["):
         if not line.endswith("]") or len(line) < 3:
-            complain("", f"{line!r} is not a section: [Name] is")
+            complain("", f"{line!r} is not a section header: expected [Name]")
             return section
         return line[1:-1]
     key, equals, value = line.partition("=")
     if not equals:
-        complain("", f"{line[:60]!r} is not an assignment: Key=value is")
+        complain("", f"{line[:60]!r} is not an assignment: expected Key=value")
     elif not section:
-        complain(key.strip(), "stands before any [Section]")
+        complain(key.strip(), "is outside of any [Section]")
     else:
         spaces = len(value) - len(value.lstrip())
         column = indent + (len(key) + 1 + spaces if value.strip() else 0) + 1
@@ -166,7 +166,7 @@ def split_words(value: str) -> list[str]:
     return words
 
 
-#: What stands for a character after a backslash (systemd.syntax(7)).
+#: The escape sequences of systemd.syntax(7).
 _ESCAPES = dict(zip("abfnrtv\\\"'s", "\a\b\f\n\r\t\v\\\"' ", strict=True)) | {";": "\\;"}
 
 
@@ -208,20 +208,20 @@ def duration(value: str) -> float:
     for match in _SPAN.finditer(text):
         unit = match.group(2) or "s"
         if text[at : match.start()].strip() or unit not in _UNITS:
-            raise ValueError(f"{value!r} is not a time span: 5, 5s, 2min 200ms or infinity are")
+            raise ValueError(f"{value!r} is not a time span: expected 5, 5s, 2min 200ms or infinity")
         total += float(match.group(1)) * _UNITS[unit]
         at = match.end()
     if not text or text[at:].strip():
-        raise ValueError(f"{value!r} is not a time span: 5, 5s, 2min 200ms or infinity are")
+        raise ValueError(f"{value!r} is not a time span: expected 5, 5s, 2min 200ms or infinity")
     return total
 
 
-#: systemd's words for no, in lower case.
+#: systemd's values for false, in lower case.
 FALSE = ("0", "no", "n", "false", "f", "off")
 
 
 def boolean(value: str) -> bool:
-    """systemd's booleans."""
+    """Parse a boolean as systemd does."""
     text = value.strip().lower()
     if text in ("1", "yes", "y", "true", "t", "on"):
         return True
@@ -234,7 +234,7 @@ _SIZES = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
 
 
 def size(value: str) -> int:
-    """Bytes of ``512M`` and the like (base 1024)."""
+    """Parse a size such as ``512M`` into bytes (base 1024)."""
     match = re.fullmatch(r"(\d+)\s*([kmgt]?)b?", value.strip().lower())
     if match is None:
         raise ValueError(f"{value!r} is not a size: a number with K, M, G or T")
@@ -250,7 +250,7 @@ def specifiers(value: str, table: Callable[[str], str | None]) -> str:
             return "%"
         found = table(letter)
         if found is None:
-            raise ValueError(f"no specifier %{letter} is known; %% is a percent sign")
+            raise ValueError(f"unknown specifier %{letter}; %% is a percent sign")
         return found
 
     if value.endswith("%") and not value.endswith("%%"):

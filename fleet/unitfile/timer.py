@@ -1,4 +1,4 @@
-"""Timer units: what a ``.timer`` file says, and when it elapses next (systemd.timer(5)).
+"""Timer units: the settings of a ``.timer`` file, and its next elapse (systemd.timer(5)).
 
 A timer belongs to the whole cluster, not to a machine: what systemd counts from a machine's boot
 counts here from the start of the timer.  Pure.
@@ -17,7 +17,7 @@ from . import names, syntax
 from .calendar import Calendar, parse
 from .draft import Draft
 
-#: Keys of systemd that do nothing here, with the reason.
+#: Keys of systemd that have no effect here, with the reason.
 IGNORED = {
     "Unit": {
         "Documentation": "it is for readers of the file",
@@ -42,7 +42,7 @@ DELAYED_MAX = 1000
 
 @dataclass(slots=True)
 class TimerSpec:
-    """Everything a timer file says; times in seconds."""
+    """The settings of a timer file; times in seconds."""
 
     name: names.UnitName
     description: str = ""
@@ -119,7 +119,7 @@ def _delay(spec: TimerSpec, elapse: float) -> float:
 
 #: Sets a value in the spec; raises ``ValueError``.
 Handler = Callable[[Draft[TimerSpec], str], None]
-#: Moments of each kind that a timer may name.
+#: The maximum number of triggers of each kind in a timer.
 MOMENTS_MAX = 100
 
 
@@ -128,7 +128,7 @@ def _parsed(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
 
 
 def _moments(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
-    """Moments add up; an empty value clears those of every kind."""
+    """Triggers accumulate; an empty value clears those of every kind."""
 
     def take(draft: Draft[TimerSpec], value: str) -> None:
         spec = draft.spec
@@ -137,7 +137,7 @@ def _moments(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
             for one in (spec.calendars, spec.on_active, spec.on_unit_active, spec.on_unit_inactive):
                 one.clear()
         elif len(listed) >= MOMENTS_MAX:
-            raise ValueError(f"a timer names at most {MOMENTS_MAX} moments of a kind")
+            raise ValueError(f"a timer has at most {MOMENTS_MAX} triggers of each kind")
         else:
             listed.append(parse_value(draft.expand(value)))
 
@@ -171,7 +171,7 @@ KEYS: dict[str, dict[str, Handler]] = {
 
 
 def finish(spec: TimerSpec) -> list[tuple[str, str]]:
-    """Rules between keys: (key, what is wrong)."""
+    """Check the rules between keys; returns pairs of a key and its error message."""
     if not spec.unit:
         spec.unit = spec.name.stem + ".service"
     on = (spec.calendars, spec.on_active, spec.on_unit_active, spec.on_unit_inactive)

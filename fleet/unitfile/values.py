@@ -1,4 +1,4 @@
-"""Kinds of values in unit files: each function parses one and raises ``ValueError`` with what is accepted."""
+"""Parsers of the values in unit files.  Each raises ``ValueError`` with a message that says what is accepted."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def _command(words: list[str]) -> ExecCommand:
 
 
 def signal_number(value: str) -> int:
-    """A signal by its number or name, as 9, KILL or SIGKILL."""
+    """A signal by its number or name, such as 9, KILL or SIGKILL."""
     if value.isdigit() and 1 <= int(value) <= 64:
         return int(value)
     name = value if value.startswith("SIG") else f"SIG{value}"
@@ -113,7 +113,7 @@ def output(value: str) -> Output:
 
 
 def optional_path(value: str) -> tuple[str, bool]:
-    """An absolute path, and whether a leading ``-`` allows that it is missing."""
+    """An absolute path, and whether a leading ``-`` makes it optional."""
     path = value.removeprefix("-")
     if not path.startswith("/"):
         raise ValueError(f"{path!r}: an absolute path")
@@ -129,7 +129,7 @@ def size_or_infinity(value: str) -> float:
 
 
 def cpu_quota(value: str) -> float:
-    """Processors from a percentage of one."""
+    """A percentage of one processor, as a number of processors."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)%", value)
     if match is None or not float(match.group(1)):
         raise ValueError(f"{value!r} is not a share of a processor above zero: 20% or 150%")
@@ -140,7 +140,7 @@ def processors(value: str) -> float:
     """Processors: 0.5, or 500m (thousandths)."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)(m?)", value)
     if match is None:
-        raise ValueError(f"{value!r} is not a number of processors: 2, 0.5 or 500m are")
+        raise ValueError(f"{value!r} is not a number of processors: expected 2, 0.5 or 500m")
     return float(match.group(1)) / (1000 if match.group(2) else 1)
 
 
@@ -187,7 +187,7 @@ def port(word: str) -> tuple[str, int]:
 
 
 def _check_host(host: str, url: str) -> None:
-    """Refuse a host of a URL that is meant as an IPv6 address, and is none."""
+    """Reject a URL whose host is meant to be an IPv6 address, but is invalid."""
     if host.startswith("[") and host.endswith("]"):
         try:
             ipaddress.IPv6Address(host[1:-1])

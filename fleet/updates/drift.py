@@ -18,7 +18,7 @@ class Drift(Struct, frozen=True):
 
 
 def find(machines: Iterable[MachineRecord]) -> list[Drift]:
-    """Machines with a damaged system, or another one than most; in a tie, the first machine by name decides."""
+    """Machines whose system is damaged, or differs from the most common one; the first machine by name breaks a tie."""
     ordered = sorted(machines, key=lambda machine: machine.name)
     counts = Counter(map(_identity, ordered))
     if not counts:

@@ -14,7 +14,7 @@ from msgspec import Meta
 from ..records import Record
 from ..unitfile import calendar, syntax
 
-#: Windows, and blockers of each kind, that a policy may have.
+#: The maximum number of windows, and of blockers of each kind, in a policy.
 RULES_MAX = 50
 #: Seconds by which a zone changes its clock, at most, and starts of windows that are compared around a change.
 CHANGE_S_MAX, STARTS_MAX = 3 * 3600.0, 400
@@ -33,7 +33,7 @@ class Window:
     length: float
 
     def is_open(self, now: float) -> bool:
-        """Whether ``now`` is inside."""
+        """Whether ``now`` is inside the window."""
         return self._first_start(now - self.length) <= now
 
     def opens(self, now: float) -> float:
@@ -62,7 +62,7 @@ class Window:
                 starts.append(start)  # a later one may come before one that was delayed
                 if shown > datetime.fromtimestamp(starts[0], zone).replace(tzinfo=UTC).timestamp():
                     break
-        else:  # they start all the time
+        else:  # a window starts at every moment
             return plain
         return min(starts, default=float("inf"))
 
@@ -92,9 +92,9 @@ class Policy(Record, frozen=True):
 
     windows: _Texts = ()  # machines may reboot inside them only; without any, always
     block_units: _Texts = ()  # patterns of units that must not run on the machine
-    block_commands: _Texts = ()  # commands that must succeed on it, in time
+    block_commands: _Texts = ()  # commands that must succeed on the machine, within a time limit
     block_queries: _Texts = ()  # ``URL EXPRESSION``: a Prometheus server must answer with an empty result
-    block_users: bool = False  # whether nobody may be logged in
+    block_users: bool = False  # whether logged-in users block a reboot
     drain_limit: _Limit = 120.0
     trial_limit: _Limit = 120.0
     commit_after: Annotated[float, Meta(ge=0, le=DAY_S)] = 10.0

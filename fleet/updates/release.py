@@ -22,15 +22,15 @@ from msgspec import Meta
 
 from kernel.errors import CodedError
 
-#: Bytes of a chunk, at most.
+#: The maximum size of a chunk, in bytes.
 CHUNK_BYTES = 64 * 1024
 #: Limits of one release.
 MANIFEST_BYTES_MAX, FILES_MAX, FILE_BYTES_MAX, SIGNATURES_MAX = 8 * 1024 * 1024, 200_000, 8 * 1024**3, 32
-#: Steps of a path that are followed to see where a link leads; more are taken for a circle.
+#: The maximum number of path components that are followed to resolve a link; more count as a loop.
 STEPS_MAX = 4096
 _PRODUCT, _HASH = r"[a-z0-9][a-z0-9.-]{0,31}", r"[0-9a-f]{64}"
-#: What a channel is called.
-CHANNEL_FORM = "small letters, digits, '.' and '-', at most 32 of them"
+#: The syntax of a channel's name, for messages.
+CHANNEL_FORM = "lower-case letters, digits, '.' and '-', at most 32 of them"
 
 S = TypeVar("S", bound="Signed")
 
@@ -73,13 +73,13 @@ class Signed(msgspec.Struct, frozen=True):
 
 
 class Statement(Signed, frozen=True, forbid_unknown_fields=True, tag_field="format", tag=1):
-    """What is signed of a release; times in seconds since 1970."""
+    """The signed description of a release; times in seconds since 1970."""
 
     product: Annotated[str, Meta(pattern=rf"^{_PRODUCT}\Z")]
     version: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9.+_-]{0,63}\Z")]
     #: grows with every release of the product; a machine never installs a lower one by itself
     sequence: Annotated[int, Meta(ge=1, lt=2**53)]
-    #: the lowest sequence from which a machine may come to this one in one step
+    #: the lowest sequence from which a machine may update directly to this one
     floor: Annotated[int, Meta(ge=0)]
     created: int
     expires: int
@@ -303,7 +303,7 @@ def _entry(row: list[Any]) -> Entry:
             return Entry(path, "dir", _mode(mode))
         case ["link", str(path), str(target)]:
             return Entry(path, "link", target=target)
-    raise _malformed("an entry of the manifest is no file, dir or link")
+    raise _malformed("an entry of the manifest is not a file, dir or link")
 
 
 def _mode(mode: Any) -> int:
@@ -352,4 +352,4 @@ def _leaves(path: str, links: Mapping[str, str]) -> bool:
                     return True
                 here.pop()
                 left[:0] = target.split("/")
-    return True  # a circle, or too long
+    return True  # a loop, or too long

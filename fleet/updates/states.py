@@ -1,6 +1,6 @@
 """How a machine updates itself: one state at a time, with a reason, and at most one next step.
 
-Pure: :func:`decide` gets what is true now, again and again, and keeps nothing.  So an updater that
+Pure: :func:`decide` is called repeatedly with the current facts, and has no state.  So an updater that
 was restarted continues where it was.  Only the drain and the reboot happen under the reboot lock.
 """
 
@@ -11,7 +11,7 @@ from enum import StrEnum
 
 
 class State(StrEnum):
-    """Exactly one at any moment."""
+    """The state of an updater."""
 
     IDLE = "idle"
     REFUSED = "refused"
@@ -43,13 +43,13 @@ class Step(StrEnum):
     RETURN = "return"  # end the drain and release the lock
 
 
-#: Seconds beyond those of a drain after which an update is called off because no other voter takes leadership.
+#: Seconds beyond the drain limit after which an update is canceled because no other voter takes over leadership.
 LEAD_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What is true now.  An empty reason means that nothing is in the way."""
+    """The current facts.  An empty reason means that nothing blocks the update."""
 
     now: float
     target: str = ""  # the version to install; without one, ``refused`` may say why
@@ -66,7 +66,7 @@ class Facts:
     again_at: float = 0.0  # the next attempt after a drain that did not finish
     # the reboot lock
     token: int = 0  # of this machine's updater; 0 if it does not hold the lock
-    lock: str = ""  # its place in the queue
+    lock: str = ""  # its position in the queue
     foreign: str = ""  # somebody else holds the lock for this machine, and must release it
     # the drain
     draining: bool = False
@@ -95,7 +95,7 @@ class Decision:
 
 
 def decide(facts: Facts) -> Decision:
-    """What an updater does next; see the module docstring."""
+    """The state of an updater and its next step, given the current facts."""
     if facts.trial:
         return _on_trial(facts)
     if facts.returning:
@@ -165,7 +165,7 @@ def _on_trial(facts: Facts) -> Decision:
 
 
 def _settling(facts: Facts) -> Decision:
-    """After the trial: the next machine may go once this one is healthy."""
+    """After the trial: the next machine may update once this one is healthy."""
     if facts.unwell:
         return Decision(State.SETTLING, f"keeping the lock until the machine is healthy: {facts.unwell}")
     if facts.well_for < facts.commit_after:

@@ -17,7 +17,7 @@ from ..records import Record, ReleaseRollout, UpdateStatus
 from .release import Statement
 from .states import State
 
-#: Machines that must have finished before a share of failures means anything.
+#: How many machines must have finished before the share of failures is evaluated.
 SHARE_FROM = 5
 #: States in which a machine may be down for an update.
 _AWAY = (State.DRAINING, State.REBOOTING, State.TRIAL)

@@ -12,20 +12,20 @@ from dataclasses import dataclass
 
 from kernel.backups import Repository, Snapshot
 
-#: The secret that encrypts all backups, and those that open an S3 address.
+#: The secret that encrypts all backups, and those with the credentials for S3.
 PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
-#: Backups of a volume that are kept, unless it is said.
+#: The default number of backups that are kept of a volume.
 KEEP = 30
 #: The tag with the owner and mode of the volume's own directory, which restic does not store.
 ROOT_TAG = "argosy-root="
 #: The tag of a backup that lacks files which could not be read.
 INCOMPLETE_TAG = "argosy-incomplete"
-#: What the name of a staging directory begins with.
+#: The prefix of the name of a staging directory.
 STAGING_PREFIX = ".argosy-staging-"
-#: What takes in a restored volume until it is complete.
+#: The directory that receives a restored volume until it is complete.
 _PART = ".argosy-restore"
-#: Text that means the same in a unit file, and between double quotes in a shell.
+#: Strings that need no escaping in a unit file, or between double quotes in a shell.
 _LITERAL = r"[^\s\"'`%\\$]+"
 
 _UNIT = """[Unit]
@@ -67,19 +67,19 @@ run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
 
 
 def check_repository(address: str) -> None:
-    """Raises ``ValueError`` unless this is a directory or an address of restic's."""
+    """Raise ``ValueError`` unless this is a directory or a restic repository address."""
     if not re.fullmatch(rf"(/|[a-z0-9]+:){_LITERAL}", address):
         raise ValueError(f"{address!r} is neither an absolute path nor an address like s3:https://HOST/BUCKET")
 
 
 def check_snapshot(snapshot: str) -> None:
-    """Raises ``ValueError`` unless this can name a backup."""
+    """Raise ``ValueError`` unless this can name a backup."""
     if not re.fullmatch(r"[0-9a-f]{4,64}|latest", snapshot):
-        raise ValueError(f"{snapshot!r} is no snapshot: 'latest', or an id that 'argosy volume backups' shows")
+        raise ValueError(f"{snapshot!r} is not a snapshot: 'latest', or an id that 'argosy volume backups' shows")
 
 
 def secrets_of(address: str) -> dict[str, str]:
-    """The secrets that open a repository, each with its variable."""
+    """The secrets with a repository's credentials, each with its variable."""
     return {PASSWORD: "RESTIC_PASSWORD", **(_S3_SECRETS if address.startswith("s3:") else {})}
 
 
@@ -92,7 +92,7 @@ def opened(address: str, secrets: Mapping[str, bytes]) -> Repository:
 
 
 def without_password(text: str) -> str:
-    """A text without the credentials in its URLs."""
+    """Remove the credentials from the URLs in a string."""
     return re.sub(r"(?<=://)[^/\s]*@", "***@", text)
 
 
@@ -125,7 +125,7 @@ def repository_in(unit: str) -> str:
 
 
 def relocated(unit: str, path: str) -> str:
-    """The file of a backup's service, for a volume that has got another path."""
+    """The file of a backup's service, for a volume whose path has changed."""
     if not repository_in(unit) or not re.fullmatch(_LITERAL, path):
         return unit
     keys = r"^(WorkingDirectory=|AssertPathIsSymbolicLink=!).*"
@@ -147,7 +147,7 @@ class Backup:
 
     @property
     def name(self) -> str:
-        """Of its unit and its timer, without the suffix."""
+        """The name of its service and timer, without the suffix."""
         return unit_stem(self.volume)
 
     def unit(self, keep: int = KEEP) -> str:
@@ -158,7 +158,7 @@ class Backup:
         return self._unit(f"Backup of volume {self.volume}", [_shell(script)])
 
     def timer(self, when: str) -> str:
-        """The file of the timer that starts it, at an OnCalendar= of systemd's."""
+        """The file of the timer that starts the service; ``when`` is a value of OnCalendar=."""
         return f"[Unit]\nDescription=Backups of volume {self.volume}\n[Timer]\nOnCalendar={when}\nPersistent=yes\n"
 
     def restoring(self, snapshot: str) -> str:

@@ -20,9 +20,9 @@ from ..records import VolumeCopy, VolumeOperation, VolumePhase
 from ..scheduling.placement import size
 from .usage import contains
 
-#: Operations that run at a time, and volumes in one of them.
+#: The maximum number of concurrent operations, and of volumes in one operation.
 RUNNING_MAX, VOLUMES_MAX = 4, 16
-#: Operations that are remembered after their end, and for how many seconds.
+#: How many finished operations are kept, and for how many seconds.
 KEPT_MAX, KEPT_S = 100, 7 * 24 * 3600.0
 #: Seconds for which an operation waits for a machine without a lease, and for units to stop.
 MACHINE_WAIT_S, STOP_WAIT_S = 15.0, 900.0
@@ -34,7 +34,7 @@ _ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the store says about the machines and volumes of an operation."""
+    """The stored facts about the machines and volumes of an operation."""
 
     now: float
     #: those of its machines that hold a lease, and those that belong to the cluster
@@ -71,7 +71,7 @@ class Work(Enum):
 
 
 def holds(operation: VolumeOperation) -> bool:
-    """Whether an operation keeps units from its volumes on the source."""
+    """Whether an operation prevents units from using its volumes on the source."""
     order = _ORDER[operation.kind]
     return operation.phase in (*order[order.index(STOPPING) :], UNDOING)
 
@@ -100,7 +100,7 @@ def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
 
 
 def advance(operation: VolumeOperation, facts: Facts) -> Update:
-    """The work of a phase is done."""
+    """The update after the work of a phase has succeeded."""
     if operation.phase is UNDOING:
         return _end(operation, facts, operation.reason)
     if operation.phase is SWITCHING:
@@ -117,7 +117,7 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
 
 
 def fail(operation: VolumeOperation, facts: Facts, reason: str) -> Update | None:
-    """The work of a phase has failed.  None: it must be tried again, since no unit can run until it is done."""
+    """The update after the work of a phase has failed.  None: retry it, since no unit can run until it is done."""
     if operation.phase is UNDOING:
         return None
     if operation.phase is SWITCHING and is_in_place(operation):
@@ -126,7 +126,7 @@ def fail(operation: VolumeOperation, facts: Facts, reason: str) -> Update | None
 
 
 def tidied(operation: VolumeOperation, machine: str, problem: str = "") -> Update:
-    """Nothing more is deleted on a machine; ``problem``: why files stay there."""
+    """The update after a machine's cleanup has ended; ``problem``: why files remain there."""
     name = operation.target_name if machine == operation.target else operation.source_name
     notes = (*operation.notes, f"old files stay on {name}: {problem}") if problem else operation.notes
     return Update(replace(operation, leftovers=tuple(m for m in operation.leftovers if m != machine), notes=notes))
@@ -222,7 +222,7 @@ def summary(operation: VolumeOperation) -> str:
 
 
 def activity(operation: VolumeOperation) -> str:
-    """What happens in an operation's phase."""
+    """A description of an operation's current phase."""
     return {
         STOPPING: "stopping the units",
         SWITCHING: "putting the data in place",

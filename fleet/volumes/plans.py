@@ -29,7 +29,7 @@ class Plan:
 
 
 def move(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
-    """A volume moves with all that its units use beside it.  ``wanted``: the units that belong on a machine."""
+    """Plan the move of a volume and all others that its units use.  ``wanted``: the units that should be placed."""
     there, group = state.volumes.on(source), {volume}
     while True:
         users = _users(state, group, source)

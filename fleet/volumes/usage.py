@@ -14,17 +14,17 @@ from ..records import VolumeCopy, VolumeOperation, VolumePhase
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
 
-#: Where state directories are.
+#: The parent of state directories.
 STATE_ROOT = DIRECTORY_ROOTS["state"]
-#: Machines that one refusal names.
+#: The maximum number of machines that one refusal names.
 _NAMED_MAX = 3
-#: Seconds after an operation for which room is kept for the units that it has stopped.
+#: Seconds after an operation for which capacity stays reserved for the units that it has stopped.
 _RETURN_S = 60.0
 _NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
 
 
 def check_name(volume: str) -> None:
-    """Raises ``ValueError`` unless this can be the name of a volume."""
+    """Raise ``ValueError`` unless this can be the name of a volume."""
     if not _NAME.fullmatch(volume):
         raise ValueError(f"{volume!r} is no volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
 
@@ -40,12 +40,12 @@ def used(spec: UnitSpec) -> list[str]:
 
 
 def contains(outer: str, inner: str) -> bool:
-    """Whether a volume is another one, or a state directory that has the other inside."""
+    """Whether a volume equals another one, or is a state directory that contains it."""
     return inner == outer or inner.startswith(outer + "/")
 
 
 class Volumes:
-    """Which machines have which volumes, and what is being done to them."""
+    """Which machines have which volumes, and the operations on them."""
 
     def __init__(self) -> None:
         self._copies: dict[str, dict[str, VolumeCopy]] = {}  # by volume, then by machine
@@ -54,7 +54,7 @@ class Volumes:
         self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
 
     def copies(self, volume: str) -> dict[str, VolumeCopy]:
-        """A volume's copies by the machines that have them; to be read, not changed."""
+        """A volume's copies by machine; callers must not modify the result."""
         return self._copies.get(volume, {})
 
     def home(self, volume: str, unit: str) -> str:
@@ -87,7 +87,7 @@ class Volumes:
         return {unit for one in (before, copy) if one is not None for unit in one.units}
 
     def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
-        """Take over all stored operations."""
+        """Replace the known operations with the stored ones."""
         self._operations, self._operations_on = {}, {}
         for operation in sorted(operations, key=lambda operation: operation.began):
             for volume in operation.volumes:
@@ -143,7 +143,7 @@ class Volumes:
         return ""
 
     def _busy(self, volume: str, machine: str) -> str:
-        """What keeps units from using a volume on a machine, or from creating it there."""
+        """What prevents units from using a volume on a machine, or from creating it there."""
         copies, operations = self.copies(volume), self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
         does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
@@ -165,7 +165,7 @@ class Volumes:
 
 
 def is_awaited(operation: VolumeOperation) -> bool:
-    """Whether it has failed to restore a volume that no machine had, and the operator has not given that up."""
+    """Whether the restore of a volume that no machine had has failed, and the operator has not abandoned it."""
     return operation.awaited and operation.phase is VolumePhase.FAILED
 
 
@@ -203,7 +203,7 @@ class Links:
         while todo:
             for user in self._users.get(todo.pop(), {}).values():
                 if spec.name.template and spec.name.template in (user.name.template, user.name.full):
-                    continue  # instances keep apart what they have in common
+                    continue  # each instance has its own copy of a volume that they all name
                 for volume in set(user.volumes) - seen:
                     seen.add(volume)
                     home = volumes.home(volume, user.name.full)

@@ -24,5 +24,5 @@ def test_a_repository_that_would_be_read_as_something_else_is_refused(repository
     """It becomes a part of a unit file."""
     with pytest.raises(ValueError, match="is neither an absolute path nor an address"):
         Backup("pgdata", "/var/lib/pgdata", repository)
-    with pytest.raises(ValueError, match="is no snapshot"):
+    with pytest.raises(ValueError, match="is not a snapshot"):
         Backup("pgdata", "/var/lib/pgdata", "/b").restoring("latest /etc")

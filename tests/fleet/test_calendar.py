@@ -131,7 +131,7 @@ REFUSED = [
     ("5..7..9:00", "the hour '5..7..9'"),
     ("*,5:00", "the hour '*'"),
     ("*:0/60", "the minute '0/60' has a step"),
-    ("*:0/0", "the minute '0/0' has a step that cannot be: 1 or more is accepted"),
+    ("*:0/0", "the minute '0/0' has an invalid step: 1 or more is accepted"),
     ("*:5..4", "the minute '5..4' runs backwards: the smaller number comes first"),
     ("*:" + ",".join(["5"] * 242), "the minute has 242 entries; at most 241 are accepted"),
     ("12:1.5", "the minute '1.5'"),
@@ -140,7 +140,7 @@ REFUSED = [
     ("12:00:59.9999999", "the second '59.9999999' is out of range"),
     ("12:00:00.", "the second '00.'"),
     ("*:*:*.5", "the second '*.5'"),
-    ("*:*:0..5/2148", "the second '0..5/2148' has a step that cannot be"),
+    ("*:*:0..5/2148", "the second '0..5/2148' has an invalid step"),
     ("1:2:3:4", "the time '1:2:3:4': HH:MM and HH:MM:SS are accepted"),
     ("@5.5", "the moment '@5.5': @ and whole seconds before the year 2200 are accepted"),
     ("@-5", "the moment '@-5'"),
@@ -149,8 +149,8 @@ REFUSED = [
     ("daily Foo/Bar", "the time zone 'Foo/Bar' is not known: UTC or an IANA name like Europe/Berlin is"),
     ("daily Europe", "the time zone 'Europe' is not known"),
     ("daily a/../b", "the time zone 'a/../b' is not known"),
-    ("12:00 2024-01-01", "'2024-01-01' is one word too many"),
-    ("@5 12:00", "'12:00' is one word too many"),
+    ("12:00 2024-01-01", "'2024-01-01' is an extra word"),
+    ("@5 12:00", "'12:00' is an extra word"),
     ("daily 12:00", "the weekday 'daily'"),
     ("x" * 5000, "at most 4096 characters"),
 ]
@@ -266,7 +266,7 @@ def test_without_a_zone_local_time_counts(text: str, moment: str, expected: str)
 
 @pytest.mark.parametrize("moment", [float("nan"), float("inf"), float("-inf")])
 def test_a_moment_is_finite(moment: float) -> None:
-    with pytest.raises(ValueError, match="a finite Unix time in seconds is"):
+    with pytest.raises(ValueError, match="is not a finite Unix time in seconds"):
         parse("daily").next_after(moment, UTC)
 
 

@@ -236,7 +236,7 @@ def test_a_published_port_that_is_nobodys() -> None:
     """Said when the numbers are known."""
     found = spec("PublishPort=htp:80")
     assert found.named_ports() == ["htp"]
-    with pytest.raises(ValueError, match="no Port= of .X-Argosy. is called 'htp'; there are: http"):
+    with pytest.raises(ValueError, match="unknown Port= 'htp'; .X-Argosy. has: http"):
         arguments.create_arguments(found, "web.service", {}, {}, {"http": 1})
 
 
@@ -351,9 +351,9 @@ def test_what_the_supervisor_is_told() -> None:
     ("line", "text"),
     [
         ("Image=Nginx:1:2", "'Nginx:1:2' is not an image like docker.io/library/nginx:1.27"),
-        ("Image=web.image", "'web.image': units of that kind are not supported; the name of an image is"),
+        ("Image=web.image", "'web.image': units of that kind are not supported; use the name of an image"),
         ("Pull=allways", "'allways' is not one of missing, always, never, newer (did you mean always?)"),
-        ("Volume=data.volume:/a", "'data.volume': units of that kind are not supported; the name of a volume is"),
+        ("Volume=data.volume:/a", "'data.volume': units of that kind are not supported; use the name of a volume"),
         ("Volume=./a:/a", "'./a' is neither an absolute path nor the name of a volume"),
         ("Volume=/a:b", "'b': an absolute path"),
         (
@@ -370,10 +370,10 @@ def test_what_the_supervisor_is_told() -> None:
         ("PublishPort=8000-8002:80-81", "8000-8002 and 80-81 are not ranges of one length"),
         ("PublishPort=80:80/icmp", "'icmp' is not one of tcp, udp, sctp"),
         ("PublishPort=PORT:80-81", "'PORT' is one port, and 80-81 are 2"),
-        ("Network=web.network", "'web.network': units of that kind are not supported; the name of a network is"),
+        ("Network=web.network", "'web.network': units of that kind are not supported; use the name of a network"),
         ("Network=container:db", "'container:db' is not host, bridge, none or the name of a network of the engine"),
-        ("AddCapability=NET_ADMN", "no capability is called 'NET_ADMN' (did you mean NET_ADMIN?)"),
-        ("Ulimit=nofiles=1", "no limit is called 'nofiles' (did you mean nofile?); NAME=SOFT[:HARD] is accepted"),
+        ("AddCapability=NET_ADMN", "unknown capability 'NET_ADMN' (did you mean NET_ADMIN?)"),
+        ("Ulimit=nofiles=1", "unknown limit 'nofiles' (did you mean nofile?); NAME=SOFT[:HARD] is accepted"),
         ("Ulimit=nofile=2:1", "'nofile=2:1': the soft limit is above the hard one"),
         ("Memory=1M", "'1M' is too small: the engine takes 6M or more"),
         ("Label=argosy.unit=x", "'argosy.unit': labels that start with argosy. are Argosy's own"),
@@ -381,11 +381,11 @@ def test_what_the_supervisor_is_told() -> None:
         ("EnvironmentFile=web.env", "'web.env': an absolute path"),
         ("Notify=yes", "a container is not handed a notification socket; Notify=healthy waits for its HealthCmd="),
         ("HealthInterval=disable", "'disable' is Podman's; a time like 30s is accepted, or HealthCmd=none"),
-        ("HealthInterval=infinity", "'infinity': a time that ends, as 30s"),
+        ("HealthInterval=infinity", "'infinity': expected a finite time span, such as 30s"),
         ("StopSignal=SIGNOPE", "unknown signal 'SIGNOPE' (did you mean SIGFPE?)"),
         ("StopSignal=40", "unknown signal '40'"),
         ("LogDriver=k8s-file", "'k8s-file' is not one of json-file, local, journald, none (did you mean json-file?)"),
-        ("AddDevice=-/dev/fuse", "a device that may be missing is not supported; the path of one that is there is"),
+        ("AddDevice=-/dev/fuse", "optional devices are not supported; use the path of an existing device"),
         ("DNS=none", "'none' is not an address like 192.0.2.1"),
         ("AddHost=db", "'db' is not NAME:ADDRESS or NAME:host-gateway"),
         ("ContainerName=-x", "'-x' is not a name: letters, digits and _ . -"),

@@ -29,7 +29,7 @@ def test_a_policy_is_read() -> None:
         ("parallel 0", "a number from 1"),
         ("order upside-down", "one of stop-first, start-first"),
         ("on-failure cry", "one of rollback, pause, continue"),
-        ("monitor infinity", "a time span that ends"),
+        ("monitor infinity", "expected a finite time span"),
         ("parallel 1, parallel 2", "given twice"),
         ("monitor soon", "not a time span"),
     ],

@@ -37,7 +37,7 @@ def test_what_a_file_says() -> None:
         ("[Timer]\nOnCalendar=25:00\n", "0 to 23"),
         ("[Timer]\nOnCalender=daily\n", "did you mean OnCalendar?"),
         ("[Timer]\nOnActiveSec=1\nUnit=a.timer\n", "a timer starts a service"),
-        ("[Timer]\nOnActiveSec=1\n[Service]\nExecStart=/bin/a\n", "no section is called [Service]"),
+        ("[Timer]\nOnActiveSec=1\n[Service]\nExecStart=/bin/a\n", "unknown section [Service]"),
     ],
 )
 def test_refused(text: str, part: str) -> None:

@@ -124,16 +124,16 @@ def test_every_problem_is_told_at_once_with_its_place() -> None:
         "TimeoutStopSec=soon\n[X-Argosy]\nPort=1x\nConflicts=a\n[X-Fleet]\nMachineMetadata=zone\nnonsense\n"
     )
     assert found == [
-        "web.service:2:11: ExecStart: no section is called [Servce] (did you mean Service?)",
+        "web.service:2:11: ExecStart: unknown section [Servce] (did you mean Service?)",
         "web.service:4:8: Restrt: unknown key in [Service] (did you mean Restart?)",
         'web.service:5:11: ExecStart: a " is not closed',
         "web.service:6:9: Restart: 'sometimes' is not one of no, on-success, on-failure, on-abnormal, "
         "on-watchdog, on-abort, always",
-        "web.service:7:16: TimeoutStopSec: 'soon' is not a time span: 5, 5s, 2min 200ms or infinity are",
+        "web.service:7:16: TimeoutStopSec: 'soon' is not a time span: expected 5, 5s, 2min 200ms or infinity",
         "web.service:9:6: Port: '1x' is not NAME or NAME:NUMBER",
         "web.service:10:11: Conflicts: belongs to [Unit] or [X-Fleet], not to [X-Argosy]",
         f"web.service:12:17: MachineMetadata: 'zone' is not {constraints.ACCEPTED}",
-        "web.service:13:1: 'nonsense' is not an assignment: Key=value is",
+        "web.service:13:1: 'nonsense' is not an assignment: expected Key=value",
     ]
 
 
@@ -155,14 +155,14 @@ def test_every_problem_is_told_at_once_with_its_place() -> None:
         (MINIMAL + "[X-Fleet]\nX-ConditionMachineBootID=1\n", "unknown key in [X-Fleet]"),
         ("[Service]\nExecStart=$X a\n", "may not be a variable"),
         ("[Service]\nExecStart=bin/a\n", "an absolute path or a bare name"),
-        ("[Service]\nExecStart=/bin/a %q\n", "no specifier %q"),
+        ("[Service]\nExecStart=/bin/a %q\n", "unknown specifier %q"),
         (MINIMAL + "[X-Fleet]\nGlobal=true\nMachineOf=a.service\n", "excludes MachineOf"),
         (MINIMAL + "[X-Argosy]\nAnnounce=/services/x\n", "needs a Port="),
         (MINIMAL + "[X-Argosy]\nPort=a\nAnnounce=/_argosy/x\n", "Argosy's own"),
         (MINIMAL + "[X-Argosy]\nHealthCheck=http://:PORT/\n", "has no Port="),
         (MINIMAL + "[X-Argosy]\nHealthCheck=ftp://:1\n", "is not http://"),
         (MINIMAL + "[X-Argosy]\nHealthInterval=1s\n", "need a HealthCheck="),
-        ("ExecStart=/bin/a\n", "stands before any [Section]"),
+        ("ExecStart=/bin/a\n", "is outside of any [Section]"),
     ],
 )
 def test_refused(text: str, part: str) -> None:

@@ -38,7 +38,7 @@ def test_shared_volumes_follow_the_unit() -> None:
     """They are named as `volume list` shows them; the unit is exclusive all the same."""
     spec = load("db.service", SERVICE + "[X-Argosy]\nSharedVolumes=/var/lib/shop\n")
     assert spec.volumes == () and spec.on_partition == "stop"
-    with pytest.raises(parser.UnitFileError, match="'data' is no volume of this unit: one of /var/lib/shop"):
+    with pytest.raises(parser.UnitFileError, match="'data' is not a volume of this unit: one of /var/lib/shop"):
         load("db.service", SERVICE + "[X-Argosy]\nSharedVolumes=data\n")
 
 
