@@ -45,7 +45,7 @@ def test_keys_that_are_refused(value: str, reason: str) -> None:
     assert reason in str(refused.value)
 
 
-def test_no_secret_takes_the_place_of_the_token() -> None:
+def test_no_secret_may_replace_the_token() -> None:
     with pytest.raises(UnitFileError, match="holds the unit's token"):
         parser.load("a.service", f"{FILE}Secret=db,target=.argosy-token\n")
 
@@ -61,5 +61,5 @@ def test_a_token_names_its_unit() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "argosy-unit.", "argosy-unit.a.b", "argosy-unit..b.c", "argosy-access.a.b.c"])
-def test_other_texts_name_no_unit(text: str) -> None:
+def test_other_strings_name_no_unit(text: str) -> None:
     assert unit_identity.holder(text) is None

@@ -16,7 +16,7 @@ def test_versions_are_compared_by_numbers() -> None:
     assert not is_older("0.2.0", "0.2.0")
 
 
-def test_machines_that_may_vote_hold_up_what_they_do_not_know() -> None:
+def test_older_voters_are_found() -> None:
     """The version before 0.2.0 did not write its number into the record."""
     records = [
         json.dumps(record).encode()
@@ -29,5 +29,5 @@ def test_machines_that_may_vote_hold_up_what_they_do_not_know() -> None:
     assert older_voters(records, "0.2.0") == ["old"]
 
 
-def test_the_package_has_the_version_that_hosts_say() -> None:
+def test_the_package_has_the_version_that_hosts_report() -> None:
     assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"] == VERSION

@@ -1,4 +1,4 @@
-"""What a new machine is given so that it joins by itself."""
+"""The configuration and user-data of a new machine."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fleet.cluster.user_data import Invitation, installation, user_data
 DIGEST = "0123456789abcdef" * 4
 
 
-def test_settings_and_user_data_say_what_was_meant() -> None:
+def test_settings_and_user_data_survive_special_characters() -> None:
     """Whatever the metadata contains, also where the one text is in the other."""
     metadata = {"zone": "a", "rack.1": "\"quotes\" 'and' \\ # : {x}", "note": "π 🚢\n- x: \x7f\t\x85\u2028"}
     invitation = Invitation(("10.0.0.1:7001", "[fd00::1]:7001"), "id.secret.pin", "agent", metadata)

@@ -1,4 +1,4 @@
-"""[Container]: what each of Quadlet's keys becomes, what is refused, and in which words."""
+"""[Container]: what each of Quadlet's keys becomes, what is refused, and the messages."""
 
 from __future__ import annotations
 
@@ -48,19 +48,19 @@ def refusal(line: str) -> str:
     return str(caught.value)
 
 
-def test_every_key_of_quadlet_has_an_answer() -> None:
+def test_every_key_of_quadlet_is_handled() -> None:
     """Honoured, refused with a reason, or ignored with a reason; no key is both."""
     assert set(keys.KEYS) | set(keys.IGNORED) == QUADLET
     assert not set(keys.KEYS) & set(keys.IGNORED)
 
 
 @pytest.mark.parametrize("key", sorted(keys.REFUSED))
-def test_what_cannot_be_kept_is_refused_with_the_reason(key: str) -> None:
+def test_unsupported_keys_are_refused_with_the_reason(key: str) -> None:
     """Never silently."""
     assert refusal(f"{key}=x") == f"is not supported: {keys.REFUSED[key]}"
 
 
-def test_the_least_container() -> None:
+def test_a_minimal_container() -> None:
     """Only what Argosy itself decides is added."""
     assert body() == {
         "Image": "docker.io/library/nginx:1.27",
@@ -198,7 +198,7 @@ def test_mounts() -> None:
     assert found["Tmpfs"] == {"/run": "size=10m", "/tmp": ""}
 
 
-def test_a_read_only_container_has_room_for_what_passes() -> None:
+def test_a_read_only_container_gets_temporary_file_systems() -> None:
     """ReadOnlyTmpfs=yes is Podman's default; what is mounted there otherwise stays."""
     assert host("ReadOnly=yes", "Volume=/srv:/run")["Tmpfs"] == {"/tmp": "", "/var/tmp": ""}
     found = host("ReadOnly=yes", "ReadOnlyTmpfs=no")
@@ -232,7 +232,7 @@ def test_a_published_port_may_be_one_of_the_units_own(name: str, number: int) ->
     assert found["PortBindings"] == {"80/tcp": [{"HostIp": "", "HostPort": str(number)}]}
 
 
-def test_a_published_port_that_is_nobodys() -> None:
+def test_publishing_an_unknown_port_name_is_refused() -> None:
     """Said when the numbers are known."""
     found = spec("PublishPort=htp:80")
     assert found.named_ports() == ["htp"]
@@ -256,7 +256,7 @@ def test_network() -> None:
     assert found["ExtraHosts"] == ["db:192.0.2.7", "up:host-gateway"]
 
 
-def test_limits_and_rights() -> None:
+def test_limits_and_privileges() -> None:
     """Sizes in base 1024, capabilities in either spelling."""
     found = host(
         "Memory=512M",
@@ -295,7 +295,7 @@ def test_limits_and_rights() -> None:
     assert host("SecurityLabelDisable=yes")["SecurityOpt"] == ["label=disable"]
 
 
-def test_what_service_says_reaches_the_container() -> None:
+def test_limits_of_the_service_section_reach_the_container() -> None:
     """The loader hands over OOMScoreAdjust= and CPUQuota= of [Service]."""
     found = spec()
     found.oom_score_adjust, found.nano_cpus = -500, 200_000_000
@@ -326,7 +326,7 @@ def test_health() -> None:
     assert not spec("Notify=no").notify_healthy
 
 
-def test_what_the_supervisor_is_told() -> None:
+def test_settings_for_the_supervisor() -> None:
     """Pull policy and retries go beside the body; reload and failure stay with the supervisor."""
     found = spec(
         "Pull=never",
@@ -391,7 +391,7 @@ def test_what_the_supervisor_is_told() -> None:
         ("ContainerName=-x", "'-x' is not a name: letters, digits and _ . -"),
     ],
 )
-def test_bad_values_are_told_what_is_accepted(line: str, text: str) -> None:
+def test_errors_name_the_accepted_values(line: str, text: str) -> None:
     """One sentence each."""
     assert refusal(line) == text
 

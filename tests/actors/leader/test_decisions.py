@@ -63,7 +63,7 @@ class Stored:
 
 
 def changes(turn: Pass) -> list[tuple[str, str]]:
-    """The places that a pass writes and deletes."""
+    """The placements that a pass writes and deletes."""
     steps = [step for _, steps in turn.steps.batches() for step in steps]
     return [(step[0], name_in(PLACES, step[1])) for step in steps if step[1].startswith(PLACES)]
 

@@ -58,7 +58,7 @@ def test_what_is_refused(text: str) -> None:
         ("127.0.0.1:5000/a:1", "127.0.0.1:5000"),
     ],
 )
-def test_whose_image_it_is(image: str, registry: str) -> None:
+def test_the_registry_of_an_image(image: str, registry: str) -> None:
     """As the engine reads its name."""
     assert secrets.registry_of(image) == registry
 
@@ -71,7 +71,7 @@ def _asked(*lines: str, kept: dict[str, bytes]) -> dict[str, object]:
     return arguments.run_arguments(spec, "u.service", {}, {}, {}, kept)
 
 
-def test_what_a_runner_is_handed() -> None:
+def test_secrets_in_the_arguments_of_a_runner() -> None:
     """Files apart, variables among the others, the login of the image's registry."""
     kept = {"a": b"one\n", "b": b"\xff", "registry/a.example": b'{"username": "u", "password": "p"}'}
     asked = _asked("Secret=a,type=env,target=A", "Secret=b", kept=kept)
@@ -84,7 +84,7 @@ def test_what_a_runner_is_handed() -> None:
         _asked("Secret=b,type=env", kept=kept)
 
 
-def test_what_must_be_read() -> None:
+def test_secrets_that_a_start_needs() -> None:
     """No login for an image that is never fetched."""
     spec = section.ContainerSpec(image="x", pull="never", secrets=[Secret("a"), Secret("a", True, "A")])
     assert section.secret_names(spec) == ["a"]

@@ -42,7 +42,7 @@ def test_shared_volumes_follow_the_unit() -> None:
         load("db.service", SERVICE + "[X-Argosy]\nSharedVolumes=data\n")
 
 
-def test_a_unit_with_a_volume_is_exclusive_unless_it_says_otherwise() -> None:
+def test_a_unit_with_a_volume_is_exclusive_by_default() -> None:
     """Two copies would write to different data."""
     assert load("db.service", SERVICE).on_partition == "stop"
     assert load("db.service", SERVICE + "[X-Argosy]\nOnPartition=keep\n").on_partition == "keep"

@@ -21,7 +21,7 @@ def spec(*lines: str) -> TimerSpec:
     return parser.load_timer("backup.timer", "[Timer]\n" + "\n".join(lines) + "\n")
 
 
-def test_what_a_file_says() -> None:
+def test_settings_of_a_timer_file() -> None:
     """A timer starts the service of its own name, unless it says otherwise."""
     found = spec("OnCalendar=daily UTC", "OnCalendar=Mon 10:00 UTC", "RandomizedDelaySec=5min", "Persistent=yes")
     assert (found.unit, len(found.calendars), found.randomized_delay) == ("backup.service", 2, 300)
@@ -57,8 +57,8 @@ def test_a_calendar_elapses_once_and_then_again_the_next_time() -> None:
     assert next_elapse(daily, acted, NEVER_RAN, six + 30) == six + 86400
 
 
-def test_an_elapse_that_nobody_acted_on() -> None:
-    """Is passed over; with Persistent= it is made up for, once."""
+def test_a_missed_elapse() -> None:
+    """It is skipped; with Persistent= it is made up for, once."""
     record = Record(since=MIDNIGHT)
     later = MIDNIGHT + 3 * 86400 + 7 * 3600
     assert next_elapse(spec("OnCalendar=06:00 UTC"), record, NEVER_RAN, later) == MIDNIGHT + 4 * 86400 + 6 * 3600
@@ -79,7 +79,7 @@ def test_spans() -> None:
     assert next_elapse(spec("OnUnitActiveSec=60"), Record(100.0), NEVER_RAN, 900) is None
 
 
-def test_a_random_delay_is_the_same_everywhere_and_another_each_time() -> None:
+def test_a_random_delay_is_the_same_on_all_machines_and_differs_by_elapse() -> None:
     """Unless it is fixed; then it is the same each time as well."""
     delayed = spec("OnCalendar=06:00 UTC", "RandomizedDelaySec=1h")
     first = next_elapse(delayed, Record(MIDNIGHT), NEVER_RAN, MIDNIGHT)
@@ -105,7 +105,7 @@ def test_a_delay_that_is_longer_than_the_accuracy_elapses() -> None:
     assert tomorrow is not None and tomorrow > MIDNIGHT + 86400 + 6 * 3600
 
 
-def test_many_elapses_within_one_delay_are_not_all_looked_at() -> None:
+def test_the_search_within_one_delay_is_bounded() -> None:
     """Every second, and up to a day later."""
     busy = spec("OnCalendar=*-*-* *:*:* UTC", "RandomizedDelaySec=1d", "AccuracySec=1s")
     found = next_elapse(busy, Record(MIDNIGHT), NEVER_RAN, MIDNIGHT + 10 * 86400)

@@ -26,7 +26,7 @@ def test_a_secret_of_an_earlier_version_is_read_as_it_is() -> None:
     assert _ring().decrypt("db", b"hunter2") == b"hunter2"
 
 
-def test_a_ciphertext_is_good_for_its_own_name_only() -> None:
+def test_a_ciphertext_decrypts_only_under_its_own_name() -> None:
     ring = _ring(FIRST)
     stored = ring.encrypt(FIRST, "db", b"hunter2", NONCE)
     for name, changed in (("other", stored), ("db", stored[:-1] + b"\0"), ("db", stored[:30])):
@@ -34,7 +34,7 @@ def test_a_ciphertext_is_good_for_its_own_name_only() -> None:
             ring.decrypt(name, changed)
 
 
-def test_a_missing_key_is_named_with_the_way_out() -> None:
+def test_a_missing_key_is_named_with_the_remedy() -> None:
     stored = _ring(FIRST).encrypt(FIRST, "db", b"hunter2", NONCE)
     assert _ring(SECOND).lacks(stored) and not _ring(FIRST).lacks(stored)
     with pytest.raises(SecretError, match=rf"secret db .* key {FIRST}, .*argosy secret recover FILE"):
@@ -51,6 +51,6 @@ def test_keys_are_exported_and_read_again(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.parametrize("text", ["x", f"{FIRST} 12", f"{FIRST}", "\x00"])
-def test_what_is_no_keyring_is_refused_with_its_line(text: str) -> None:
+def test_an_invalid_keyring_is_refused_with_the_line_number(text: str) -> None:
     with pytest.raises(ValueError, match="line 2 is not a key"):
         Keyring(f"# comment\n{text}")

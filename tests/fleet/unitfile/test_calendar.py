@@ -1,4 +1,4 @@
-"""Calendar events: what is read, when they elapse, and that systemd says the same."""
+"""Calendar events: what is read, when they elapse, and a comparison with systemd."""
 
 from __future__ import annotations
 
@@ -260,7 +260,7 @@ def local_berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.usefixtures("local_berlin")
 @pytest.mark.parametrize(("text", "moment", "expected"), [edge[1:] for edge in EDGES if edge[0] is BERLIN])
-def test_without_a_zone_local_time_counts(text: str, moment: str, expected: str) -> None:
+def test_local_time_applies_without_a_zone(text: str, moment: str, expected: str) -> None:
     assert show(parse(text).next_after(at(moment)), BERLIN) == expected
 
 
@@ -275,7 +275,7 @@ def test_moments_outside_the_years() -> None:
     assert parse("daily").next_after(1e300, UTC) is None
 
 
-def test_a_float_between_two_microseconds_moves_on() -> None:
+def test_a_float_between_two_microseconds_advances() -> None:
     """Floats late in the range are as coarse as microseconds."""
     every = parse("*:*:0/0.000001")
     moment = at("2198-06-01T00:00:00+00:00")
@@ -290,7 +290,7 @@ HARD = ["Sun *-02-30", "Sun *-03-25..31 02:0/1:0/0.000001 Europe/Berlin", "Mon *
 
 @pytest.mark.parametrize("text", HARD)
 def test_work_is_bounded(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A search looks at fields, not at seconds: no more looks than months up to 2199 and a few each."""
+    """A search looks at fields, not at seconds: no more steps than months up to 2199 and a few each."""
     looks = 0
     plain = calendar._first
 
@@ -372,7 +372,7 @@ def expressions(draw: st.DrawFn) -> str:
 
 @st.composite
 def moments(draw: st.DrawFn) -> float:
-    """Any moment of 2020 to 2039, with a liking for Berlin's clock changes."""
+    """Any moment of 2020 to 2039, biased towards Berlin's clock changes."""
     change = st.sampled_from([at("2024-03-31T01:00:00+00:00"), at("2024-10-27T01:00:00+00:00")])
     near = st.builds(lambda base, off: base + off, change, st.integers(-10_000, 10_000))
     whole = draw(st.one_of(near, st.integers(1_577_836_800, 2_208_988_799)))
@@ -439,7 +439,7 @@ def test_the_next_elapse_is_later_and_matches(text: str, moment: float, zone: ti
 @given(text=expressions(), moment=moments(), zone=zones, seed=st.integers(0, 2**32))
 @settings(deadline=None, max_examples=400)
 @pytest.mark.thorough
-def test_nothing_lies_between(text: str, moment: float, zone: timezone | ZoneInfo, seed: int) -> None:
+def test_no_elapse_is_skipped(text: str, moment: float, zone: timezone | ZoneInfo, seed: int) -> None:
     """Whole seconds: every one near both ends, and a sample of the rest."""
     event = parse(text)
     found = event.next_after(moment, zone)
@@ -471,7 +471,7 @@ def test_an_earlier_moment_never_gives_a_later_elapse(text: str, moment: float) 
 @given(text=expressions())
 @settings(deadline=None, max_examples=300)
 @pytest.mark.thorough
-def test_the_normalized_form_means_the_same(text: str) -> None:
+def test_the_normalized_form_is_equivalent(text: str) -> None:
     event = parse(text)
     assert parse(event.normalized()) == event
     assert parse(event.normalized()).normalized() == event.normalized()
@@ -479,7 +479,7 @@ def test_the_normalized_form_means_the_same(text: str) -> None:
 
 @given(text=st.text("Mon,..-~*/@:0123456789 UTC", max_size=25))
 @settings(deadline=None, max_examples=300)
-def test_any_text_is_read_or_refused_in_a_sentence(text: str) -> None:
+def test_any_string_is_parsed_or_refused_with_a_message(text: str) -> None:
     try:
         event = parse(text)
     except ValueError as error:
@@ -670,7 +670,7 @@ BASES = [
 
 @needs_systemd
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
-def test_systemd_says_the_same(zone: str) -> None:
+def test_elapses_match_systemd(zone: str) -> None:
     fixed = [form[0] for form in NORMALIZED] + [case[0] for case in NEXT]
     texts = fixed + generated(252, EXPRESSIONS_PER_ZONE)
     compared, allowed, differences = 0, 0, []
@@ -691,7 +691,7 @@ def test_systemd_says_the_same(zone: str) -> None:
 
 @needs_systemd
 @pytest.mark.parametrize("zone", ["Australia/Lord_Howe", "Asia/Beirut", "America/Havana", "Pacific/Apia"])
-def test_systemd_says_the_same_at_odd_clock_changes(zone: str) -> None:
+def test_elapses_match_systemd_at_unusual_clock_changes(zone: str) -> None:
     moves = {
         "Australia/Lord_Howe": ["2024-10-05T14:50:00", "2024-04-06T14:50:00", "2024-04-06T15:10:00"],
         "Asia/Beirut": ["2024-03-30T20:00:00", "2024-10-26T19:30:00"],
@@ -705,7 +705,7 @@ def test_systemd_says_the_same_at_odd_clock_changes(zone: str) -> None:
 
 
 @needs_systemd
-def test_systemd_refuses_the_same() -> None:
+def test_refusals_match_systemd() -> None:
     texts = [text for text, _ in REFUSED if text.strip() and len(text) < 4096]
     assert [text for text in texts if systemd([text], 0, "UTC") != [Answer()]] == []
 

@@ -34,7 +34,7 @@ def test_without_drop_ins_a_file_stays_as_it_is() -> None:
     assert dropins.merge("u.service", MAIN, [])[0] == MAIN
 
 
-def test_a_problem_is_shown_where_it_is() -> None:
+def test_a_problem_names_its_original_file_and_line() -> None:
     """In the drop-in and its own line; in the file, too; and what is accepted and ignored."""
     parts = [("u.service.d/a.conf", "[Service]\nIOWeight=3\nRestrat=always\n")]
     text, origins = dropins.merge("u.service", "[Service]\nExecStart=/bin/one\nBad=1\n", parts)
@@ -86,7 +86,7 @@ def test_aliases() -> None:
         ("a.service", "b@@.service", "a name is"),
     ],
 )
-def test_an_alias_that_cannot_be(unit: str, alias: str, text: str) -> None:
+def test_invalid_aliases_are_refused(unit: str, alias: str, text: str) -> None:
     """Of another kind, or not of the shape of the unit's own."""
     with pytest.raises(UnitFileError, match=text):
         parser.load(unit, f"[Service]\nExecStart=/bin/x\n[Install]\nAlias={alias}\n")

@@ -32,18 +32,18 @@ def members(voters: int, ready: int, lost: int = 0, silent: float = REPLACE_S) -
         (5, 2, 7, "promote"),
     ],
 )
-def test_how_many_vote(voters: int, ready: int, size: int, expected: str | None) -> None:
+def test_number_of_voters(voters: int, ready: int, size: int, expected: str | None) -> None:
     change = next_change(members(voters, ready), "v1", size)
     assert (change.verb if change else None) == expected
 
 
-def test_a_lost_voter_is_replaced_by_one_that_stands_by() -> None:
+def test_a_lost_voter_is_replaced_by_a_standby() -> None:
     assert next_change(members(3, 1, lost=1), "v1", 3) == Change("replace", "s1", "v3")
     assert next_change(members(3, 1, lost=1, silent=REPLACE_S - 1), "v1", 3) is None
     assert next_change(members(3, 0, lost=1), "v1", 3) is None
 
 
-def test_who_is_not_ready_or_not_heard_gets_no_vote() -> None:
+def test_a_lagging_or_silent_member_is_not_promoted() -> None:
     late = [*members(3, 0, lost=1), Member("s1", False, 0.0, is_ready=False), Member("s2", False, 5.0, is_ready=True)]
     assert next_change(late, "v1", 3) is None
 
@@ -54,7 +54,7 @@ def test_the_leader_keeps_its_vote() -> None:
 
 
 @given(st.integers(1, 9), st.integers(0, 9), st.integers(0, 4), st.sampled_from(VOTERS_ACCEPTED))
-def test_it_comes_to_rest_and_never_makes_more_than_were_stated(voters: int, ready: int, lost: int, size: int) -> None:
+def test_changes_converge_within_the_configured_number_of_voters(voters: int, ready: int, lost: int, size: int) -> None:
     """Whatever there is at first: a few changes later nothing is to be done, and what is left is as good as can be."""
     known = {m.id: m for m in members(voters, ready, min(lost, voters - 1))}
     for _ in range(40):
@@ -67,7 +67,7 @@ def test_it_comes_to_rest_and_never_makes_more_than_were_stated(voters: int, rea
         new = known[change.member]
         known[new.id] = Member(new.id, change.verb != "demote", new.silent_s, True)
     else:
-        raise AssertionError("it never comes to rest")
+        raise AssertionError("the changes never converge")
     count = sum(m.votes for m in known.values())
     assert 1 <= count <= max(size, 1) and known["v1"].votes
     spare = [m for m in known.values() if not m.votes and m.is_ready and not m.silent_s]

@@ -1,4 +1,4 @@
-"""Rollouts: policies as they are written, and one look after another, without any actor."""
+"""Rollouts: policies as they are written, and one step after another, without any actor."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_policy_is_read() -> None:
         ("monitor soon", "not a time span"),
     ],
 )
-def test_a_wrong_policy_says_what_is_accepted(text: str, told: str) -> None:
+def test_an_invalid_policy_names_the_accepted_values(text: str, told: str) -> None:
     """As a sentence."""
     with pytest.raises(ValueError, match=told):
         policy(text)
@@ -52,8 +52,8 @@ class Play:
         self.record = rollout.begin("old", "new", self.names, how, self.now)
         self.down_at_once = 0
 
-    def look(self, seconds: float = 1.0) -> Phase:
-        """Time goes by; one look."""
+    def advance(self, seconds: float = 1.0) -> Phase:
+        """Advance the time, and take one step."""
         self.now += seconds
         step = rollout.step(self.record, {n: self._target(n) for n in self.names}, self.now)
         for name in step.change:
@@ -69,15 +69,15 @@ class Play:
         )
 
     def until(self, *phases: Phase) -> Phase:
-        """Look until it is in one of the phases."""
+        """Step until it is in one of the phases."""
         for _ in range(10_000):
-            if (now := self.look()) in phases:
+            if (now := self.advance()) in phases:
                 return now
         raise AssertionError(self.record)
 
 
 @given(st.integers(1, 12), st.integers(1, 5), st.integers(0, 3), st.floats(0, 20))
-def test_a_good_version_reaches_everyone_never_too_many_at_once(
+def test_a_good_version_reaches_all_targets_within_the_parallelism(
     count: int, parallel: int, canary: int, monitor: float
 ) -> None:
     """Whatever the policy; a canary waits for an operator."""
@@ -91,7 +91,7 @@ def test_a_good_version_reaches_everyone_never_too_many_at_once(
 
 
 @given(st.integers(1, 12), st.integers(1, 5), st.data())
-def test_a_bad_version_is_taken_back_from_everyone(count: int, parallel: int, data: st.DataObject) -> None:
+def test_a_bad_version_is_rolled_back_on_all_targets(count: int, parallel: int, data: st.DataObject) -> None:
     """And no more are touched than the policy allows."""
     bad = {f"t{data.draw(st.integers(0, count - 1))}"}
     play = Play(count, Policy(parallel, monitor=5), bad)
@@ -123,10 +123,10 @@ def test_a_failed_canary_waits_for_the_operator_with_on_failure_continue() -> No
     assert set(play.version.values()) == {"new"} and play.record.failed == ("t0",)
 
 
-def test_what_is_never_well_fails_at_the_deadline() -> None:
+def test_a_target_that_never_becomes_healthy_fails_at_the_deadline() -> None:
     """Though it does not say that it failed."""
     play = Play(2, Policy(monitor=1, deadline=60))
-    play.look()
+    play.advance()
     play.since["t0"] = 1e9
     begun = play.now
     assert play.until(Phase.ROLLING_BACK) and 60 <= play.now - begun <= 62
@@ -134,17 +134,17 @@ def test_what_is_never_well_fails_at_the_deadline() -> None:
     assert play.until(Phase.ROLLED_BACK)
 
 
-def test_if_the_version_before_does_not_work_either_it_is_said() -> None:
+def test_a_failed_rollback_is_reported() -> None:
     """A return that fails ends as failed, not as done."""
     play = Play(2, Policy(monitor=1, deadline=30), {"t0"})
     play.until(Phase.ROLLING_BACK)
-    play.look()
+    play.advance()
     play.since["t0"] = 1e9
     assert play.until(Phase.FAILED, Phase.ROLLED_BACK) is Phase.FAILED
     assert "the version before does not work either: t0" in play.record.reason
 
 
-def test_rollouts_of_the_version_before_are_read_and_written_in_a_form_that_it_reads() -> None:
+def test_rollout_records_are_compatible_with_the_previous_version() -> None:
     """It expects every one of these fields, and no other in the policy."""
     stored = {
         "from": "old",

@@ -20,7 +20,7 @@ def test_the_units_are_accepted_and_run_with_the_volume(repository: str) -> None
 
 
 @pytest.mark.parametrize("repository", ["backups", "/a b", "/a%b", "/a\nExecStart=/bin/x", "/a'"])
-def test_a_repository_that_would_be_read_as_something_else_is_refused(repository: str) -> None:
+def test_a_repository_with_special_characters_is_refused(repository: str) -> None:
     """It becomes a part of a unit file."""
     with pytest.raises(ValueError, match="is neither an absolute path nor an address"):
         Backup("pgdata", "/var/lib/pgdata", repository)

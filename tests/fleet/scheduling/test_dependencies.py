@@ -1,4 +1,4 @@
-"""What units are to each other: plans, phases and holds."""
+"""Dependencies between units: plans, phases and holds."""
 
 from __future__ import annotations
 
@@ -82,13 +82,13 @@ def test_a_unit_that_is_held_is_about_to_start() -> None:
         ("BindsTo=other.service\nAfter=docker.service", Phase.OFF, None),
     ],
 )
-def test_what_holds_a_start_back(line: str, db: Phase, held: bool | None) -> None:
+def test_dependencies_that_delay_or_block_a_start(line: str, db: Phase, held: bool | None) -> None:
     """None: nothing; else whether it is blocked, so that nobody need wait."""
     hold = Graph(specs(web=line, db="")).may_start("web.service", lambda unit: db)
     assert (hold.blocked if hold is not None else None) is held
 
 
-def test_before_is_after_the_other_way_round() -> None:
+def test_before_is_the_inverse_of_after() -> None:
     graph = Graph(specs(web="", db="Before=web.service"))
     assert graph.may_start("web.service", lambda unit: Phase.STARTING) == Hold(
         "it comes after db.service, which is starting"
@@ -99,7 +99,7 @@ def test_before_is_after_the_other_way_round() -> None:
     assert graph.involved == {"web.service", "db.service"}
 
 
-def test_what_is_bound_stops_with_what_it_is_bound_to() -> None:
+def test_binds_to_propagates_a_stop() -> None:
     """Also when that is only restarted; health does not count."""
     graph = Graph(specs(web="BindsTo=db.service", db=""))
     for now in Phase:

@@ -1,4 +1,4 @@
-"""Releases: what a machine accepts, and refuses before anything is fetched or written (U1)."""
+"""Releases: what a machine accepts, and refuses before anything is fetched or written."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_release_that_enough_keys_signed_is_accepted() -> None:
     assert refused(release.sign(envelope(signers=(0,)), artefact.make_key()[0])) == "threshold"
 
 
-def test_u1_what_was_tampered_with_is_refused_each_with_its_reason() -> None:
+def test_a_tampered_release_is_refused_with_the_reason() -> None:
     """No key is no trust; forged, too few, expired, of another product, older, beyond a floor, malformed."""
     assert refused(envelope(), None) == "no-key"
     good = envelope()
@@ -140,7 +140,7 @@ def test_a_manifest_is_what_was_signed() -> None:
         release.manifest(data + b" ", release.digest(data))
 
 
-def test_r1_waves_by_a_stable_order_that_halt() -> None:
+def test_waves_have_a_stable_order_and_halt_on_failures() -> None:
     """One canary, then 10, 50, 100 per cent, each after the soak; two failures stop everybody."""
     machines = [f"m{n}" for n in range(20)]
     ordered = waves.order(machines, "2.0")

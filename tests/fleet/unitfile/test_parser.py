@@ -1,4 +1,4 @@
-"""Unit files: what is accepted, what is refused, and in which words."""
+"""Unit files: what is accepted, what is refused, and the messages."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_defaults_are_systemds() -> None:
 
 
 def test_continuations_comments_and_quotes() -> None:
-    """systemd.syntax(7): a comment inside a continued line is passed over."""
+    """systemd.syntax(7): a comment inside a continued line is skipped."""
     found = spec("[Service]\nExecStart=/bin/echo 'a b' \\\n# no\n  \"c d\" e\\x41\n; no\n")
     assert found.exec_start[0].words == ("/bin/echo", "a b", "c d", "eA")
 
@@ -117,7 +117,7 @@ def test_units_run_on_without_a_lease_unless_a_second_copy_does_harm(
     assert found.keeps_running(stored_with, has_timer) is keeps
 
 
-def test_every_problem_is_told_at_once_with_its_place() -> None:
+def test_all_problems_are_reported_with_their_positions() -> None:
     """File, line, key, and the nearest known word."""
     found = problems(
         '[Servce]\nExecStart=/bin/a\n[Service]\nRestrt=no\nExecStart=/bin/a "b\nRestart=sometimes\n'
@@ -170,7 +170,7 @@ def test_refused(text: str, part: str) -> None:
     assert any(part in problem for problem in problems(text))
 
 
-def test_known_keys_without_effect_are_said_and_kept() -> None:
+def test_known_keys_without_effect_are_accepted_with_a_warning() -> None:
     """A unit file that worked elsewhere is taken; nothing is ignored in silence."""
     _, warnings = parser.load(
         "web.service",
@@ -191,7 +191,7 @@ def test_durations(text: str, seconds: float) -> None:
     assert syntax.duration(text) == pytest.approx(seconds)
 
 
-def test_what_a_process_finds() -> None:
+def test_execution_environment() -> None:
     """systemd.exec(5) and systemd.resource-control(5), as far as they are kept."""
     found = spec(
         "[Service]\nExecStart=/bin/a\nLimitNOFILE=10:20\nLimitCORE=infinity\nLimitCPU=1min\nMemoryMax=1G\n"
@@ -216,7 +216,7 @@ def test_a_privileged_command_runs_without_the_user() -> None:
     assert execution.arguments(found, found.exec_start[0], True, "").user == "web"
 
 
-def test_who_may_speak_for_a_service() -> None:
+def test_default_of_notify_access() -> None:
     """NotifyAccess= is none, or main where the service must speak."""
     assert spec(MINIMAL).notify_access == "none"
     assert spec("[Service]\nType=notify\nExecStart=/bin/a\n").notify_access == "main"
@@ -246,7 +246,7 @@ def test_environment_files(text: str, variables: dict[str, str]) -> None:
     assert environment.parse(text) == variables
 
 
-def test_specifiers_are_replaced_behind_the_split() -> None:
+def test_specifiers_are_replaced_after_word_splitting() -> None:
     """What they stand for is one word, whatever is in it."""
     found = spec("[Service]\nExecStart=/bin/echo %I %%i\n", r"web@a\x20b.service")
     assert found.exec_start[0].words == ("/bin/echo", "a b", "%i")
@@ -267,7 +267,7 @@ def test_names_templates_and_ranges() -> None:
 
 
 @pytest.mark.parametrize("more", ["", "Environment=WHO=%i\n", "[Install]\nAlias=other@.service\n"])
-def test_instances_share_what_their_file_says_but_are_read_alike(more: str) -> None:
+def test_a_shared_spec_equals_a_separately_parsed_one(more: str) -> None:
     """The spec of an instance is the same whether others were read before it or not."""
     text = f"[Service]\nExecStart=/bin/serve --port 80\nRestart=always\n{more}"
     for unit in ("web@1.service", "web@2.service", "web@.service", "web.service"):

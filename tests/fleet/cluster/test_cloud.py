@@ -35,7 +35,7 @@ def test_what_cloud_init_knows_becomes_labels() -> None:
         pytest.param({"meta_data": {"instance-type": 4}}, None, id="a number"),
     ],
 )
-def test_each_cloud_has_its_own_place_for_the_instance_type(source: dict[str, object], expected: str | None) -> None:
+def test_each_cloud_has_its_own_key_for_the_instance_type(source: dict[str, object], expected: str | None) -> None:
     found = labels(json.dumps({"v1": {"cloud_name": "some"}, "ds": source}).encode())
     assert (found["provider"], found.get("instance-type")) == ("some", expected)
 

@@ -1,4 +1,4 @@
-"""When machines may reboot: windows at the edges of daylight saving time, and what a policy accepts (L14)."""
+"""When machines may reboot: windows at the edges of daylight saving time, and what a policy accepts."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ def changes(text: str, day: str, hours: int = 16) -> list[str]:
         ("2020-01-01 00:00 Europe/Berlin for 1h", "2026-03-28", []),
     ],
 )
-def test_l14_a_window_at_a_clock_change(text: str, day: str, expected: list[str]) -> None:
+def test_a_window_at_a_clock_change(text: str, day: str, expected: list[str]) -> None:
     """One for each time on the wall clock, neither left out nor doubled, as long as it says."""
     assert changes(text, day) == expected
 
 
-def test_when_it_opens_is_when_it_is_open() -> None:
+def test_a_window_is_open_from_its_announced_start() -> None:
     """Also when that is the begin that a clock change put off."""
     made = window("02:30 Europe/Berlin for 1h")
     noon = datetime(2026, 3, 28, 12, tzinfo=UTC).timestamp()
@@ -80,13 +80,13 @@ def test_when_it_opens_is_when_it_is_open() -> None:
         {"block_queries": ["http://me:secret@p:9090 up"]},
     ],
 )
-def test_a_policy_that_makes_no_sense_is_refused(wrong: dict[str, Any]) -> None:
+def test_an_invalid_policy_is_refused(wrong: dict[str, Any]) -> None:
     """With what is accepted."""
     with pytest.raises(ValueError, match=r"\w"):
         policy.policy(wrong)
 
 
-def test_a_password_in_a_url_is_not_said_again() -> None:
+def test_a_password_in_a_url_is_not_echoed() -> None:
     """It would be in logs and listings."""
     with pytest.raises(ValueError, match="no password") as refused:
         policy.policy({"block_queries": ["http://me:hunter2@p:9090 up"]})

@@ -112,36 +112,36 @@ def test_the_same_input_gives_the_same_placement(order: list[int], machines: int
     assert [place(first, one) for one in units] == [place(second, one) for one in units]
 
 
-def wish(name: str, rules: str) -> UnitSpec:
+def preference(name: str, rules: str) -> UnitSpec:
     return parser.load(name, f"[Service]\nExecStart=/bin/a\n[X-Argosy]\n{rules}\n")[0]
 
 
-def test_wishes_choose_among_those_that_qualify() -> None:
+def test_preferences_choose_among_the_machines_that_qualify() -> None:
     """Affinity by metadata and by neighbours, spread over a key, and the fullest machine first."""
     zones = {"m1": {"zone": "a"}, "m2": {"zone": "a"}, "m3": {"zone": "b"}}
     db, near, far = (
         spec("db.service"),
-        wish("n.service", "Affinity=unit=db*:90"),
-        wish("f.service", "Affinity=unit=db*:-90 zone=a:10"),
+        preference("n.service", "Affinity=unit=db*:90"),
+        preference("f.service", "Affinity=unit=db*:-90 zone=a:10"),
     )
     state = cluster(db, near, far, **zones)
     state.place("db.service", "m1")
     assert choose(near, state)[0] == "m1" and choose(far, state)[0] == "m2"
-    spread = [wish(f"s@{n}.service", "Spread=zone") for n in range(4)]
+    spread = [preference(f"s@{n}.service", "Spread=zone") for n in range(4)]
     state = cluster(*spread, **zones)
     assert [place(state, one) for one in spread] == ["m1", "m3", "m2", "m3"]
-    packed = [wish(f"p{n}.service", "Placement=pack") for n in range(3)]
+    packed = [preference(f"p{n}.service", "Placement=pack") for n in range(3)]
     state = cluster(*packed)
     assert len({place(state, one) for one in packed}) == 1
 
 
-def test_room_is_counted_with_what_is_leaving() -> None:
+def test_stopping_units_still_use_capacity() -> None:
     """And instances of one template on a machine."""
-    one, two = wish("a@1.service", "MaxPerMachine=1"), wish("a@2.service", "MaxPerMachine=1")
+    one, two = preference("a@1.service", "MaxPerMachine=1"), preference("a@2.service", "MaxPerMachine=1")
     state = cluster(one, two, machines=1)
     place(state, one)
     assert choose(two, state)[1] == {"m1": "MaxPerMachine=1: a@1.service is here"}
-    big = [wish(f"b{n}.service", "Cpu=1500m\nMemory=1G") for n in range(2)]
+    big = [preference(f"b{n}.service", "Cpu=1500m\nMemory=1G") for n in range(2)]
     state = cluster(*big, machines=1)
     state.machines = {"m1": Candidate("m1", "m1", cpus=2.0, memory=4 * 1024**3)}
     place(state, big[0])
@@ -160,8 +160,8 @@ def publishing(name: str, *ports: str) -> UnitSpec:
 
 def test_a_fixed_port_is_given_once_on_a_machine() -> None:
     """Also while the unit that has it is ending; a port that the machine chooses is never refused."""
-    units = [wish(f"web@{n}.service", "Port=http:8088") for n in range(4)]
-    free = wish("free.service", "Port=http")
+    units = [preference(f"web@{n}.service", "Port=http:8088") for n in range(4)]
+    free = preference("free.service", "Port=http")
     state = cluster(*units, free)
     assert [place(state, one) for one in units] == ["m1", "m2", "m3", ""]
     assert choose(units[3], state)[1] == {f"m{n + 1}": f"port 8088 is used by web@{n}.service" for n in range(3)}
@@ -242,7 +242,7 @@ def test_a_unit_that_needs_systemd_runs_only_where_it_runs_the_units(keys: str, 
     ("rule", "home"),
     [("architecture=arm64", "m1"), ('"systemd exists"', "m2"), ("engine~=24.*", "m1"), ("machine=m2", "m2")],
 )
-def test_what_a_machine_found_out_of_itself_is_matched_as_metadata(rule: str, home: str) -> None:
+def test_detected_properties_are_matched_as_metadata(rule: str, home: str) -> None:
     """Metadata of the same name comes first."""
     one = spec("a.service", f"MachineMetadata={rule}")
     state = cluster(one)
@@ -254,10 +254,10 @@ def test_what_a_machine_found_out_of_itself_is_matched_as_metadata(rule: str, ho
     assert choose(one, state)[0] == home
 
 
-def test_only_as_many_as_needed_make_room_and_the_least_important() -> None:
+def test_preemption_evicts_the_fewest_and_least_important_units() -> None:
     """Ten points of priority apart at least."""
-    low = [wish(f"l{n}.service", f"Memory=1G\nPriority={20 + n}") for n in range(4)]
-    high, close = wish("h.service", "Memory=2G\nPriority=80"), wish("c.service", "Memory=2G\nPriority=29")
+    low = [preference(f"l{n}.service", f"Memory=1G\nPriority={20 + n}") for n in range(4)]
+    high, close = preference("h.service", "Memory=2G\nPriority=80"), preference("c.service", "Memory=2G\nPriority=29")
     state = cluster(*low, high, close, machines=1)
     state.machines = {"m1": Candidate("m1", "m1", memory=4 * 1024**3)}
     for one in low:
@@ -269,7 +269,7 @@ def test_only_as_many_as_needed_make_room_and_the_least_important() -> None:
     assert placement.preempt(high, state) == ("", []), "nothing makes room where the unit cannot run"
 
 
-def test_a_machine_that_is_lost_again_and_again_comes_last() -> None:
+def test_a_flapping_machine_is_chosen_last() -> None:
     """By what is stored of moves; and one on which a unit failed, for that unit."""
     rows = [[100.0 + n, "m1", "m2", inventory.LOST] for n in range(3)] + [
         [200.0, "m2", "", f"{inventory.FAILED_THERE}: exit-code"]

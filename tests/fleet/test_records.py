@@ -1,4 +1,4 @@
-"""What machines say of themselves, also those of other versions."""
+"""The records of machines, including those of other versions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ BEFORE = {"name": "m1", "address": "a:1", "endpoint": "", "metadata": {"rack": "
 
 
 def test_a_record_of_another_version_is_read() -> None:
-    """What an earlier one does not say is not known; what a later one says besides is passed over."""
+    """Missing fields have defaults, and unknown fields are ignored."""
     record = MachineRecord.load(json.dumps({**BEFORE, "colour": "red"}).encode())
     assert (record.name, record.engine, record.engine_version, record.architecture) == ("m1", True, None, "")
     assert MachineRecord.load(record.dump()) == record
