@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import signal
+
 import pytest
 
 from . import skips
@@ -12,6 +14,9 @@ REAL = ("real", "conformance", "deploy")
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(skips)
+    # A script's background job ignores SIGINT, and so would the commands that tests interrupt.
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
