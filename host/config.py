@@ -1,4 +1,4 @@
-"""One host's configuration: flag, then variable, then file; every mistake in one answer."""
+"""A host's configuration.  Flags override variables, which override the file; all problems are reported at once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from runners.processes.supervisor import AUTO, SUPERVISORS
 
 ROLES = ("voter", "agent")
 SEAL_KEYS = ("auto", "no")
-#: Where a machine that joins with a token keeps its state unless it is said.
+#: The default data directory of a machine that joins with a token.
 JOINED_DATA_DIR = "/var/lib/argosy"
 
 
@@ -84,7 +84,7 @@ class HostConfig:
 
     @property
     def member(self) -> tuple[str, str, str]:
-        """What the member list has of this host: its name, its transport address, and the URL for clients."""
+        """This host's entry in the member list: its name, its transport address, and the URL for clients."""
         return self.name, self.transport, f"http://{self.client[0]}" if self.client else ""
 
     @property
@@ -95,7 +95,7 @@ class HostConfig:
 
     @property
     def store_prefix(self) -> str:
-        """Below which key all clusters are in that etcd."""
+        """The key prefix of all clusters in that etcd."""
         return "/" + (self.store.removeprefix("etcd://").partition("/")[2].strip("/") or "argosy")
 
 
@@ -136,13 +136,13 @@ def read_file(path: str) -> tuple[dict[str, Any], list[str]]:
         elif wanted is list and isinstance(value, str):
             values[key] = [value]
         elif not isinstance(value, wanted) or (wanted is list and not all(isinstance(v, str) for v in value)):
-            problems.append(f"{where}: {key} is a {_type_name(wanted)}, not {value!r}")
+            problems.append(f"{where}: {key} must be a {_type_name(wanted)}, not {value!r}")
             del values[key]
     return values, problems
 
 
 def _type_name(kind: type) -> str:
-    return {str: "text", list: "list of texts", dict: "table", bool: "boolean (true or false)"}[kind]
+    return {str: "string", list: "list of strings", dict: "table", bool: "boolean (true or false)"}[kind]
 
 
 def _from_environment(problems: list[str]) -> dict[str, Any]:
@@ -165,7 +165,7 @@ def _from_environment(problems: list[str]) -> dict[str, Any]:
 
 
 def parse_metadata(words: list[str] | tuple[str, ...], problems: list[str]) -> dict[str, str]:
-    """``k=v`` words as a table."""
+    """Parse ``KEY=VALUE`` arguments; invalid ones are added to ``problems``."""
     out = {}
     for word in words:
         key, equals, value = word.partition("=")
@@ -177,7 +177,7 @@ def parse_metadata(words: list[str] | tuple[str, ...], problems: list[str]) -> d
 
 
 def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
-    """The configuration in force; raises :class:`ConfigError` with every problem."""
+    """The effective configuration; raises :class:`ConfigError` with every problem."""
     values: dict[str, Any] = {}
     problems: list[str] = []
     if path:
@@ -188,7 +188,7 @@ def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
     for key, value in values.items():
         setattr(config, key.replace("-", "_"), list(value) if isinstance(value, tuple) else value)
     config.name = config.name or socket.gethostname().partition(".")[0]
-    if config.join:  # the command that 'argosy cluster add' prints says no more than that, and a token
+    if config.join:  # the command that 'argosy cluster add' prints has only --join and --token
         config.data_dir = config.data_dir or JOINED_DATA_DIR
         if "transport" not in values:
             config.transport = join_host_port(_address_towards(config.join[0]), 7001)
@@ -199,7 +199,7 @@ def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
 
 
 def _check_store(config: HostConfig, problems: list[str]) -> None:
-    """Whoever can write to the store controls every machine."""
+    """Check the settings of an external store; whoever can write to it controls every machine."""
     if not config.store:
         problems += [
             f"--{key.replace('_', '-')}: only with --store"
@@ -213,13 +213,13 @@ def _check_store(config: HostConfig, problems: list[str]) -> None:
     for address in config.store_endpoints:
         split_address(address, "--store", problems)
     if bool(config.store_user) != bool(config.store_password):
-        problems.append("--store-user and --store-password belong together")
+        problems.append("--store-user and --store-password must be given together")
     if bool(config.store_certificate) != bool(config.store_key):
-        problems.append("--store-certificate and --store-key belong together")
+        problems.append("--store-certificate and --store-key must be given together")
     if not config.insecure and not (config.store_ca and config.store_user):
         problems.append(
             "--store: whoever writes to it controls every machine: name etcd's authority (--store-ca) and a user "
-            "(--store-user, --store-password), or say --insecure"
+            "(--store-user, --store-password), or pass --insecure"
         )
 
 
@@ -263,11 +263,13 @@ def _check(config: HostConfig, problems: list[str]) -> None:
         split_address(address, "--join", problems)
     for key, value in config.metadata.items():
         if not isinstance(value, str):
-            problems.append(f"metadata.{key}: text, not {value!r}")
+            problems.append(f"metadata.{key} must be a string, not {value!r}")
     if not config.engine.startswith(("unix:///", "tcp://", "http://", "https://")):
         problems.append(f"--engine: {config.engine!r} is not unix:///PATH or tcp://HOST:PORT")
     if config.slot_devices and len(set(config.slot_devices)) != 2:
-        problems.append(f"--slot-devices: two of them, one for each image, or none; not {len(config.slot_devices)}")
+        problems.append(
+            f"--slot-devices: needs two devices, one for each image, or none; not {len(config.slot_devices)}"
+        )
     problems += [
         f"--slot-devices: {text!r} is not the path of a block device"
         for text in config.slot_devices

@@ -1,4 +1,4 @@
-"""A host's configuration: flag before variable before file, and every mistake in one answer."""
+"""A host's configuration: flags override variables, which override the file; all problems are reported at once."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_an_etcd_that_anybody_may_write_to_is_refused(tmp_path: Path) -> None:
     assert _problems(None, {**ENOUGH, "store-ca": "/ca"}) == ["--store-ca: only with --store"]
 
 
-def test_a_variable_can_take_back_what_the_file_says(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_variable_overrides_true_with_false(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """False is a value, too."""
     path = _file(tmp_path, 'name = "a"\ndata-dir = "/d"\ninsecure = true\n')
     monkeypatch.setenv("ARGOSY_INSECURE", "false")
@@ -126,18 +126,18 @@ def test_only_a_host_that_joins_has_a_default_directory() -> None:
     assert (joined.name, joined.data_dir) == (socket.gethostname().partition(".")[0], "/var/lib/argosy")
 
 
-def test_every_mistake_at_once_with_its_line(tmp_path: Path) -> None:
-    """File, line, key, what is accepted, and the nearest known word: all problems in one answer."""
+def test_all_problems_are_reported_with_their_lines(tmp_path: Path) -> None:
+    """File, line, key, what is accepted, and the most similar known name."""
     path = _file(tmp_path, 'nme = "a"\ntransport = 7001\nclient = ["127.0.0.1"]\nbootstrap = "yes"\nrole = "votter"\n')
     found = _problems(path, {"join": ["nowhere"], "metadata": {"k": 3}})
     assert found == [
         f"{path}:1: unknown key 'nme' (did you mean name?)",
-        f"{path}:2: transport is a text, not 7001",
-        f"{path}:4: bootstrap is a boolean (true or false), not 'yes'",
+        f"{path}:2: transport must be a string, not 7001",
+        f"{path}:4: bootstrap must be a boolean (true or false), not 'yes'",
         "--role: 'votter' is not one of voter, agent (did you mean voter?)",
         "--client: '127.0.0.1' is not HOST:PORT or INTERFACE:PORT",
         "--join: 'nowhere' is not HOST:PORT or INTERFACE:PORT",
-        "metadata.k: text, not 3",
+        "metadata.k must be a string, not 3",
     ]
 
 
@@ -149,8 +149,8 @@ def test_every_mistake_at_once_with_its_line(tmp_path: Path) -> None:
         ("= 1\n", "line 1"),
     ],
 )
-def test_bad_toml_names_the_place(tmp_path: Path, text: str, part: str) -> None:
-    """What the parser says, with the file in front."""
+def test_invalid_toml_is_reported_with_its_position(tmp_path: Path, text: str, part: str) -> None:
+    """The parser's message follows the path of the file."""
     path = _file(tmp_path, text)
     (problem,) = _problems(path, {})
     assert problem.startswith(f"{path}: ")
@@ -185,13 +185,13 @@ def test_file_that_cannot_be_read(tmp_path: Path) -> None:
     ],
 )
 def test_rules_between_values(flags: dict[str, Any], part: str) -> None:
-    """One sentence per rule that is broken."""
+    """Each broken rule has one message."""
     (problem,) = _problems(None, {**ENOUGH, **flags})
     assert part in problem
 
 
 def test_bad_variables(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A variable's mistake is told like a flag's."""
+    """Invalid variables are reported like invalid flags."""
     monkeypatch.setenv("ARGOSY_INSECURE", "perhaps")
     monkeypatch.setenv("ARGOSY_METADATA", "zone=a,novalue")
     found = _problems(None, ENOUGH)
@@ -214,8 +214,8 @@ def test_addresses(text: str, address: tuple[str, int]) -> None:
     assert problems == []
 
 
-def test_metadata_words() -> None:
-    """``KEY=VALUE``; a value may hold an equals sign, a key may not be anything."""
+def test_metadata_arguments() -> None:
+    """``KEY=VALUE``; a value may contain an equals sign, and keys are restricted."""
     problems: list[str] = []
     assert parse_metadata(("zone=a", "note=a=b"), problems) == {"zone": "a", "note": "a=b"}
     assert problems == []
@@ -223,16 +223,16 @@ def test_metadata_words() -> None:
     assert len(problems) == 4
 
 
-def test_slots_are_two_devices_and_a_command_is_one(tmp_path: Path) -> None:
-    """Each mistake has its sentence."""
+def test_invalid_slot_devices_and_reboot_commands(tmp_path: Path) -> None:
+    """Each problem has its own message."""
     flags = dict(ENOUGH)
-    assert "two of them" in _problems(None, {**flags, "slot-devices": ["/dev/a"]})[0]
-    assert "two of them" in _problems(None, {**flags, "slot-devices": ["/dev/a", "/dev/a"]})[0]
+    assert "needs two devices" in _problems(None, {**flags, "slot-devices": ["/dev/a"]})[0]
+    assert "needs two devices" in _problems(None, {**flags, "slot-devices": ["/dev/a", "/dev/a"]})[0]
     assert "'sda' is not the path" in _problems(None, {**flags, "slot-devices": ["sda", "/dev/b"]})[0]
     assert "No closing quotation" in _problems(None, {**flags, "reboot-command": "a 'b"})[0]
 
 
-def test_the_token_of_a_unit_is_no_join_token(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_token_of_a_unit_is_not_a_join_token(monkeypatch: pytest.MonkeyPatch) -> None:
     """A host that runs in a unit finds that token in its environment."""
     monkeypatch.setenv("ARGOSY_TOKEN", "argosy-unit.m.a.service.5ec")
     assert load(None, ENOUGH).token == ""

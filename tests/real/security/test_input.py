@@ -135,7 +135,7 @@ def test_check_config_names_line_and_key(tmp_path: Path) -> None:
     done = run_argosy(tmp_path, *["check-config", str(path)])
     assert done.returncode == 2
     assert f"{path}:3: unknown key 'transprt' (did you mean transport?)" in done.stderr
-    assert f"{path}:4: client is a list of texts, not 5" in done.stderr
+    assert f"{path}:4: client must be a list of strings, not 5" in done.stderr
     path.write_text('name = "a"\ndata-dir = "/x"\n')
     assert run_argosy(tmp_path, *["check-config", str(path)]).returncode == 0
 
