@@ -76,16 +76,17 @@ class Commands:
             "ARGOSY_ENDPOINT": driver_of(spec).endpoint(self._here),
             "ARGOSY_FENCE": str(notes.fence),
         }
-        for hook in self._hooks:
-            if hook.applies_to(spec):
-                out |= hook.variables(spec, notes)
+        hooks = [hook for hook in self._hooks if hook.applies_to(spec)]
+        for hook in hooks:
+            out |= hook.variables(spec, notes)
         for name in spec.pass_environment:
             value = self._processes.variable(name)
             if value is not None:
                 out[name] = value
         out |= spec.environment
         out |= self._read_files(spec.environment_files)
-        out |= self._secrets.variables(spec, notes.invocation)
+        for hook in hooks:
+            out |= hook.overrides(spec, notes)
         for entry in spec.unset_environment:
             name, equals, value = entry.partition("=")
             if not equals or out.get(name) == value:

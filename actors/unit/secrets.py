@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fleet import unit_identity
 from fleet.unit_identity import TOKEN_FILE
-from fleet.unitfile.secrets import UNITS_OWN, Secret
+from fleet.unitfile.secrets import UNITS_OWN, Secret, resolve
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Credentials
 from kernel.ports import Rng
@@ -31,20 +31,10 @@ class UnitSecrets:
 
     def give(self, spec: UnitSpec, invocation: str, secrets: dict[str, bytes]) -> None:
         """Provide the secrets to a run; raises ``ValueError`` or ``OSError`` with the reason why it cannot start."""
-        variables: dict[str, str] = {}
-        files = [(Secret(TOKEN_FILE, False, TOKEN_FILE, UNITS_OWN, UNITS_OWN, 0o400), self.token.encode())]
-        for secret in spec.secrets:
-            if secret.name not in secrets:
-                raise ValueError(f"secret {secret.name} is not kept in the cluster; argosy secret set {secret.name}")
-            if not secret.is_variable:
-                files.append((secret, secrets[secret.name]))
-                continue
-            try:
-                variables[secret.target] = secrets[secret.name].decode().rstrip("\n")
-            except UnicodeDecodeError:
-                raise ValueError(f"secret {secret.name} is no text, so it cannot be a variable") from None
+        variables, files = resolve(spec.secrets, secrets)
+        token_file = (Secret(TOKEN_FILE, False, TOKEN_FILE, UNITS_OWN, UNITS_OWN, 0o400), self.token.encode())
         try:
-            self._credentials.write(self._unit, spec.user, spec.group, files)
+            self._credentials.write(self._unit, spec.user, spec.group, [token_file, *files])
         except (OSError, ValueError):
             if spec.secrets or spec.keys:
                 raise
@@ -54,16 +44,15 @@ class UnitSecrets:
     def variables(self, spec: UnitSpec, invocation: str) -> dict[str, str]:
         """The variables of a run that hold secrets, or say where their files are."""
         out = dict(self._variables) if self._invocation == invocation else {}
-        folder = self.folder(spec)
-        if folder:
-            out["ARGOSY_TOKEN_FILE"] = f"{folder}/{TOKEN_FILE}"
+        folder = self.folder()
+        out["ARGOSY_TOKEN_FILE"] = f"{folder}/{TOKEN_FILE}"
         if any(not secret.is_variable for secret in spec.secrets):
             out["CREDENTIALS_DIRECTORY"] = folder
         return out
 
-    def folder(self, spec: UnitSpec) -> str:
-        """The directory with the unit's secrets; empty for a container, which has its own."""
-        return str(self._credentials.folder(self._unit)) if spec.container is None else ""
+    def folder(self) -> str:
+        """The directory in which the unit's processes find their secrets."""
+        return str(self._credentials.folder(self._unit))
 
     def drop(self) -> None:
         """Forget the secrets, and remove their files."""

@@ -188,16 +188,6 @@ def run_arguments(
     ``kept``: what :func:`secret_names` asked for; raises ``ValueError`` if one of the
     container's is missing, or cannot be a variable.
     """
-    files = []
-    for secret in spec.secrets:
-        if secret.name not in kept:
-            raise ValueError(f"secret {secret.name} is not kept in the cluster; argosy secret set {secret.name}")
-        if secret.is_variable:
-            try:
-                environment = {**environment, secret.target: kept[secret.name].decode().rstrip("\n")}
-            except UnicodeDecodeError:
-                raise ValueError(f"secret {secret.name} is no text, so it cannot be a variable") from None
-        else:
-            files.append((secret, kept[secret.name]))
-    create = create_arguments(spec, unit, environment, labels, ports)
+    variables, files = secrets.resolve(spec.secrets, kept)
+    create = create_arguments(spec, unit, {**environment, **variables}, labels, ports)
     return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 #: The maximum size of a secret in bytes, and the maximum number of secrets in a cluster.
@@ -29,6 +30,25 @@ class Secret:
     uid: int = 0
     gid: int = 0
     mode: int = 0o444
+
+
+def resolve(
+    secrets: Iterable[Secret], values: Mapping[str, bytes]
+) -> tuple[dict[str, str], list[tuple[Secret, bytes]]]:
+    """The variables and the files that a unit receives; raises ``ValueError`` for a missing or unsuitable value."""
+    variables: dict[str, str] = {}
+    files: list[tuple[Secret, bytes]] = []
+    for secret in secrets:
+        if secret.name not in values:
+            raise ValueError(f"secret {secret.name} is not kept in the cluster; argosy secret set {secret.name}")
+        if not secret.is_variable:
+            files.append((secret, values[secret.name]))
+            continue
+        try:
+            variables[secret.target] = values[secret.name].decode().rstrip("\n")
+        except UnicodeDecodeError:
+            raise ValueError(f"secret {secret.name} is not UTF-8 text, so it cannot be a variable") from None
+    return variables, files
 
 
 def check_name(name: str) -> str:

@@ -57,6 +57,10 @@ class Hook:
         """Environment variables for the unit's commands; the unit file can override them."""
         return {}
 
+    def overrides(self, spec: UnitSpec, notes: Notes) -> dict[str, str]:
+        """Environment variables that take precedence over those of the unit file."""
+        return {}
+
     def adopt(self, notes: Notes) -> None:
         """Restore the hook's state from the notes that the shim or container has kept.
 

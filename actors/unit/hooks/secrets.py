@@ -23,11 +23,14 @@ class ProcessSecretsHook(Hook):
     driver = ProcessDriver
 
     def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
-        return replace(notes, credentials=self.context.secrets.folder(spec))
+        return replace(notes, credentials=self.context.secrets.folder())
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
         values = await _read(self.context, spec, waiter)
         self.context.secrets.give(spec, self.context.workload.notes.invocation, values)
+
+    def overrides(self, spec: UnitSpec, notes: Notes) -> dict[str, str]:
+        return self.context.secrets.variables(spec, notes.invocation)
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         self.context.secrets.drop()

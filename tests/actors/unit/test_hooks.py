@@ -129,9 +129,16 @@ def test_a_process_gets_its_token_port_and_secret(host: Host) -> None:
     assert host.calls == ["read", "write", "start-pre.0", "start.0", "drop", "tidy"]
 
 
+def test_the_unit_file_overrides_a_port_variable_but_not_a_secret(host: Host) -> None:
+    host.start(PROCESS + "[Service]\nEnvironment=PORT=80 PASSWORD=default\n")
+    environment = host.commands[-1].environment
+    assert (environment["PORT"], environment["PASSWORD"]) == ("80", "s3cret")
+
+
 def test_a_container_gets_its_secret_from_the_engine(host: Host) -> None:
     host.start(CONTAINER)
     assert "PASSWORD=s3cret" in host.commands[-1].create["Env"]
+    assert not any(entry.startswith("ARGOSY_TOKEN_FILE=") for entry in host.commands[-1].create["Env"])
     host.stop()
     assert host.calls == ["read", "start.0"]
 

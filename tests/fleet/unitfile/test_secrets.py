@@ -80,7 +80,7 @@ def test_secrets_in_the_arguments_of_a_runner() -> None:
     assert asked.source.login == {"username": "u", "password": "p"}
     with pytest.raises(ValueError, match="argosy secret set c"):
         _asked("Secret=c", kept=kept)
-    with pytest.raises(ValueError, match="is no text"):
+    with pytest.raises(ValueError, match="is not UTF-8 text"):
         _asked("Secret=b,type=env", kept=kept)
 
 
