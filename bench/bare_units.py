@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 
 from actors.unit.messages import Assign, Gone, Placement
 from fleet.records import StateRecord
-from runners.sim.processes import Books
+from runners.sim.ledger import ProcessLedger
 
 from .pacing import PacedMachine
 
@@ -34,7 +34,7 @@ class _Unit:
 class BareMachine(PacedMachine):
     """A machine whose units have no supervisors, and start at once."""
 
-    books: ClassVar[Books]
+    books: ClassVar[ProcessLedger]
 
     def _supervise(self, unit: str) -> None:
         self._units[unit] = _Unit(self, unit)  # type: ignore[assignment]

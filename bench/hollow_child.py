@@ -41,7 +41,8 @@ from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.sim import SimMachine, SimTimer, World
 from runners.machine import descriptors, garbage_collector
 from runners.machine.clock import RealClock, RealRng
-from runners.sim.processes import Books, SimProcesses, Workloads
+from runners.sim.ledger import ProcessLedger
+from runners.sim.processes import SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
 from transport import ca, tls
 from transport.handshake import AGENT
@@ -126,7 +127,7 @@ class RealTime(World):
         """Nobody replays a benchmark."""
 
 
-class Journal(Books):
+class Journal(ProcessLedger):
     """Writes down which workload runs where."""
 
     def __init__(self, world: World, loop: asyncio.AbstractEventLoop, path: str) -> None:
@@ -148,7 +149,7 @@ class Journal(Books):
         self._file.write(f"{time.monotonic():.6f} - {unit} {machine}\n")
 
 
-def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: Books) -> tuple[SimMachine, Workloads]:
+def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger) -> tuple[SimMachine, Workloads]:
     """What simulates the workloads of one machine."""
     machine = SimMachine(books.world, name, lambda _: None)
     machine.alive = True

@@ -1,7 +1,7 @@
 """The Docker Engine's API, for threads: each call has a deadline and ends in one of three errors.
 
-A call that was not answered may have been carried out.  This module concludes nothing from
-silence; it says :class:`EngineAway`, and whoever called asks again what is true.
+A request that was not answered may have been executed.  It raises :class:`EngineUnavailable`, and the caller must
+query the state again.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from fleet.service import Exit
 from kernel.unix_http import UnixConnection
 
 T = TypeVar("T")
-#: Seconds the engine has to answer a question, to send a signal, and to create or remove something.
-QUESTION_S_MAX = 10.0
+#: Seconds the engine has to answer a query, to send a signal, and to create or remove something.
+QUERY_S_MAX = 10.0
 SIGNAL_S_MAX = 5.0
 CHANGE_S_MAX = 60.0
-#: Seconds without progress after which a pull is given up.
+#: Seconds without progress after which a pull is aborted.
 PULL_SILENCE_S_MAX = 120.0
 #: Idle connections to the engine that are kept.
 IDLE_CLIENTS_MAX = 8
@@ -33,7 +33,7 @@ HEALTH_DETAIL_CHARS_MAX = 200
 INVOCATION, STEP = "argosy.invocation", "argosy.step"
 
 
-class EngineAway(Exception):
+class EngineUnavailable(Exception):
     """The engine did not answer; whether it carried out the request is unknown."""
 
 
@@ -50,7 +50,7 @@ class Missing(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ContainerState:
     """The state of a container."""
 
     id: str
@@ -83,12 +83,12 @@ class Seen:
         return Exit(self.code, oom=self.oom)
 
 
-def _seen(found: dict[str, Any]) -> Seen:
+def _parse_state(found: dict[str, Any]) -> ContainerState:
     state, config = found["State"], found["Config"]
     health = state.get("Health") or {}
     results = health.get("Log") or []
-    said = str(results[-1].get("Output", "")).strip() if results else ""
-    return Seen(
+    output = str(results[-1].get("Output", "")).strip() if results else ""
+    return ContainerState(
         found["Id"],
         found["Name"].lstrip("/"),
         dict(config.get("Labels") or {}),
@@ -98,13 +98,13 @@ def _seen(found: dict[str, Any]) -> Seen:
         int(state["ExitCode"]),
         bool(state.get("OOMKilled")),
         str(health.get("Status", "")),
-        said[:HEALTH_DETAIL_CHARS_MAX],
+        output[:HEALTH_DETAIL_CHARS_MAX],
         str(config.get("StopSignal") or ""),
     )
 
 
 class Engine:
-    """The engine's API, for threads: each call has a deadline and ends in one of three errors."""
+    """A pool of clients for the engine at ``base_url``.  Its methods block."""
 
     def __init__(self, base_url: str) -> None:
         self.base_url = base_url
@@ -113,7 +113,7 @@ class Engine:
 
     def call(self, seconds: float, work: Callable[[Any], T]) -> T:
         """Call ``work(client)`` with a deadline for each answer."""
-        self._reach(seconds)
+        self._check_socket(seconds)
         from . import docker_api  # now that there is an engine
 
         client: Any = None
@@ -125,20 +125,20 @@ class Engine:
             client.timeout = seconds
             out = work(client)
         except docker_api.APIError as error:
-            self._give_back(client)
+            self._release(client)
             raise _refusal(error) from error
         except (docker_api.DockerException, *docker_api.BROKEN) as error:
             if client is not None:
                 client.close()
-            raise self._away(error) from error
-        self._give_back(client)
+            raise self._unavailable(error) from error
+        self._release(client)
         return out
 
-    def _away(self, error: Exception) -> EngineAway:
-        return EngineAway(f"the engine at {self.base_url} does not answer: {error}")
+    def _unavailable(self, error: Exception) -> EngineUnavailable:
+        return EngineUnavailable(f"the engine at {self.base_url} does not answer: {error}")
 
-    def _reach(self, seconds: float) -> None:
-        """The plain error of an engine that is not there, which the client wraps and leaks a socket for."""
+    def _check_socket(self, seconds: float) -> None:
+        """Fail early if the engine is not running: the library would wrap the error and leak a socket."""
         if not self.base_url.startswith("unix://"):
             return
         try:
@@ -146,9 +146,9 @@ class Engine:
                 probe.settimeout(seconds)
                 probe.connect(self.base_url.removeprefix("unix://"))
         except OSError as error:
-            raise self._away(error) from error
+            raise self._unavailable(error) from error
 
-    def _give_back(self, client: Any) -> None:
+    def _release(self, client: Any) -> None:
         with self._lock:
             if client is not None and len(self._idle) < IDLE_CLIENTS_MAX:
                 self._idle.append(client)
@@ -163,36 +163,36 @@ class Engine:
         for client in idle:
             client.close()
 
-    def _ask(self, question: Callable[[Any], T]) -> T:
+    def _query(self, query: Callable[[Any], T]) -> T:
         """Treat a server error as no answer: it says nothing about the container."""
         try:
-            return self.call(QUESTION_S_MAX, question)
+            return self.call(QUERY_S_MAX, query)
         except Refused as error:
             if error.status >= 500:
-                raise EngineAway(str(error)) from None
+                raise EngineUnavailable(str(error)) from None
             raise
 
     def version(self) -> str:
         """The version of the engine; a local one is asked without the library, which takes long to load."""
         if not self.base_url.startswith("unix://"):
-            return self._ask(lambda client: str(client.version()["Version"]))
+            return self._query(lambda client: str(client.version()["Version"]))
         connection = UnixConnection(self.base_url.removeprefix("unix://"))
         try:
             connection.request("GET", "/version")
             return str(json.loads(connection.getresponse().read())["Version"])
         except (OSError, HTTPException, ValueError, LookupError, TypeError) as error:
-            raise self._away(error) from error
+            raise self._unavailable(error) from error
         finally:
             connection.close()
 
-    def inspect(self, container: str) -> Seen:
+    def inspect(self, container: str) -> ContainerState:
         """The state of a container, by id or name."""
-        return self._ask(lambda client: _seen(client.inspect_container(container)))
+        return self._query(lambda client: _parse_state(client.inspect_container(container)))
 
-    def labelled(self, labels: dict[str, str]) -> list[Seen]:
+    def labelled(self, labels: dict[str, str]) -> list[ContainerState]:
         """All containers with these labels, including those that ended."""
         wanted = [f"{key}={value}" for key, value in labels.items()]
-        listed = self._ask(lambda c: c.containers(all=True, filters={"label": wanted}))
+        listed = self._query(lambda c: c.containers(all=True, filters={"label": wanted}))
         out = []
         for entry in listed:
             try:
@@ -203,8 +203,8 @@ class Engine:
 
     def create(self, body: dict[str, Any], name: str) -> str:
         """Create a container; returns its id."""
-        made = self.call(CHANGE_S_MAX, lambda client: client.create_container_from_config(body, name))
-        return str(made["Id"])
+        created = self.call(CHANGE_S_MAX, lambda client: client.create_container_from_config(body, name))
+        return str(created["Id"])
 
     def start(self, container: str) -> None:
         """Start a container."""
@@ -230,9 +230,9 @@ class Engine:
         """Run a command inside a running container; returns its output and exit status."""
 
         def work(client: Any) -> tuple[bytes, int]:
-            made = client.exec_create(container, argv, environment=environment)["Id"]
-            output = client.exec_start(made)
-            return output, int(client.exec_inspect(made)["ExitCode"] or 0)
+            created = client.exec_create(container, argv, environment=environment)["Id"]
+            output = client.exec_start(created)
+            return output, int(client.exec_inspect(created)["ExitCode"] or 0)
 
         return self.call(seconds, work)
 
@@ -240,33 +240,33 @@ class Engine:
         """Run a command inside a running container; returns its id and the stream to and from it."""
 
         def work(client: Any) -> tuple[str, Any]:
-            made = client.exec_create(container, argv, stdin=True, tty=tty, environment=environment)["Id"]
-            return made, client.exec_start(made, tty=tty, socket=True)
+            created = client.exec_create(container, argv, stdin=True, tty=tty, environment=environment)["Id"]
+            return created, client.exec_start(created, tty=tty, socket=True)
 
-        return self.call(QUESTION_S_MAX, work)
+        return self.call(QUERY_S_MAX, work)
 
     def entered(self, command: str) -> tuple[bool, int, int]:
         """(whether it runs, process id, exit status) of a command inside a container."""
-        seen = self._ask(lambda client: client.exec_inspect(command))
+        seen = self._query(lambda client: client.exec_inspect(command))
         return bool(seen["Running"]), int(seen["Pid"]), int(seen["ExitCode"] or 0)
 
     def resize(self, command: str, rows: int, columns: int) -> None:
         """Change the size of the terminal of a command inside a container."""
         try:
-            self.call(QUESTION_S_MAX, lambda client: client.exec_resize(command, rows, columns))
-        except (EngineAway, Refused):
+            self.call(QUERY_S_MAX, lambda client: client.exec_resize(command, rows, columns))
+        except (EngineUnavailable, Refused):
             pass  # the command may have ended
 
     def volume(self, name: str, create: bool) -> str:
         """The path of a named volume on this machine; ``create``: create it if it does not exist."""
         if create:
             self.call(CHANGE_S_MAX, lambda client: client.create_volume(name))
-        return str(self._ask(lambda client: client.inspect_volume(name))["Mountpoint"])
+        return str(self._query(lambda client: client.inspect_volume(name))["Mountpoint"])
 
     def has_image(self, image: str) -> bool:
         """Whether an image is on this machine."""
         try:
-            self.call(QUESTION_S_MAX, lambda client: client.inspect_image(image))
+            self.call(QUERY_S_MAX, lambda client: client.inspect_image(image))
         except Missing:
             return False
         return True
@@ -276,8 +276,8 @@ class Engine:
 
         The engine reports progress line by line, and an error as one of the lines.
         """
-        named = "@" in image or ":" in image.rsplit("/", 1)[-1]
-        wanted = {"fromImage": image if named else f"{image}:latest"}
+        has_tag = "@" in image or ":" in image.rsplit("/", 1)[-1]
+        wanted = {"fromImage": image if has_tag else f"{image}:latest"}
 
         def work(client: Any) -> None:
             from .docker_api import CancellableStream, encode_header
@@ -290,16 +290,16 @@ class Engine:
                 if response.status_code >= 400:
                     raise Refused(str(response.json().get("message", response.reason)), response.status_code)
                 for line in response.iter_lines():
-                    told = json.loads(line) if line else {}
-                    if "error" in told:
-                        raise Refused(str(told["error"]), 0)
+                    progress = json.loads(line) if line else {}
+                    if "error" in progress:
+                        raise Refused(str(progress["error"]), 0)
             finally:
                 response.close()
 
-        self.call(QUESTION_S_MAX, work)
+        self.call(QUERY_S_MAX, work)
 
 
-def shut(stream: Any) -> None:
+def interrupt_stream(stream: Any) -> None:
     """Close a stream that another thread may be reading."""
     try:
         stream.close()
@@ -307,9 +307,9 @@ def shut(stream: Any) -> None:
         pass
 
 
-def finish(stream: Any) -> None:
+def close_stream(stream: Any) -> None:
     """Close a stream and its connection, by the thread that reads it."""
-    shut(stream)
+    interrupt_stream(stream)
     stream._response.close()
 
 
@@ -317,5 +317,5 @@ def _refusal(error: Any) -> Exception:
     status = error.status_code or 0
     text = str(error.explanation or error)
     if status == 503:
-        return EngineAway(text)
+        return EngineUnavailable(text)
     return Missing(text, status) if status == 404 else Refused(text, status)

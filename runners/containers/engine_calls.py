@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from .engine import Engine
 
 T = TypeVar("T")
-#: Calls, and pulls, that run at once; more wait for their turn.
+#: Calls, and pulls, that run concurrently; further ones wait.
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
 
@@ -34,7 +34,7 @@ class BackOff:
 
 
 class EngineCalls:
-    """See the module docstring."""
+    """Limits the number of concurrent calls, and serialises the changes to each unit's containers."""
 
     #: seconds after which an engine that does not answer is reported, if nothing better is known
     patience_s = 20.0
@@ -44,35 +44,35 @@ class EngineCalls:
         self.loop = loop
         self.pulls = asyncio.Semaphore(PULLS_AT_ONCE)
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
-        self._turns: dict[str, asyncio.Lock] = {}
-        self._under_way: dict[str, set[asyncio.Future[Any]]] = {}
+        self._locks: dict[str, asyncio.Lock] = {}
+        self._in_flight: dict[str, set[asyncio.Future[Any]]] = {}
 
     @asynccontextmanager
-    async def turn(self, unit: str) -> AsyncIterator[None]:
+    async def lock(self, unit: str) -> AsyncIterator[None]:
         """Keep other handles of the unit from changing its containers.
 
-        Waits also for the calls of a handle that was closed: they cannot be taken back.
+        Waits also for the calls of a handle that was closed: they cannot be cancelled.
         """
-        async with self._turns.setdefault(unit, asyncio.Lock()):
-            if under_way := self._under_way.get(unit):
-                await asyncio.wait(set(under_way))
+        async with self._locks.setdefault(unit, asyncio.Lock()):
+            if in_flight := self._in_flight.get(unit):
+                await asyncio.wait(set(in_flight))
             yield
 
     def call(self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Run a blocking call when there is room for one more; it goes on if the caller is cancelled."""
+        """Run a blocking call once the limit allows it; it continues if the caller is cancelled."""
 
-        async def when_there_is_room() -> T:
+        async def limited() -> T:
             async with self._calls:
                 return await self.stream(work)
 
-        task = self.loop.create_task(when_there_is_room())
-        under_way = self._under_way.setdefault(unit, set())
-        under_way.add(task)
-        task.add_done_callback(under_way.discard)
+        task = self.loop.create_task(limited())
+        in_flight = self._in_flight.setdefault(unit, set())
+        in_flight.add(task)
+        task.add_done_callback(in_flight.discard)
         return asyncio.shield(task)
 
     def stream(self, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Run what may block for long in a thread of its own, which does not hold up the end of this process."""
+        """Run what may block for long in a thread of its own, which does not delay the exit of this process."""
         future: asyncio.Future[T] = self.loop.create_future()
 
         def settle(result: Any, error: BaseException | None) -> None:
@@ -92,13 +92,13 @@ class EngineCalls:
             try:
                 self.loop.call_soon_threadsafe(settle, result, failure)
             except RuntimeError:
-                pass  # the loop is closed, and with it whoever asked
+                pass  # the loop is closed, so nobody waits for the result
 
         threading.Thread(target=run, name="argosy-engine", daemon=True).start()
         return future
 
     def forget(self, unit: str) -> None:
         """The unit left this machine."""
-        if not self._under_way.get(unit):
-            self._turns.pop(unit, None)
-            self._under_way.pop(unit, None)
+        if not self._in_flight.get(unit):
+            self._locks.pop(unit, None)
+            self._in_flight.pop(unit, None)

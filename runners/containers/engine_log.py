@@ -19,13 +19,13 @@ from typing import Any
 import msgspec
 
 from ..shim.log import LOG_FILES_KEPT, open_log
-from .engine import QUESTION_S_MAX, Engine, Missing, Refused, finish, shut
+from .engine import QUERY_S_MAX, Engine, Missing, Refused, close_stream, interrupt_stream
 from .engine_pace import Pace
 
 #: Times of the last lines that are remembered, to find the position again.
 COUNTED_MAX = 1000
 _SECOND = 1_000_000
-#: Microseconds by which the engine is asked for more, as it gets the time as a float.
+#: Microseconds by which a request starts earlier, because the engine gets the time as a float.
 _SINCE_EARLIER = 1000
 _ROTATED = b"argosy: lines were dropped: the engine rotated them away before they were read; LogOpt= sets its limits"
 
@@ -43,7 +43,7 @@ class _Behind(Exception):
 
 
 class _Copied:
-    """Which lines of the engine are in the log: those of the last times are counted, all before them are."""
+    """Tracks which lines are in the log: all up to some time, and a counted number for each later timestamp."""
 
     def __init__(self) -> None:
         self.counts: OrderedDict[int, int] = OrderedDict()  # by time in microseconds
@@ -68,32 +68,32 @@ class Tail:
     """Follows the output of one container.
 
     One line of the engine is one line there, with the engine's time, so that the log itself says how far it was read:
-    the engine is asked again for the last lines that were copied, and they are passed over.  If it has none of them
+    the engine is asked again for the last lines that were copied, and they are skipped.  If it has none of them
     any more, it has rotated its own log past them.
     """
 
-    def __init__(self, engine: Engine, folder: Path, container: str, left: LogStart | None) -> None:
+    def __init__(self, engine: Engine, folder: Path, container: str, previous: LogStart | None) -> None:
         self._engine = engine
         self._container = container
         self._lock = threading.RLock()
-        self._turn = 0  # a read that began in an earlier one writes nothing more
+        self._epoch = 0  # a read that began in an earlier one writes nothing more
         self._closed = False
         self._stream: Any = None
         self.readable = True
         self.frames = 0  # that the engine has sent; it grows while a read makes progress
         self._copied = _Copied()
         self._second: tuple[bytes, int] = (b"", 0)
-        if left is not None and left.id == container:
-            for line in _lines_since(folder / "log", left.inode, left.offset):
-                self._count_back(line)
+        if previous is not None and previous.id == container:
+            for line in _lines_since(folder / "log", previous.inode, previous.offset):
+                self._count_logged(line)
         self._log = open_log(str(folder))
         self.begun = (
-            left
-            if left is not None and left.id == container
+            previous
+            if previous is not None and previous.id == container
             else LogStart(container, os.fstat(self._log.fd).st_ino, self._log.size)
         )
 
-    def _count_back(self, line: bytes) -> None:
+    def _count_logged(self, line: bytes) -> None:
         stamp, _, text = line.partition(b" ")
         if not text.startswith(b"argosy: "):
             with suppress(ValueError):
@@ -101,32 +101,32 @@ class Tail:
 
     def note(self, text: str) -> None:
         """Add a line of Argosy's own."""
-        self._put(time.time_ns() // 1000, b"argosy: " + text.encode())
+        self._append(time.time_ns() // 1000, b"argosy: " + text.encode())
 
-    def _put(self, moment: int, line: bytes) -> None:
+    def _append(self, moment: int, line: bytes) -> None:
         with self._lock:
             if not self._closed:
                 self._log.append(b"%d.%06d %s\n" % (*divmod(moment, _SECOND), line))
 
     def read(self, follow: bool) -> bool:
-        """Copy new output; with ``follow`` until the container ends.  Blocks.  False if it was broken off."""
-        turn = self._turn
+        """Copy new output; with ``follow`` until the container ends.  Blocks.  False if it was interrupted."""
+        epoch = self._epoch
         while True:
             try:
-                return self._copy(follow, turn)
+                return self._copy(follow, epoch)
             except _Behind:  # without following, the engine skips none of the files that it has
-                if not self._copy(False, turn):
+                if not self._copy(False, epoch):
                     return False
 
-    def _copy(self, follow: bool, turn: int) -> bool:
+    def _copy(self, follow: bool, epoch: int) -> bool:
         with self._lock:
-            if turn != self._turn:
+            if epoch != self._epoch:
                 return False
-            floor, passed = self._copied.floor, dict(self._copied.counts)
+            floor, copied = self._copied.floor, dict(self._copied.counts)
         options = {"since": (floor - _SINCE_EARLIER) / _SECOND} if floor else {}
         try:
             frames = self._engine.call(
-                QUESTION_S_MAX,
+                QUERY_S_MAX,
                 lambda client: client.logs(self._container, stream=True, follow=follow, timestamps=True, **options),
             )
         except Refused as error:
@@ -136,16 +136,16 @@ class Tail:
 
         try:
             with self._lock:
-                if turn != self._turn or self._closed:
+                if epoch != self._epoch or self._closed:
                     return False
                 self._stream = frames
-            for moment, line, follows_gap in self._new_lines(frames, floor, passed, Pace() if follow else None):
+            for moment, line, follows_gap in self._new_lines(frames, floor, copied, Pace() if follow else None):
                 with self._lock:
-                    if turn != self._turn:
+                    if epoch != self._epoch:
                         return False
                     if follows_gap:
-                        self._put(moment, _ROTATED)
-                    self._put(moment, line)
+                        self._append(moment, _ROTATED)
+                    self._append(moment, line)
                     self._copied.add(moment)
         except (*BROKEN, ValueError):
             return False
@@ -153,21 +153,21 @@ class Tail:
             with self._lock:
                 if self._stream is frames:
                     self._stream = None
-            finish(frames)
+            close_stream(frames)
         return True
 
     def _new_lines(
-        self, frames: Iterable[bytes], floor: int, passed: dict[int, int], pace: Pace | None
+        self, frames: Iterable[bytes], floor: int, copied: dict[int, int], pace: Pace | None
     ) -> Iterator[tuple[int, bytes, bool]]:
         """Time and text of the lines that are not in the log, and whether lines before each are gone."""
-        has_gap = bool(passed)
+        has_gap = bool(copied)
         for frame in frames:
             self.frames += 1
             stamp, _, line = frame.partition(b" ")
             moment = self._seconds(stamp[:19]) * _SECOND + int(stamp[20:].rstrip(b"Z")[:6].ljust(6, b"0"))
             is_suspect = pace is not None and pace.may_have_skipped(moment, len(frame), time.time_ns() // 1000)
-            if passed.get(moment):
-                passed[moment] -= 1
+            if copied.get(moment):
+                copied[moment] -= 1
             elif moment > floor:
                 if is_suspect:
                     raise _Behind
@@ -181,12 +181,12 @@ class Tail:
         return self._second[1]
 
     def stop(self) -> None:
-        """End the ``read`` that is under way."""
+        """Interrupt a running :meth:`read`."""
         with self._lock:
-            self._turn += 1
+            self._epoch += 1
             stream = self._stream
         if stream is not None:
-            shut(stream)
+            interrupt_stream(stream)
 
     def close(self) -> None:
         """Write nothing more."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 
-#: A jump is suspect if it lasts so long (microseconds), or if the container, at its pace, writes so many bytes in it.
+#: A jump is suspect if it lasts this long (microseconds), or if the container typically writes this many bytes in it.
 JUMP_US, JUMP_BYTES = 1_000_000, 256 * 1024
 #: Bytes that the engine stores for a line beside its time and text.
 _OVERHEAD_BYTES = 40
@@ -20,7 +20,7 @@ class Pace:
     def __init__(self) -> None:
         self._recent: deque[tuple[int, int]] = deque()  # time and size of each, up to JUMP_BYTES
         self._bytes = 0
-        self._received = 0  # the last one
+        self._received = 0  # when the last one arrived
 
     def may_have_skipped(self, moment: int, size: int, now: int) -> bool:
         """Whether lines may be missing before this one, which was written at ``moment`` and is received ``now``."""

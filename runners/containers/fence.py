@@ -1,4 +1,4 @@
-"""The fence of a machine's containers, seen from the host process: its lease, and the guard that enforces it."""
+"""The fence of a machine's containers, in the host process: the lease, and the guard that enforces it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _GUARD = Path(__file__).parents[1] / "container_guard.py"
 
 
 class ContainerFence:
-    """``base`` is the machine's directory."""
+    """Starts the container guard and reads its records.  ``base`` is the machine's directory."""
 
     def __init__(self, base: Path, engine_url: str, machine: str) -> None:
         self._base = base
@@ -40,7 +40,7 @@ class ContainerFence:
             return False
 
     def ensure_guard(self) -> None:
-        """Start the guard if it does not run; raises ``OSError``.  In a thread."""
+        """Start the guard if it does not run; raises ``OSError``.  It blocks."""
         if not self._engine_url.startswith("unix://"):
             raise OSError("a unit that stops with its machine's lease needs an engine at a unix:// address")
         with self._lock:
@@ -51,7 +51,7 @@ class ContainerFence:
                 raise OSError("the guard of the machine's containers ended as soon as it was started")
 
     def _guard_runs(self) -> bool:
-        """Whether a guard holds its lock; the file's new time tells it that it is needed."""
+        """Whether a guard holds its lock; touching the file tells it that it is still needed."""
         lock = os.open(self._base / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             os.utime(lock)

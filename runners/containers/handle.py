@@ -1,6 +1,6 @@
 """One unit's container: found by its labels, started once, watched, reported.
 
-It never concludes anything from an engine's silence: it asks again what is true.
+When the engine does not answer, nothing is assumed: the state is queried again.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from fleet.workloads import (
 from ..container_guard import RECORD_FILE
 from ..machine.processes import visible_start
 from ..units.sessions import UnitSession
-from .engine import INVOCATION, STEP, EngineAway, Refused, Seen
+from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .image_pull import Cancelled
-from .record import REMOVED, UNIT, ContainerRecord, Ran, Site
+from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession
 from .start import ContainerStart, LeaseOver
 from .watch import ContainerWatch, drain
@@ -50,22 +50,22 @@ INSIDE_S_MAX = 300.0
 
 
 class ContainerHandle(Handle):
-    """See the module docstring."""
+    """Supervises the container of one unit, and adopts one that an earlier host process started."""
 
-    def __init__(self, site: Site, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
+    def __init__(self, context: ContainerContext, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
         self.unit = unit
         self.is_closed = False
-        self._site = site
-        self._calls = site.calls
-        self._engine = site.calls.engine
-        self._labels = {**site.labels, UNIT: unit}
+        self._context = context
+        self._calls = context.calls
+        self._engine = context.calls.engine
+        self._labels = {**context.labels, UNIT: unit}
         self.is_fenced = fenced
         self._on_event = on_event
         self._ready = False  # Hello was reported; until then there is nothing to command
-        self._folder = site.folder(unit)
+        self._folder = context.folder(unit)
         self._record = ContainerRecord.read(self._folder)
-        self._current: Seen | None = None
-        self._strays: list[str] = []  # running containers of other runs
+        self._current: ContainerState | None = None
+        self._stale: list[str] = []  # running containers of other runs
         self._start: ContainerStart | None = None
         self._tail: Tail | None = None
         self._watch: ContainerWatch | None = None
@@ -83,7 +83,7 @@ class ContainerHandle(Handle):
         elif self._start is None:  # else the answer to that start is the answer to this one
             assert isinstance(command, ContainerRun), "the engine runs no processes of the machine"
             self._start = ContainerStart(
-                self._site, self.unit, step, command, self._record, self.is_fenced, self._report
+                self._context, self.unit, step, command, self._record, self.is_fenced, self._report
             )
             self._spawn(self._run_container(self._start))
 
@@ -94,13 +94,15 @@ class ContainerHandle(Handle):
         if current is None:
             raise OSError("its container is not running")
 
-        def expel(command: str) -> None:
+        def kill_command(command: str) -> None:
             pid = self._engine.entered(command)[1]
             if pid and visible_start(pid, current.id):
                 os.kill(pid, signal.SIGKILL)
 
-        argv, environment = list(command.argv), {**command.environment, **self._site.marks}
-        return ContainerSession(self._calls.loop, self._engine, current.id, argv, environment, size, on_news, expel)
+        argv, environment = list(command.argv), {**command.environment, **self._context.variables}
+        return ContainerSession(
+            self._calls.loop, self._engine, current.id, argv, environment, size, on_news, kill_command
+        )
 
     def end_session(self, name: str) -> None:
         """A session in a container ends itself when it is closed."""
@@ -114,7 +116,7 @@ class ContainerHandle(Handle):
             return
         if self._start is not None and self._current is None:
             self._start.cancel(number)
-        elif self._current is None and not self._strays:
+        elif self._current is None and not self._stale:
             self._calls.loop.call_soon(self._report, Empty())
         else:
             self._spawn(self._signal(int(number)))
@@ -131,7 +133,7 @@ class ContainerHandle(Handle):
         """The main process of a container is its first."""
 
     def tidy(self, directories: list[str], files: list[str]) -> None:
-        """Nothing on the machine was made for it; the engine removes its control group."""
+        """There is nothing to remove on the machine; the engine removes its control group."""
 
     def quit(self) -> None:
         if not self._ready:
@@ -156,11 +158,11 @@ class ContainerHandle(Handle):
         """Whether a container runs that must end with the machine's lease."""
         return self.is_fenced and (self._current is not None or self._start is not None)
 
-    def owns(self, container: Seen) -> bool:
-        """Whether a container is of this handle; while one is started, all are taken for its own."""
-        return self._start is not None or container.id in self._strays or self._is_current(container)
+    def owns(self, container: ContainerState) -> bool:
+        """Whether a container belongs to this handle; during a start, every container of the unit does."""
+        return self._start is not None or container.id in self._stale or self._is_current(container)
 
-    def _is_current(self, container: Seen) -> bool:
+    def _is_current(self, container: ContainerState) -> bool:
         return self._current is not None and self._current.id == container.id
 
     # -- tasks and events ----------------------------------------------------------------------
@@ -187,21 +189,27 @@ class ContainerHandle(Handle):
     def _call(self, work: Callable[[], T]) -> asyncio.Future[T]:
         return self._calls.call(self.unit, work)
 
-    # -- finding what is there ------------------------------------------------------------------
+    # -- finding existing containers ------------------------------------------------------------------
 
     async def _open(self) -> None:
-        """Report ``Hello``: from the engine, or while that is silent from a process that is seen to live."""
+        """Report ``Hello``: from the engine, or from a live process if the engine does not answer."""
         back_off, began = BackOff(), time.monotonic()
         while True:
-            async with self._calls.turn(self.unit):
+            async with self._calls.lock(self.unit):
                 try:
-                    mine = await self._find()
+                    current = await self._find()
                     break
-                except EngineAway as error:
-                    ran = self._record.running
-                    if ran is not None and ran.invocation == self._record.invocation and self._lives(ran):
-                        labels = {**self._labels, INVOCATION: ran.invocation, STEP: ran.step}
-                        mine = Seen(ran.id, "", labels, True, True, ran.pid, 0, False, "", "", ran.stop_signal)
+                except EngineUnavailable as error:
+                    recorded = self._record.running
+                    if (
+                        recorded is not None
+                        and recorded.invocation == self._record.invocation
+                        and self._is_alive(recorded)
+                    ):
+                        labels = {**self._labels, INVOCATION: recorded.invocation, STEP: recorded.step}
+                        current = ContainerState(
+                            recorded.id, "", labels, True, True, recorded.pid, 0, False, "", "", recorded.stop_signal
+                        )
                         break
                     if time.monotonic() - began > self._calls.patience_s:
                         self._lose(str(error), gone=False)
@@ -210,55 +218,55 @@ class ContainerHandle(Handle):
                     self._lose(str(error), gone=False)
                     return
             await back_off.pause()
-        if mine is not None:
-            self._adopt(mine)
+        if current is not None:
+            self._adopt(current)
         self._ready = True
         self._report(
             Hello(
-                keeper=Keeper(container=mine.id if mine is not None else ""),
+                keeper=Keeper(container=current.id if current is not None else ""),
                 notes=self._record.notes,
-                processes={} if mine is None else {mine.pid: self._known(mine)},
+                processes={} if current is None else {current.pid: self._known(current)},
                 ends=self._record.ends,
-                empty=mine is None and not self._strays,
+                empty=current is None and not self._stale,
                 pending=tuple(self._record.ends.values()),
             )
         )
 
-    def _lives(self, ran: Ran) -> bool:
-        return ran.boot_id == self._site.boot_id and ran.lives
+    def _is_alive(self, recorded: RunningContainer) -> bool:
+        return recorded.boot_id == self._context.boot_id and recorded.is_alive
 
     @staticmethod
-    def _known(container: Seen) -> KnownProcess:
+    def _known(container: ContainerState) -> KnownProcess:
         return KnownProcess(container.step, True, visible_start(container.pid, container.id))
 
-    async def _find(self) -> Seen | None:
+    async def _find(self) -> ContainerState | None:
         """The running container of this run; one that ended is noted in the record and removed."""
         found = await self._call(lambda: self._engine.labelled(self._labels))
-        invocation, mine = self._record.invocation, None
-        self._strays = []
+        invocation, current = self._record.invocation, None
+        self._stale = []
         for seen in found:
             same = bool(invocation) and seen.invocation == invocation
             if seen.running and same:
-                mine = seen
+                current = seen
             elif seen.running:
-                self._strays.append(seen.id)
-            elif seen.started or not same:  # one of this run that waits to be started may yet be
+                self._stale.append(seen.id)
+            elif seen.started or not same:  # one of this run may still be started
                 if same and seen.started and "main" not in self._record.ends:
                     tail = Tail(self._engine, self._folder, seen.id, self._record.log)
                     await drain(self._calls, tail)
                     tail.close()
                     self._note_end(seen, seen.end())
                 await self._remove(seen.id)
-        ran = self._record.running
-        if mine is None and ran is not None:  # it ran, and somebody removed it
-            if "main" not in self._record.ends and ran.invocation == invocation:
-                self._note_end(ran, REMOVED)
+        recorded = self._record.running
+        if current is None and recorded is not None:  # it ran, and somebody removed it
+            if "main" not in self._record.ends and recorded.invocation == invocation:
+                self._note_end(recorded, REMOVED)
             self._record.running = None
             self._record.save(self._folder)
-        return mine
+        return current
 
-    def _note_end(self, container: Seen | Ran, end: Exit) -> Ended:
-        event = self._record.note_end(container, end, self._site.fence.has_ended(container.id))
+    def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
+        event = self._record.note_end(container, end, self._context.fence.has_ended(container.id))
         self._record.save(self._folder)
         return event
 
@@ -269,16 +277,16 @@ class ContainerHandle(Handle):
         except Refused:
             pass
 
-    def _adopt(self, seen: Seen) -> None:
-        """From here on this container is the unit's."""
+    def _adopt(self, seen: ContainerState) -> None:
+        """Make this the unit's container, and watch it."""
         self._current = seen
         self._tail = Tail(self._engine, self._folder, seen.id, self._record.log)
         self._record.log = self._tail.begun
-        ran = self._record.running = Ran(
+        recorded = self._record.running = RunningContainer(
             seen.id,
             seen.pid,
             visible_start(seen.pid, seen.id),
-            self._site.boot_id,
+            self._context.boot_id,
             seen.step,
             seen.invocation,
             seen.stop_signal,
@@ -286,15 +294,19 @@ class ContainerHandle(Handle):
         )
         self._record.save(self._folder)
         self._watch = ContainerWatch(
-            self._calls, self.unit, ran, self._tail, lambda status, detail: self._report(HealthChanged(status, detail))
+            self._calls,
+            self.unit,
+            recorded,
+            self._tail,
+            lambda status, detail: self._report(HealthChanged(status, detail)),
         )
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:
             self._spawn(self._ensure_guard())
 
     async def _ensure_guard(self) -> None:
-        with suppress(OSError):  # it is looked for again and again; no fenced container starts without it
-            await self._calls.stream(self._site.fence.ensure_guard)
+        with suppress(OSError):  # it is checked regularly; no fenced container starts without it
+            await self._calls.stream(self._context.fence.ensure_guard)
 
     # -- a run ------------------------------------------------------------------------------------
 
@@ -313,10 +325,10 @@ class ContainerHandle(Handle):
             write_note(self._folder, f"not started: {error}")
             event = Failed(start.step, True, str(error))
         if start.cleared:
-            self._strays = []
+            self._stale = []
         if seen is None:
             self._start = None
-            self._site.secrets.drop(self.unit)
+            self._context.secrets.drop(self.unit)
             self._report(event)
             self._report(Empty())
             return
@@ -327,44 +339,44 @@ class ContainerHandle(Handle):
         if start.cancelled:  # while the engine was starting it
             await self._signal(start.cancelled)
 
-    async def _until_end(self, seen: Seen, watch: ContainerWatch) -> None:
-        """The end is written down first, then reported, then the container is removed."""
+    async def _until_end(self, seen: ContainerState, watch: ContainerWatch) -> None:
+        """Wait for the exit, record it, report it, and only then remove the container."""
         try:
             end = await watch.until_end(seen)
-        except EngineAway as error:
+        except EngineUnavailable as error:
             self._lose(f"its process is gone, and how it ended is not known: {error}", gone=True)
             return
         event = None
         if end is REMOVED:  # another handle may have seen how it ended
-            told = ContainerRecord.read(self._folder)
-            event = told.ends.get("main") if told.notes == self._record.notes else None
+            saved = ContainerRecord.read(self._folder)
+            event = saved.ends.get("main") if saved.notes == self._record.notes else None
         event = event or self._note_end(seen, end)
         if self._tail is not None:
             if event.fenced:
                 self._tail.note("the machine's lease is over: the container was ended")
             self._tail.close()
         self._tail = self._current = None
-        self._site.secrets.drop(self.unit)
+        self._context.secrets.drop(self.unit)
         self._report(event)
         self._report(Empty())
         try:
-            async with self._calls.turn(self.unit):
+            async with self._calls.lock(self.unit):
                 await self._remove(seen.id)
-        except EngineAway:
-            pass  # the next start, or the next look at the unit, does
+        except EngineUnavailable:
+            pass  # the next start or the next handle removes it
 
     async def _run_inside(self, step: str, command: Inside) -> None:
         current = self._current
         if current is None:
             self._report(Failed(step, False, "its container is not running"))
             return
-        environment = {**command.environment, **self._site.marks}
+        environment = {**command.environment, **self._context.variables}
         self._report(Started(step, False, 0, current.id))
         try:
             output, code = await self._calls.stream(
                 lambda: self._engine.run_inside(current.id, list(command.argv), environment, INSIDE_S_MAX)
             )
-        except (Refused, EngineAway) as error:
+        except (Refused, EngineUnavailable) as error:
             output, code = str(error).encode(), 203
         if self._tail is not None:
             for line in output.decode("utf-8", "replace").splitlines():
@@ -372,7 +384,7 @@ class ContainerHandle(Handle):
         number = code - 128 if code - 128 in signal.valid_signals() else 0
         self._report(Ended(step, False, 0 if number else code, number))
 
-    # -- its end ------------------------------------------------------------------------------------
+    # -- stopping ------------------------------------------------------------------------------------
 
     async def _signal(self, number: int) -> None:
         back_off = BackOff()
@@ -380,23 +392,23 @@ class ContainerHandle(Handle):
             try:
                 await self._signal_by_engine(number)
                 break
-            except EngineAway:
-                ran = self._record.running
-                if ran is not None and ran.kill(number):
+            except EngineUnavailable:
+                recorded = self._record.running
+                if recorded is not None and recorded.kill(number):
                     break
             await back_off.pause()
         if self._watch is not None:
-            self._watch.poke()
-        if self._current is None and not self._strays:
+            self._watch.wake()
+        if self._current is None and not self._stale:
             self._report(Empty())
 
     async def _signal_by_engine(self, number: int) -> None:
         current = self._current
-        for container in [current.id] if current is not None else list(self._strays):
+        for container in [current.id] if current is not None else list(self._stale):
             try:
                 if current is None and number == signal.SIGKILL:
                     await self._call(partial(self._engine.remove, container, True))
-                    self._strays.remove(container)
+                    self._stale.remove(container)
                 else:
                     own = current.stop_signal if current is not None and number == signal.SIGTERM else ""
                     await self._call(partial(self._engine.kill, container, own or number))
@@ -409,11 +421,11 @@ class ContainerHandle(Handle):
         back_off = BackOff()
         while True:
             try:
-                async with self._calls.turn(self.unit):
+                async with self._calls.lock(self.unit):
                     for seen in await self._call(lambda: self._engine.labelled(self._labels)):
                         await self._call(partial(self._engine.remove, seen.id, True))
                 break
-            except (EngineAway, Refused):
+            except (EngineUnavailable, Refused):
                 await back_off.pause()
         if self._current is not None:
             event = self._note_end(self._current, REMOVED)

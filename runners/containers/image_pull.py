@@ -8,7 +8,7 @@ from typing import Any
 
 from fleet.container.arguments import ImageSource
 
-from .engine import EngineAway, Refused, shut
+from .engine import EngineUnavailable, Refused, interrupt_stream
 from .engine_calls import EngineCalls
 
 #: The engine's status for an image that the registry does not have, or does not allow us to see.
@@ -39,18 +39,18 @@ class ImagePull:
         """End the pull at once; :meth:`run` raises :class:`Cancelled`."""
         self._cancelled.set()
         if self._stream is not None:
-            shut(self._stream)
+            interrupt_stream(self._stream)
 
     async def run(self, source: ImageSource, on_begin: Callable[[], None]) -> bool:
-        """Have the image on this machine; whether it had to be pulled, before which ``on_begin`` is called.
+        """Make the image available; returns whether it was pulled, in which case ``on_begin`` is called first.
 
-        Raises ``Refused`` with the engine's reason, and ``EngineAway`` if the engine does not answer.
+        Raises ``Refused`` with the engine's reason, and ``EngineUnavailable`` if the engine does not answer.
         """
         image = source.image
-        have = await self._calls.call(self._unit, lambda: self._calls.engine.has_image(image))
-        if source.pull == "never" and not have:
+        is_present = await self._calls.call(self._unit, lambda: self._calls.engine.has_image(image))
+        if source.pull == "never" and not is_present:
             raise Refused(f"image {image} is not on this machine, and Pull=never forbids pulling it", NOT_THERE)
-        if source.pull == "never" or (source.pull == "missing" and have):
+        if source.pull == "never" or (source.pull == "missing" and is_present):
             return False
         on_begin()
         pause = source.retry_delay
@@ -58,9 +58,9 @@ class ImagePull:
             try:
                 await self._pull(source)
                 break
-            except (Refused, EngineAway) as error:
-                self._check()
-                if source.pull == "newer" and have:
+            except (Refused, EngineUnavailable) as error:
+                self._raise_if_cancelled()
+                if source.pull == "newer" and is_present:
                     break
                 status = error.status if isinstance(error, Refused) else 0
                 if not left or status == NOT_THERE or any(text in str(error) for text in NOT_THERE_TEXTS):
@@ -71,20 +71,20 @@ class ImagePull:
 
     async def _pull(self, source: ImageSource) -> None:
         async with self._calls.pulls:
-            self._check()
+            self._raise_if_cancelled()
             await self._unless_cancelled(self._calls.stream(lambda: self._pull_in_thread(source)))
 
     def _pull_in_thread(self, source: ImageSource) -> None:
         def begun(stream: Any) -> None:
             self._stream = stream
             if self._cancelled.is_set():
-                shut(stream)
+                interrupt_stream(stream)
 
         try:
             self._calls.engine.pull(source.image, source.login, begun)
         finally:
             self._stream = None
-            self._check()
+            self._raise_if_cancelled()
 
     async def _unless_cancelled(self, work: Awaitable[None]) -> None:
         """A stop does not wait for an engine that is slow to cancel a pull."""
@@ -95,9 +95,9 @@ class ImagePull:
             stopped.cancel()
             if not working.done():
                 working.cancel()
-        self._check()
+        self._raise_if_cancelled()
         working.result()
 
-    def _check(self) -> None:
+    def _raise_if_cancelled(self) -> None:
         if self._cancelled.is_set():
             raise Cancelled

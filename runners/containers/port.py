@@ -1,7 +1,7 @@
 """The containers of one machine's units, in the Docker Engine: see :class:`fleet.workloads.Containers`.
 
-The engine is the parent of what runs, so it outlives the host process; a container is found
-again by its labels, and its name makes a second one impossible.  No call to the engine is
+The engine is the parent of the containers, so they outlive the host process.  A container is found
+again by its labels, and its unique name prevents a second one.  No call to the engine is
 made on the event loop.
 """
 
@@ -21,27 +21,26 @@ from fleet.workloads import Event
 from ..container_guard import RECORD_FILE
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
-from .engine import Engine, EngineAway, Refused, Seen
+from .engine import ContainerState, Engine, EngineUnavailable, Refused
 from .engine_calls import EngineCalls
 from .fence import ContainerFence
 from .handle import ContainerHandle
 from .image_pull import ImagePull
-from .record import CLUSTER, MACHINE, UNIT, Site
+from .record import CLUSTER, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
 
 logger = logging.getLogger("argosy.containers")
 
-#: Seconds between two looks whether the guard runs.
-GUARD_LOOK_S = 5.0
+#: Seconds between two checks whether the guard runs.
+GUARD_CHECK_S = 5.0
 #: Seconds that an unknown container is left alone before a sweep removes it.
 SWEEP_GRACE_S = 60.0
 
 
 class Containers(workloads.Containers):
-    """``base`` is the machine's directory.
+    """Runs each unit as a container.  ``base`` is the machine's directory.
 
-    ``prefix`` begins the names of containers; where several machines share one engine it
-    must tell them apart.
+    ``prefix`` begins the names of containers; machines that share an engine need different ones.
     """
 
     def __init__(
@@ -57,7 +56,7 @@ class Containers(workloads.Containers):
         self.engine = Engine(base_url)
         self._loop = loop
         self._calls = EngineCalls(self.engine, loop)
-        self._site = Site(
+        self._context = ContainerContext(
             self._calls,
             ContainerFence(base, base_url, machine),
             ContainerSecrets(base, machine),
@@ -74,33 +73,33 @@ class Containers(workloads.Containers):
 
     def folder(self, unit: str) -> Path:
         """Where the record and the log of a unit are."""
-        return self._site.folder(unit)
+        return self._context.folder(unit)
 
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> ContainerHandle:
-        handle = self._handles[unit] = ContainerHandle(self._site, unit, fenced, on_event)
+        handle = self._handles[unit] = ContainerHandle(self._context, unit, fenced, on_event)
         if fenced and ("guard" not in self._tasks or self._tasks["guard"].done()):
             self._tasks["guard"] = self._loop.create_task(self._keep_guard())
         return handle
 
     async def _keep_guard(self) -> None:
-        """See to it that the guard runs for as long as fenced containers may."""
+        """Keep the guard running for as long as there are fenced units."""
         while any(handle.is_fenced for handle in self._open_handles().values()):
-            await asyncio.sleep(GUARD_LOOK_S)
+            await asyncio.sleep(GUARD_CHECK_S)
             if any(handle.needs_guard for handle in self._open_handles().values()):
                 try:
-                    await self._calls.stream(self._site.fence.ensure_guard)
+                    await self._calls.stream(self._context.fence.ensure_guard)
                 except OSError:
-                    pass  # the next look tries again; no fenced container starts without it
+                    pass  # the next check tries again; no fenced container starts without it
 
     def _open_handles(self) -> dict[str, ContainerHandle]:
         return {unit: handle for unit, handle in self._handles.items() if not handle.is_closed}
 
     def existing(self) -> list[str]:
-        return sorted(unit_name(path.parent.name) for path in self._site.base.glob(f"units/*/{RECORD_FILE}"))
+        return sorted(unit_name(path.parent.name) for path in self._context.base.glob(f"units/*/{RECORD_FILE}"))
 
     def forget(self, unit: str) -> None:
-        self._site.secrets.drop(unit)
-        remove_unit_folder(self._loop, self._site.base, self.folder(unit))
+        self._context.secrets.drop(unit)
+        remove_unit_folder(self._loop, self._context.base, self.folder(unit))
         if unit not in self._open_handles():
             self._handles.pop(unit, None)
             self._calls.forget(unit)
@@ -121,12 +120,12 @@ class Containers(workloads.Containers):
         if task is None:
             task = self._fetches[key] = self._loop.create_task(self._fetch(unit, source))
             task.add_done_callback(lambda _: self._fetches.pop(key))
-        task.add_done_callback(lambda over: None if over.cancelled() else done(over.result()))
+        task.add_done_callback(lambda finished: None if finished.cancelled() else done(finished.result()))
 
     async def _fetch(self, unit: str, source: ImageSource) -> str:
         try:
             await ImagePull(self._calls, unit).run(source, lambda: None)
-        except (Refused, EngineAway) as error:
+        except (Refused, EngineUnavailable) as error:
             return str(error)
         return ""
 
@@ -134,7 +133,7 @@ class Containers(workloads.Containers):
         async def ask() -> None:
             try:
                 version = await self._calls.stream(self.engine.version)
-            except (EngineAway, Refused):
+            except (EngineUnavailable, Refused):
                 version = ""
             done(version)
 
@@ -147,9 +146,9 @@ class Containers(workloads.Containers):
             try:
                 for name in await self.sweep(known, dry_run=False):
                     logger.warning("container %s belonged to no unit of this machine: it was removed", name)
-                self._site.secrets.sweep({*self.existing(), *self._open_handles()})
-            except (EngineAway, OSError):
-                pass  # the next sweep looks again
+                self._context.secrets.sweep({*self.existing(), *self._open_handles()})
+            except (EngineUnavailable, OSError):
+                pass  # the next sweep tries again
 
         if self.existing() or self._open_handles() or self._unknown:  # else this machine never had a container
             self._tasks["sweep"] = self._loop.create_task(run())
@@ -157,21 +156,21 @@ class Containers(workloads.Containers):
     async def sweep(self, known: set[str], dry_run: bool) -> list[str]:
         """Remove this machine's containers that belong to no known unit; returns their names.
 
-        One is left alone until it was seen in two sweeps, some time apart.  A container of a
-        known unit that its supervisor did not start is one too.  ``dry_run`` only looks.
+        A container is removed only after two sweeps, some time apart, have found it.  One of a known unit counts, too,
+        if its supervisor did not start it.  ``dry_run`` removes nothing.
         """
-        found = await self._calls.call("", lambda: self.engine.labelled(self._site.labels))
+        found = await self._calls.call("", lambda: self.engine.labelled(self._context.labels))
         now = time.monotonic()
         orphans = [seen for seen in found if self._is_orphan(seen, known)]
         self._unknown = {seen.id: self._unknown.get(seen.id, now) for seen in orphans}
         due = [seen for seen in orphans if now - self._unknown[seen.id] >= self._sweep_grace_s]
         for seen in due if not dry_run else ():
-            async with self._calls.turn(seen.labels.get(UNIT, "")):
+            async with self._calls.lock(seen.labels.get(UNIT, "")):
                 await self._calls.call("", partial(self.engine.remove, seen.id, True))
             self._unknown.pop(seen.id, None)
         return sorted(seen.name for seen in due)
 
-    def _is_orphan(self, seen: Seen, known: set[str]) -> bool:
+    def _is_orphan(self, seen: ContainerState, known: set[str]) -> bool:
         unit = seen.labels.get(UNIT, "")
         handle = self._open_handles().get(unit)
         if handle is None:

@@ -1,4 +1,4 @@
-"""What a machine keeps of each unit's container: labels in the engine, and a file in the unit's folder."""
+"""What a machine records about each unit's container: labels in the engine, and a file in the unit's folder."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kernel.atomic_file import write_atomically
 from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
-from .engine import Seen
+from .engine import ContainerState
 from .engine_calls import EngineCalls
 from .engine_log import LogStart
 from .fence import ContainerFence
@@ -29,7 +29,7 @@ REMOVED = Exit(signal=signal.SIGKILL)
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class ContainerContext:
     """What all containers of a machine share."""
 
     calls: EngineCalls
@@ -45,18 +45,18 @@ class Site:
         return self.base / "units" / folder_name(unit)
 
     @property
-    def marks(self) -> dict[str, str]:
-        """Variables by which processes are found when the machine is switched off."""
+    def variables(self) -> dict[str, str]:
+        """Variables that identify the machine's processes when the machine is switched off."""
         return {DIRECTORY_VARIABLE: str(self.base)}
 
     def name_of(self, unit: str) -> str:
-        """The name of a unit's container, which has fewer letters to choose from than a unit's."""
+        """The name of a unit's container, in which fewer characters are allowed than in a unit's."""
         stem = unit.removesuffix(".service").removesuffix(".container")
         return self.prefix + stem.replace("@", ".at.").replace(":", ".colon.").replace("\\", ".x5c.")
 
 
-class Ran(msgspec.Struct, frozen=True):
-    """A container that was started, and its first process: enough for it while the engine is silent."""
+class RunningContainer(msgspec.Struct, frozen=True):
+    """A container that was started, and its first process; suffices to supervise it without the engine."""
 
     id: str
     pid: int
@@ -68,17 +68,17 @@ class Ran(msgspec.Struct, frozen=True):
     fenced: bool = True
 
     @property
-    def lives(self) -> bool:
-        """Whether the process is seen to run."""
+    def is_alive(self) -> bool:
+        """Whether the process is known to run."""
         return is_same_process(self.pid, self.start)
 
     @property
     def is_gone(self) -> bool:
         """Whether the process is known to have ended."""
-        return bool(self.start) and not self.lives
+        return bool(self.start) and not self.is_alive
 
     def kill(self, number: int) -> bool:
-        """Signal the process itself, as the engine would; whether that was possible."""
+        """Signal the process itself, as the engine would; returns whether that was possible."""
         process = FirstProcess(self.pid, self.start, stop_signal_number(self.stop_signal))
         return process.kill(process.stop_signal if number == signal.SIGTERM else number)
 
@@ -88,12 +88,12 @@ class ContainerRecord(msgspec.Struct):
 
     notes: dict[str, Any] = msgspec.field(name="meta", default_factory=dict)
     ends: dict[str, Ended] = {}
-    running: Ran | None = None
+    running: RunningContainer | None = None
     log: LogStart | None = None
 
     @classmethod
     def read(cls, folder: Path) -> ContainerRecord:
-        """The record of a unit; a damaged one is as good as none, for the labels are asked too."""
+        """The record of a unit; a damaged one is ignored, because the labels identify its container as well."""
         folder.mkdir(parents=True, exist_ok=True)
         try:
             return msgspec.json.decode((folder / RECORD_FILE).read_bytes(), type=cls)
@@ -112,8 +112,8 @@ class ContainerRecord(msgspec.Struct):
         """The run of the unit."""
         return str(self.notes.get("invocation", ""))
 
-    def note_end(self, container: Seen | Ran, end: Exit, fenced: bool) -> Ended:
-        """How the container of this run ended."""
+    def note_end(self, container: ContainerState | RunningContainer, end: Exit, fenced: bool) -> Ended:
+        """Record how the container of this run ended; returns the event."""
         event = Ended(container.step, True, end.code, end.signal, oom=end.oom, fenced=fenced)
         self.ends["main"] = event
         self.running = None

@@ -15,7 +15,7 @@ from ..units.labels import folder_name
 
 
 class ContainerSecrets:
-    """``base`` is the machine's directory."""
+    """The secret files of all containers of a machine.  ``base`` is the machine's directory."""
 
     def __init__(self, base: Path, machine: str) -> None:
         shared = Path("/run")

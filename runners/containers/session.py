@@ -13,14 +13,14 @@ from typing import Any
 from ..units.sessions import READ_BYTES, STDERR, STDOUT, UnitSession
 from .engine import Engine
 
-#: Seconds until input is offered again to an engine that took no more.
-_AGAIN_S = 0.05
-#: Seconds that the engine has to know how a command ended.
+#: Seconds until input is offered again to an engine whose socket was full.
+_RETRY_S = 0.05
+#: Seconds that the engine has to report the exit status of a command.
 _STATUS_S_MAX = 5.0
 
 
 class ContainerSession(UnitSession):
-    """Of a command that the engine runs inside a container, over the engine's own stream."""
+    """The session of a command that the engine runs inside a container."""
 
     def __init__(
         self,
@@ -31,43 +31,43 @@ class ContainerSession(UnitSession):
         environment: dict[str, str],
         size: tuple[int, int] | None,
         on_news: Callable[[], None],
-        expel: Callable[[str], None],
+        kill: Callable[[str], None],
     ) -> None:
-        """``expel(id)``, in a thread, ends what the engine runs under this id."""
+        """``kill(id)`` is called in a thread, and kills the command with this exec id."""
         super().__init__(on_news)
-        self._expel = expel
+        self._kill = kill
         self._loop = loop
         self._engine = engine
         self._size = size
-        self._made = ""
+        self._exec_id = ""
         self._socket: socket.socket | None = None
         self._stream: Any = None
-        self._room = threading.Event()
-        self._room.set()
+        self._has_space = threading.Event()
+        self._has_space.set()
         self._closed = False
-        self._again: asyncio.TimerHandle | None = None
-        self._input_over = False
+        self._retry: asyncio.TimerHandle | None = None
+        self._is_input_closed = False
         self._container, self._argv, self._environment = container, argv, environment
-        threading.Thread(target=self._work, name="exec session", daemon=True).start()
+        threading.Thread(target=self._run, name="exec session", daemon=True).start()
 
     # -- in its thread ------------------------------------------------------------------------------
 
-    def _work(self) -> None:
+    def _run(self) -> None:
         code, error = 126, ""
         try:
-            self._made, self._stream = self._engine.enter(
+            self._exec_id, self._stream = self._engine.enter(
                 self._container, self._argv, self._environment, self._size is not None
             )
             if self._closed:  # the operator was gone before the engine had answered
-                self._expel(self._made)
+                self._kill(self._exec_id)
                 return
-            self._say(self._opened)
+            self._on_loop(self._opened)
             self._receive(self._stream._sock)
             code = self._status()
         except Exception as failure:
             error = str(failure)
         finally:
-            self._say(lambda: super(ContainerSession, self).ended(code, error))
+            self._on_loop(lambda: super(ContainerSession, self).ended(code, error))
             if self._stream is not None:
                 self._stream._response.close()  # with its connection
 
@@ -75,12 +75,12 @@ class ContainerSession(UnitSession):
         """The stream may end a moment before the engine knows how the command did."""
         deadline = time.monotonic() + _STATUS_S_MAX
         while True:
-            runs, _, code = self._engine.entered(self._made)
+            runs, _, code = self._engine.entered(self._exec_id)
             if not runs or self._closed or time.monotonic() > deadline:
                 return int(code)
-            time.sleep(_AGAIN_S)
+            time.sleep(_RETRY_S)
 
-    def _say(self, work: Callable[[], None]) -> None:
+    def _on_loop(self, work: Callable[[], None]) -> None:
         self._loop.call_soon_threadsafe(work)
 
     def _receive(self, stream: socket.socket) -> None:
@@ -89,7 +89,7 @@ class ContainerSession(UnitSession):
         while True:
             kind, size = STDOUT, READ_BYTES
             if self._size is None:
-                header = _exactly(stream, 8)
+                header = _read_exactly(stream, 8)
                 if header is None:
                     return
                 kind, size = (STDERR if header[0] == 2 else STDOUT), int.from_bytes(header[4:])
@@ -98,81 +98,81 @@ class ContainerSession(UnitSession):
                 if not data:
                     return
                 size = size - len(data) if self._size is None else 0
-                self._say(lambda kind=kind, data=data: self._hear(kind, data))  # type: ignore[misc]
-                self._room.wait()
+                self._on_loop(lambda kind=kind, data=data: self._on_output(kind, data))  # type: ignore[misc]
+                self._has_space.wait()
                 if self._closed:
                     return
 
     # -- on the loop's thread -------------------------------------------------------------------------
 
-    def _hear(self, kind: str, data: bytes) -> None:
-        self._take(kind, data)
+    def _on_output(self, kind: str, data: bytes) -> None:
+        self._add_output(kind, data)
         if self._is_full:
-            self._room.clear()
+            self._has_space.clear()
 
     def _opened(self) -> None:
         self._socket = self._stream._sock
         if self._closed:
-            self._cut()
+            self._disconnect()
             return
         if self._size is not None:
             self.resize(*self._size)
-        self._push()
+        self._flush_input()
 
-    def _go_on(self) -> None:
-        self._room.set()
+    def _resume_reading(self) -> None:
+        self._has_space.set()
 
-    def _push(self) -> None:
-        """As much as the engine takes now; the rest a little later."""
+    def _flush_input(self) -> None:
+        """Send as much input as the socket accepts, and the rest a little later."""
         if self._socket is None or self._closed or self.code is not None:
             return
         try:
-            while self._backlog:  # the thread that receives waits in the same socket: its mode stays
+            while self._backlog:  # the socket stays blocking, because the receiving thread waits on it
                 self._backlog = self._backlog[self._socket.send(self._backlog, socket.MSG_DONTWAIT) :]
-            if self._input_over:
+            if self._is_input_closed:
                 self._socket.shutdown(socket.SHUT_WR)
         except BlockingIOError:
-            if self._again is None:
-                self._again = self._loop.call_later(_AGAIN_S, self._push_again)
+            if self._retry is None:
+                self._retry = self._loop.call_later(_RETRY_S, self._retry_input)
         except OSError:
-            self._backlog = b""  # it is over
+            self._backlog = b""  # the stream is closed
 
-    def _push_again(self) -> None:
-        self._again = None
-        self._push()
+    def _retry_input(self) -> None:
+        self._retry = None
+        self._flush_input()
 
     def end_input(self) -> None:
         if self._size is not None:
             self.write(b"\x04")
         else:
-            self._input_over = True
-            self._push()
+            self._is_input_closed = True
+            self._flush_input()
 
     def resize(self, rows: int, columns: int) -> None:
-        made = self._made
-        if made and self._size is not None:
-            self._loop.run_in_executor(None, self._engine.resize, made, rows, columns)
+        exec_id = self._exec_id
+        if exec_id and self._size is not None:
+            self._loop.run_in_executor(None, self._engine.resize, exec_id, rows, columns)
 
     def hang_up(self) -> None:
-        """It ends with its container."""
+        """Do nothing: the command ends with its container."""
 
     def close(self) -> None:
-        """The engine cannot end a command, so its process is killed."""
+        """The engine cannot stop a command, so its process is killed."""
         if self._closed:
             return
         self._closed = True
-        self._room.set()
-        if self.code is None and self._made:
-            self._loop.run_in_executor(None, self._expel, self._made)
-        self._cut()
+        self._has_space.set()
+        if self.code is None and self._exec_id:
+            self._loop.run_in_executor(None, self._kill, self._exec_id)
+        self._disconnect()
 
-    def _cut(self) -> None:
+    def _disconnect(self) -> None:
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
 
 
-def _exactly(stream: socket.socket, size: int) -> bytes | None:
+def _read_exactly(stream: socket.socket, size: int) -> bytes | None:
     data = b""
     while len(data) < size:
         more = stream.recv(size - len(data))

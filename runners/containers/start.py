@@ -11,14 +11,15 @@ from typing import Any
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 
-from .engine import INVOCATION, STEP, EngineAway, Missing, Refused, Seen
+from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .image_pull import Cancelled, ImagePull
-from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerRecord, Site
+from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
 
-#: How often a name that is being given up is tried, and the seconds between.
+#: Attempts to use a name whose previous container is still being removed, and seconds between them.
 NAME_TRIES_MAX = 40
 NAME_PAUSE_S = 0.25
+_UNMANAGED = "that Argosy does not manage"
 
 
 class LeaseOver(Exception):
@@ -26,11 +27,11 @@ class LeaseOver(Exception):
 
 
 class ContainerStart:
-    """A start that is under way.  ``report`` gets ``EngineSilent``, ``Pulling`` and ``Pulled``."""
+    """A start in progress.  ``report`` gets ``EngineSilent``, ``Pulling`` and ``Pulled``."""
 
     def __init__(
         self,
-        site: Site,
+        context: ContainerContext,
         unit: str,
         step: str,
         wanted: ContainerRun,
@@ -42,67 +43,67 @@ class ContainerStart:
         self.cancelled = 0  # by this signal
         self.cleared = False  # whether containers of other runs are gone
         self.sent: set[str] = set()  # containers that the engine was asked to start
-        self._site = site
-        self._engine = site.calls.engine
+        self._context = context
+        self._engine = context.calls.engine
         self._unit = unit
         self._wanted = wanted
-        self._unit_labels = {**site.labels, UNIT: unit}
+        self._unit_labels = {**context.labels, UNIT: unit}
         self._invocation = record.invocation
         self._generation = str(record.notes.get("fence", ""))
         self._fenced = fenced
         self._report = report
-        self._image = ImagePull(site.calls, unit)
+        self._image = ImagePull(context.calls, unit)
 
     def cancel(self, number: int) -> None:
-        """Call it off, as if the container had ended by this signal."""
+        """Cancel the start, as if the container had ended by this signal."""
         self.cancelled = number
         self._image.cancel()
 
-    async def run(self) -> Seen:
+    async def run(self) -> ContainerState:
         """The running container; raises ``Cancelled``, ``LeaseOver``, ``Refused``, ``OSError`` and ``ValueError``."""
         back_off = BackOff()
-        async with self._site.calls.turn(self._unit):
+        async with self._context.calls.lock(self._unit):
             while True:
                 try:
-                    return await self._try()
-                except EngineAway as error:  # what it did all the same is found by its labels
+                    return await self._attempt()
+                except EngineUnavailable as error:  # a container that it created anyway is found by its labels
                     self._report(EngineSilent(str(error)))
                 await back_off.pause()
 
     def _call(self, work: Callable[[], Any]) -> asyncio.Future[Any]:
-        return self._site.calls.call(self._unit, work)
+        return self._context.calls.call(self._unit, work)
 
-    async def _try(self) -> Seen:
-        there = await self._make()
-        if there.started:
-            return there  # by an earlier call that was not answered, or by another handle
+    async def _attempt(self) -> ContainerState:
+        existing = await self._find_or_create()
+        if existing.started:
+            return existing  # by an earlier call that was not answered, or by another handle
         try:
-            await self._call(self._permit)
+            await self._call(self._check_fence)
         except (Cancelled, LeaseOver, OSError):
-            await self._call(lambda: self._engine.remove(there.id, False))
+            await self._call(lambda: self._engine.remove(existing.id, False))
             raise
-        self.sent.add(there.id)
+        self.sent.add(existing.id)
         try:
-            await self._call(lambda: self._engine.start(there.id))
+            await self._call(lambda: self._engine.start(existing.id))
         except Refused:
-            await self._call(lambda: self._engine.remove(there.id, True))
+            await self._call(lambda: self._engine.remove(existing.id, True))
             raise
-        return await self._inspect(there.id)
+        return await self._inspect(existing.id)
 
-    async def _inspect(self, container: str) -> Seen:
-        seen: Seen = await self._call(lambda: self._engine.inspect(container))
+    async def _inspect(self, container: str) -> ContainerState:
+        seen: ContainerState = await self._call(lambda: self._engine.inspect(container))
         return seen
 
-    async def _make(self) -> Seen:
-        """The container of this run; it is created if there is none."""
-        name = self._wanted.name or self._site.name_of(self._unit)
+    async def _find_or_create(self) -> ContainerState:
+        """The container of this run; it is created if it does not exist."""
+        name = self._wanted.name or self._context.name_of(self._unit)
         body: dict[str, Any] = {}
         for _ in range(NAME_TRIES_MAX):
-            self._check()
-            there: Seen | None = await self._call(self._clear)
+            self._raise_if_cancelled()
+            existing: ContainerState | None = await self._call(self._remove_others)
             self.cleared = True
-            if there is not None:
-                return there
+            if existing is not None:
+                return existing
             if not body:
                 await self._pull()
                 body = await self._call(self._body)
@@ -119,19 +120,19 @@ class ContainerStart:
         source = self._wanted.source
         if await self._image.run(source, lambda: self._report(Pulling(source.image))):
             self._report(Pulled())
-        self._check()
+        self._raise_if_cancelled()
 
-    def _check(self) -> None:
+    def _raise_if_cancelled(self) -> None:
         if self.cancelled:
             raise Cancelled
 
     # -- in threads -----------------------------------------------------------------------------------
 
-    def _clear(self) -> Seen | None:
+    def _remove_others(self) -> ContainerState | None:
         """Remove every container of the unit but this run's.
 
-        A container that was made but not started although the engine was asked to, and did
-        not answer, gives way to a new one: asked twice, the engine could start it twice.
+        A container whose start was requested without an answer, and that has not started, is replaced: after a second
+        request the engine could start it twice.
         """
         kept = None
         for seen in self._engine.labelled(self._unit_labels):
@@ -158,10 +159,10 @@ class ContainerStart:
             GENERATION: self._generation,
             FENCED: "true" if self._fenced else "false",
         }
-        env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._site.marks.items())]
+        env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._context.variables.items())]
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
-        mounts = self._site.secrets.write(self._unit, self._wanted.secrets)
+        mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
         options["Mounts"] = [*options.get("Mounts", []), *mounts]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 
@@ -173,16 +174,16 @@ class ContainerStart:
             return  # it is just being removed
         if self._unit_labels.items() <= labels.items():
             return
-        owner = f"unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else "nobody here"
-        raise Refused(f"the name {name} is taken by a container of {owner}", 0)
+        owner = f"of unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else _UNMANAGED
+        raise Refused(f"the name {name} is taken by a container {owner}", 0)
 
-    def _permit(self) -> None:
+    def _check_fence(self) -> None:
         """The last check before the start."""
         if self._fenced:
-            self._site.fence.ensure_guard()
-            if self._site.fence.lease_is_over():
+            self._context.fence.ensure_guard()
+            if self._context.fence.lease_is_over():
                 raise LeaseOver
-        self._check()
+        self._raise_if_cancelled()
 
 
 def _with_profile(option: str) -> str:

@@ -9,18 +9,18 @@ from typing import Any
 
 from fleet.service import Exit
 
-from .engine import EngineAway, Missing, Seen
+from .engine import ContainerState, EngineUnavailable, Missing
 from .engine_calls import BackOff, EngineCalls
 from .engine_log import Tail
-from .record import REMOVED, Ran
+from .record import REMOVED, RunningContainer
 
-#: Seconds between two looks at a container whose output is followed, and at one with a health check.
-LOOK_S = 10.0
-HEALTH_LOOK_S = 1.0
+#: Seconds between two polls of a container whose output is followed, and of one with a health check.
+POLL_S = 10.0
+HEALTH_POLL_S = 1.0
 #: Seconds that the last output of an ended container is waited for, and how often while more of it arrives.
 LOG_DRAIN_S_MAX = 5.0
 LOG_DRAIN_WAITS_MAX = 6
-#: Seconds between the end of the output and the first look whether the container has ended.
+#: Seconds between the end of the output and the first poll whether the container has ended.
 END_PAUSE_S = 0.05
 
 
@@ -30,13 +30,13 @@ async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] 
         await asyncio.wait({following}, timeout=LOG_DRAIN_S_MAX)
         tail.stop()
     rest = calls.stream(lambda: tail.read(follow=False))
-    await _while_it_reads(tail, rest)
+    await _wait_for_read(tail, rest)
     if not rest.done() or rest.exception() is not None or not rest.result():
         tail.stop()
-        tail.note("the last lines of the container may be missing: the engine did not hand them over")
+        tail.note("the last lines of the container may be missing: the engine did not send them")
 
 
-async def _while_it_reads(tail: Tail, reading: asyncio.Future[bool]) -> None:
+async def _wait_for_read(tail: Tail, reading: asyncio.Future[bool]) -> None:
     """Wait until a read has ended, or makes no progress."""
     for _ in range(LOG_DRAIN_WAITS_MAX):
         before = tail.frames
@@ -49,24 +49,29 @@ class ContainerWatch:
     """``on_health(status, detail)`` is called when the engine's health check has another result."""
 
     def __init__(
-        self, calls: EngineCalls, unit: str, ran: Ran, tail: Tail, on_health: Callable[[str, str], None]
+        self,
+        calls: EngineCalls,
+        unit: str,
+        container: RunningContainer,
+        tail: Tail,
+        on_health: Callable[[str, str], None],
     ) -> None:
         self._calls = calls
         self._unit = unit
-        self._ran = ran
+        self._container = container
         self._tail = tail
         self._on_health = on_health
         self._health = ("", "")
-        self._poke = asyncio.Event()
+        self._woken = asyncio.Event()
 
-    def poke(self) -> None:
-        """Look now: the container was sent a signal."""
-        self._poke.set()
+    def wake(self) -> None:
+        """Poll now: the container was sent a signal."""
+        self._woken.set()
 
-    async def until_end(self, seen: Seen) -> Exit:
+    async def until_end(self, seen: ContainerState) -> Exit:
         """How the container ended; ``REMOVED`` if the engine does not know it any more.
 
-        Raises ``EngineAway`` when its process is gone and the engine stays silent.
+        Raises ``EngineUnavailable`` when its process is gone and the engine stays silent.
         """
         following: asyncio.Future[bool] | None = None
         back_off = BackOff(END_PAUSE_S)
@@ -74,15 +79,15 @@ class ContainerWatch:
         while True:
             if following is None and self._tail.readable:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
-            await self._wait(following, HEALTH_LOOK_S if seen.health or not self._tail.readable else LOOK_S)
+            await self._wait(following, HEALTH_POLL_S if seen.health or not self._tail.readable else POLL_S)
             if following is not None and following.done():
                 following.exception()
                 following = None
             try:
-                seen = await self._calls.call(self._unit, lambda: self._calls.engine.inspect(self._ran.id))
-            except EngineAway:
+                seen = await self._calls.call(self._unit, lambda: self._calls.engine.inspect(self._container.id))
+            except EngineUnavailable:
                 silent_since = silent_since or time.monotonic()
-                if self._ran.is_gone and time.monotonic() - silent_since > self._calls.patience_s:
+                if self._container.is_gone and time.monotonic() - silent_since > self._calls.patience_s:
                     raise
             except Missing:
                 return REMOVED
@@ -91,24 +96,24 @@ class ContainerWatch:
                 if not seen.running:
                     await drain(self._calls, self._tail, following)
                     return seen.end()
-                self._see_health(seen)
+                self._report_health(seen)
                 if following is not None or not self._tail.readable:
                     back_off.reset()
                     continue
             await back_off.pause()
 
-    def _see_health(self, seen: Seen) -> None:
+    def _report_health(self, seen: ContainerState) -> None:
         found = (seen.health, seen.health_detail)
         if seen.health and found != self._health:
             self._health = found
             self._on_health(*found)
 
     async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> None:
-        """Until the output ends, the container was sent a signal, or it is time for a look."""
-        poked = asyncio.ensure_future(self._poke.wait())
-        waited: set[asyncio.Future[Any]] = {poked} if following is None else {poked, following}
+        """Wait until the output ends, the container was sent a signal, or it is time for a poll."""
+        woken = asyncio.ensure_future(self._woken.wait())
+        waited: set[asyncio.Future[Any]] = {woken} if following is None else {woken, following}
         try:
             await asyncio.wait(waited, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            poked.cancel()
-            self._poke.clear()
+            woken.cancel()
+            self._woken.clear()

@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 #: Bytes beyond the minimum that a full disk must have free again, so that its state does not flap.
 RECOVERY_BYTES = 4 * MIB
 #: Errors that the process has caused, not the disk.
-_NOT_OF_DISK = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+_PROCESS_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
 
 class DiskCheck:
@@ -28,13 +28,13 @@ class DiskCheck:
         self.free_bytes: int | None = None
 
     def run(self) -> str:
-        """What is wrong, in words that stay the same while it lasts; empty if nothing is.  It blocks."""
+        """The problem, whose text stays the same while it lasts; empty if there is none.  It blocks."""
         try:
             self._problem = self._check()
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
                 self._problem = f"disk full: {self.folder} has no space, inodes or quota left; free some"
-            elif error.errno not in _NOT_OF_DISK:
+            elif error.errno not in _PROCESS_ERRORS:
                 self._problem = f"disk fault: {self.folder} cannot be written ({error.strerror}); see the kernel's log"
         return self._problem
 

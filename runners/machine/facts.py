@@ -32,9 +32,9 @@ def systemd_version() -> str:
     if not _BOOTED.is_dir():
         return ""
     try:
-        told = subprocess.run(
+        output = subprocess.run(
             ["systemctl", "--version"], capture_output=True, text=True, timeout=_SYSTEMCTL_S_MAX, check=True
         ).stdout
     except (OSError, subprocess.SubprocessError):
         return ""
-    return told.partition(" ")[2].partition(" ")[0]  # of "systemd 252 (252.38-1)"
+    return output.partition(" ")[2].partition(" ")[0]  # of "systemd 252 (252.38-1)"

@@ -11,7 +11,7 @@ import gc
 import time
 from collections.abc import Callable, Mapping
 
-#: Seconds of CPU time from which on a collection is slow.
+#: Seconds of CPU time at which a collection counts as slow.
 SLOW_S = 0.1
 #: New objects until the youngest generation is collected, and its collections until each older one is.
 THRESHOLDS = (3_000, 10, 20)
@@ -33,7 +33,7 @@ class Freezer:
 
 
 def tune() -> None:
-    """To be called once the host has started."""
+    """Freeze all objects, and install the thresholds and the freezer; call it once the host has started."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*THRESHOLDS)

@@ -13,11 +13,11 @@ _SIOCGIFADDR = 0x8915
 #: A row for each IPv6 address: the address, index of the interface, prefix length, scope, flags, and interface.
 _IPV6_ADDRESSES = Path("/proc/net/if_inet6")
 #: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
-_PASSING = 0x01 | 0x08 | 0x20
+_TRANSIENT = 0x01 | 0x08 | 0x20
 
 
 def address_of_interface(name: str) -> str:
-    """Its IPv4 address, or else a lasting IPv6 address that is valid beyond its link; empty if it has neither."""
+    """Its IPv4 address, or else a stable IPv6 address that is valid beyond its link; empty if it has neither."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             reply = fcntl.ioctl(probe.fileno(), _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
@@ -31,8 +31,8 @@ def _ipv6_address(name: str) -> str:
         rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]
     except OSError:
         return ""  # the kernel has no IPv6
-    lasting = [IPv6Address(int(row[0], 16)) for row in rows if row[5] == name and not int(row[4], 16) & _PASSING]
-    return str(min((address for address in lasting if not address.is_link_local), default=""))
+    stable = [IPv6Address(int(row[0], 16)) for row in rows if row[5] == name and not int(row[4], 16) & _TRANSIENT]
+    return str(min((address for address in stable if not address.is_link_local), default=""))
 
 
 def unused_port() -> int:

@@ -17,7 +17,7 @@ def raise_host() -> None:
             os.setpriority(os.PRIO_PROCESS, 0, HOST_NICE)
 
 
-def calm(process: int = 0) -> None:
+def reset(process: int = 0) -> None:
     """Restore the usual priority of a process, or of this thread and its children."""
     number = process or threading.get_native_id()
     with contextlib.suppress(OSError):  # it ended already

@@ -28,9 +28,9 @@ _OPERATORS: dict[str, Callable[[int], bool]] = {
 
 
 def first_unmet(conditions: list[Condition], host: tuple[str, ...]) -> Condition | None:
-    """The first that prevents the start: conditions before asserts.
+    """The first one that prevents the start; conditions are tested before asserts.
 
-    All must hold, and of those that are triggering one must.
+    All regular ones must hold, and at least one of the triggering ones.
     """
     for is_assert in (False, True):
         wanted = [c for c in conditions if c.is_assert is is_assert]
@@ -46,7 +46,7 @@ def first_unmet(conditions: list[Condition], host: tuple[str, ...]) -> Condition
 def holds(condition: Condition, host: tuple[str, ...]) -> bool:
     """Whether a condition holds now; one that cannot be evaluated does not."""
     try:
-        found = _LOOKS[condition.kind](condition.argument, host)
+        found = _TESTS[condition.kind](condition.argument, host)
     except (OSError, ValueError, KeyError):
         found = False
     return found is not condition.negated
@@ -98,7 +98,7 @@ def _is_writable(path: str) -> bool:
     return os.path.exists(path) and not os.statvfs(path).f_flag & os.ST_RDONLY
 
 
-_LOOKS: dict[str, Callable[[str, tuple[str, ...]], bool]] = {
+_TESTS: dict[str, Callable[[str, tuple[str, ...]], bool]] = {
     "PathExists": lambda path, _: os.path.lexists(path),
     "PathExistsGlob": lambda pattern, _: bool(glob.glob(pattern)),
     "PathIsDirectory": lambda path, _: Path(path).is_dir(),

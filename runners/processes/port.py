@@ -31,14 +31,14 @@ from .shim_handle import ShimHandle
 from .shims import Shims
 
 T = TypeVar("T")
-#: Bytes of an EnvironmentFile.
+#: Largest EnvironmentFile=, in bytes.
 ENVIRONMENT_BYTES_MAX = 1024 * 1024
-#: Seconds for which a free port is given out once.
+#: Seconds for which a free port is not handed out again.
 PORT_RESERVED_S = 60.0
 
 
 class Processes(workloads.Processes):
-    """See the module docstring.  ``base`` is the machine's directory."""
+    """Runs each unit below a shim.  ``base`` is the machine's directory."""
 
     #: what runs them, as in the setting ``supervisor``
     supervisor = "built-in"
@@ -132,7 +132,7 @@ class Processes(workloads.Processes):
         self._in_thread(done, lambda: [unit for unit in units if any(map(Path.is_dir, self._log_folders(unit)))])
 
     def _log_folders(self, unit: str) -> tuple[Path, Path]:
-        """Where the log of a unit is while it is on this machine, and where that of its earlier stays is kept."""
+        """The directory with the current log of a unit, and the one with its log of earlier placements here."""
         return self.folder(unit), self._base / "logs" / folder_name(unit)
 
     def _in_thread(self, done: Callable[[T], None], work: Callable[..., T], *arguments: Any) -> None:
@@ -141,10 +141,10 @@ class Processes(workloads.Processes):
 
 
 def _read_plain(path: str) -> str:
-    """Read a regular file of a limited size; a pipe or a device of that name would block the whole host."""
+    """Read a regular file of a limited size; a pipe or a device at that path would block the whole host."""
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(handle, "rb") as file:
-        about = os.fstat(handle)
-        if not stat.S_ISREG(about.st_mode) or about.st_size > ENVIRONMENT_BYTES_MAX:
+        status = os.fstat(handle)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > ENVIRONMENT_BYTES_MAX:
             raise OSError(errno.EINVAL, f"not a plain file of at most {ENVIRONMENT_BYTES_MAX} bytes", path)
         return file.read(ENVIRONMENT_BYTES_MAX).decode("utf-8", "replace")

@@ -20,14 +20,12 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 def tree_of(folder: Path, container: str, pid: int) -> list[RunningProcess]:
     """The processes of a unit, each after its parent.
 
-    ``folder``: the unit's own, which names its shim; ``container`` and ``pid``: its container
-    instead, and the first process of that.
+    ``folder`` is the unit's directory, which names its shim.  For a container, ``container`` is its id and ``pid``
+    its first process.
     """
     children = children_by_parent()
     if container:
-        return _rows(
-            [pid] if is_in_container(pid, container) else [], children
-        )  # an engine elsewhere has other processes
+        return _rows([pid] if is_in_container(pid, container) else [], children)  # a remote engine has other processes
     return _rows(children.get(_shim_of(folder), []), children)
 
 
@@ -61,8 +59,8 @@ def processes_of(folder: Path, container: str, pid: int) -> list[int] | None:
 def _shim_of(folder: Path) -> int:
     """The process id of a unit's shim; -1 if there is none."""
     try:
-        me = json.loads((folder / "state.json").read_text())["shim"]
-        return int(me["pid"]) if start_time(me["pid"]) == me["start"] else -1
+        shim = json.loads((folder / "state.json").read_text())["shim"]
+        return int(shim["pid"]) if start_time(shim["pid"]) == shim["start"] else -1
     except (OSError, ValueError, KeyError, TypeError):
         return -1
 
@@ -72,11 +70,11 @@ def _row(pid: int, depth: int) -> RunningProcess | None:
     if not fields:
         return None
     try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         name = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
     except OSError:
         return None
-    command = b" ".join(words).decode("utf-8", "replace").strip() or f"[{name}]"
+    command = b" ".join(argv).decode("utf-8", "replace").strip() or f"[{name}]"
     memory = int(fields[21]) * _PAGE_BYTES
     cpu_s = round((int(fields[11]) + int(fields[12])) / _TICKS, 2)
     return RunningProcess(pid, depth, command[:COMMAND_CHARS_MAX], memory, cpu_s)

@@ -22,14 +22,14 @@ from fleet.unitfile.execution import Setup
 
 from ..units.sessions import READ_BYTES, STDERR, STDOUT, UnitSession
 
-#: Seconds between a hang-up and the end of a command that does not care.
+#: Seconds between a hang-up and SIGKILL, for a command that ignores the hang-up.
 _HANG_UP_S = 1.0
-#: Reads of what a command that has ended left in its pipes.
+#: Reads with which the pipes are drained after the command has exited.
 _LAST_READS_MAX = 16
 
 
 class ProcessSession(UnitSession):
-    """Of a command that a shim runs: see :meth:`attached`."""
+    """The session of a command that a shim or systemd runs; :meth:`attached` connects the two."""
 
     needs_shim = True
 
@@ -48,31 +48,31 @@ class ProcessSession(UnitSession):
         self._end = end
         self._closed = False
         self._readers: dict[int, str] = {}  # descriptors that are read
-        self._input_over = False
+        self._is_input_closed = False
         self._paths: list[str] = []
         self._streams: dict[str, Any] = {}
-        self._spare: list[int] = []  # our ends of what the command has not opened yet
+        self._command_ends: list[int] = []  # held open until the command has opened them
         self._input = -1
         try:
-            self._make(folder / name, size)
+            self._open_streams(folder / name, size)
         except OSError:
-            self._shut()
+            self._close_streams()
             raise
         for handle in {self._input, *self._readers}:
             os.set_blocking(handle, False)
-        self._go_on()
+        self._resume_reading()
 
-    def _make(self, path: Path, size: tuple[int, int] | None) -> None:
+    def _open_streams(self, path: Path, size: tuple[int, int] | None) -> None:
         if size is None:
-            self._make_pipes(path)
+            self._open_pipes(path)
             return
-        self._input, spare = os.openpty()
-        self._spare = [spare]
+        self._input, terminal = os.openpty()
+        self._command_ends = [terminal]
         self._readers[self._input] = STDOUT
-        self._streams = {"tty": os.ttyname(spare)}
+        self._streams = {"tty": os.ttyname(terminal)}
         self.resize(*size)
 
-    def _make_pipes(self, path: Path) -> None:
+    def _open_pipes(self, path: Path) -> None:
         names = [f"{path}.{stream}" for stream in ("stdin", STDOUT, STDERR)]
         for name in names:
             os.mkfifo(name, 0o600)
@@ -80,8 +80,8 @@ class ProcessSession(UnitSession):
         flags = os.O_NONBLOCK | os.O_CLOEXEC
         for name, stream in zip(names[1:], (STDOUT, STDERR), strict=True):
             self._readers[os.open(name, os.O_RDONLY | flags)] = stream
-            self._spare.append(os.open(name, os.O_WRONLY | flags))  # until the command has it: no end of file
-        self._spare.append(os.open(names[0], os.O_RDONLY | flags))
+            self._command_ends.append(os.open(name, os.O_WRONLY | flags))  # until the command has it: no end of file
+        self._command_ends.append(os.open(names[0], os.O_RDONLY | flags))
         self._input = os.open(names[0], os.O_WRONLY | flags)
         self._streams = {"stdin": names[0], STDOUT: ("fifo", names[1]), STDERR: ("fifo", names[2])}
 
@@ -91,11 +91,11 @@ class ProcessSession(UnitSession):
 
     def begun(self) -> None:
         """The command has opened its ends of the streams: close ours, and remove their names."""
-        for handle in self._spare:
+        for handle in self._command_ends:
             os.close(handle)
         for path in self._paths:
             Path(path).unlink(missing_ok=True)
-        self._spare, self._paths = [], []
+        self._command_ends, self._paths = [], []
 
     def ended(self, code: int, error: str = "") -> None:
         """The command ended: read the rest of its output, then report the status."""
@@ -107,44 +107,44 @@ class ProcessSession(UnitSession):
                     if not self._read(handle):
                         break
         super().ended(code, error)
-        self._shut()
+        self._close_streams()
 
     def write(self, data: bytes) -> None:
-        if not self._closed and not self._input_over:
+        if not self._closed and not self._is_input_closed:
             super().write(data)
 
-    def _push(self) -> None:
+    def _flush_input(self) -> None:
         try:
             while self._backlog:
                 self._backlog = self._backlog[os.write(self._input, self._backlog) :]
         except BlockingIOError:
-            self._loop.add_writer(self._input, self._push)
+            self._loop.add_writer(self._input, self._flush_input)
             return
         except OSError:
             self._backlog = b""
         self._loop.remove_writer(self._input)
-        if self._input_over and self._input not in self._readers and self._input >= 0:
+        if self._is_input_closed and self._input not in self._readers and self._input >= 0:
             os.close(self._input)
             self._input = -1
 
     def end_input(self) -> None:
-        if self._closed or self._input_over:
+        if self._closed or self._is_input_closed:
             return
         if self._input in self._readers:
             self._backlog += b"\x04"
-        self._input_over = True
-        self._push()
+        self._is_input_closed = True
+        self._flush_input()
 
     def resize(self, rows: int, columns: int) -> None:
         if not self._closed and (self._input in self._readers or not self._readers):
             fcntl.ioctl(self._input, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
 
-    def _go_on(self) -> None:
+    def _resume_reading(self) -> None:
         if not self._closed and self.code is None:
             for handle in self._readers:
-                self._loop.add_reader(handle, self._ready, handle)
+                self._loop.add_reader(handle, self._on_readable, handle)
 
-    def _ready(self, handle: int) -> None:
+    def _on_readable(self, handle: int) -> None:
         try:
             more = not self._is_full and self._read(handle)
         except BlockingIOError:
@@ -153,27 +153,27 @@ class ProcessSession(UnitSession):
             self._loop.remove_reader(handle)
 
     def _read(self, handle: int) -> bool:
-        """Whether there was something; raises ``BlockingIOError`` if there may be later."""
+        """Read once; returns False at the end of the stream, and raises ``BlockingIOError`` if it is empty."""
         try:
             data = os.read(handle, READ_BYTES)
         except BlockingIOError:
             raise
-        except OSError:  # a terminal that nobody holds any more
+        except OSError:  # a terminal whose other end is closed
             return False
         if data:
-            self._take(self._readers[handle], data)
+            self._add_output(self._readers[handle], data)
         return bool(data)
 
     def close(self) -> None:
         self.hang_up()
-        self._shut()
+        self._close_streams()
 
     def hang_up(self) -> None:
         if not self._closed and self.code is None:
             self._end(signal.SIGHUP)
             self._loop.call_later(_HANG_UP_S, self._end, int(signal.SIGKILL))
 
-    def _shut(self) -> None:
+    def _close_streams(self) -> None:
         if self._closed:
             return
         self._closed = True

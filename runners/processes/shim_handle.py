@@ -1,6 +1,6 @@
 """The connection to the shim of one unit: commands to it, and its events, as lines of JSON.
 
-The protocol must stay compatible with the shims of earlier versions: they live on while hosts are upgraded.
+The protocol must stay compatible with the shims of earlier versions: they keep running while hosts are upgraded.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ logger = logging.getLogger("argosy.units")
 
 #: Bytes of a command with its environment: half of what a shim reads at once (``LINE_BYTES_MAX``).
 COMMAND_BYTES_MAX = 2 * 1024 * 1024
-#: Seconds between two attempts to reach a shim that is there.
-AGAIN_S = 0.2
+#: Seconds between two attempts to connect to a busy shim.
+RETRY_S = 0.2
 
 
 def read_event(line: bytes) -> ShimEvent:
@@ -38,7 +38,7 @@ def read_event(line: bytes) -> ShimEvent:
 
 
 class ShimHandle(Handle):
-    """See the module docstring."""
+    """Connects to the shim of a unit, starting one if necessary, and reconnects until the shim is gone."""
 
     def __init__(self, shims: Shims, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
         self._shims = shims
@@ -54,14 +54,17 @@ class ShimHandle(Handle):
         needed = needs_systemd(command.native.keys)
         if needed:
             raise ValueError(f"{needed}= needs systemd, which does not run the units of this machine")
-        marks = {DIRECTORY_VARIABLE: str(self._shims.base), UNIT_VARIABLE: self._unit}
+        labels = {DIRECTORY_VARIABLE: str(self._shims.base), UNIT_VARIABLE: self._unit}
         line = self._line(
             op="run",
             step=step,
             argv=list(command.argv),
-            env={**command.environment, **marks},
+            env={**command.environment, **labels},
             main=command.main,
-            **{**msgspec.to_builtins(command.setup), "limits": {"NOFILE": descriptors.GIVEN, **command.setup.limits}},
+            **{
+                **msgspec.to_builtins(command.setup),
+                "limits": {"NOFILE": descriptors.ORIGINAL, **command.setup.limits},
+            },
         )
         if len(line) > COMMAND_BYTES_MAX:
             raise ValueError(f"command_bytes_max: a command and its environment have at most {COMMAND_BYTES_MAX} bytes")
@@ -124,27 +127,27 @@ class ShimHandle(Handle):
 
     async def _serve(self) -> None:
         """Report the shim's events, over as many connections as it takes; ``Lost`` once it is gone."""
-        connection = await self._reach()
+        connection = await self._connect()
         while connection is not None:
             reader, self._writer = connection
             try:
                 while line := await reader.readline():
                     self._read(line)
             except (OSError, ValueError):
-                pass  # it broke, or an event was too long: the next one begins with the whole state
+                pass  # it broke, or an event was too long: the next connection begins with the whole state
             self._writer.close()
             self._writer = None
-            connection = await self._reach_again()
+            connection = await self._reconnect()
 
     def _read(self, line: bytes) -> None:
         try:
             event = read_event(line)
         except ValueError as error:
-            logger.warning("%s: an event of its shim is not understood: %s", self._unit, error)
+            logger.warning("%s: cannot parse an event of its shim: %s", self._unit, error)
         else:
             self._report(event)
 
-    async def _reach(self) -> Connection | None:
+    async def _connect(self) -> Connection | None:
         """Connect to the shim; start one if there is none."""
         while True:
             try:
@@ -157,18 +160,18 @@ class ShimHandle(Handle):
                 return None
             except OSError:
                 pass  # the shim or this machine is busy: no reason for another shim
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
 
-    async def _reach_again(self) -> Connection | None:
+    async def _reconnect(self) -> Connection | None:
         """The connection ended: the shim closed it because this host did not read, or the shim is gone."""
         while True:
             try:
                 connection = await self._shims.connect(self._unit)
                 if connection is None:
-                    await self._shims.end_leftovers(self._unit)
+                    await self._shims.kill_leftovers(self._unit)
                     break
                 return connection
             except OSError:
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
         self._report(Lost("the shim ended"))
         return None

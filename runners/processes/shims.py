@@ -24,12 +24,12 @@ CONNECT_S_MAX = 5.0
 #: Bytes of one event.
 EVENT_BYTES_MAX = 8 * 1024 * 1024
 #: Shims that are started at once: each takes a processor for some 30 ms.
-SHIMS_AT_ONCE = 4
+PARALLEL_STARTS_MAX = 4
 _SHIM = Path(__file__).parents[1] / "shim"
 
 
 class NotStarted(Exception):
-    """There is no shim, and none could be started."""
+    """No shim could be started."""
 
 
 class Shims:
@@ -41,8 +41,8 @@ class Shims:
         self._credentials = credentials
         self._units = base / "units"
         self._units.mkdir(parents=True, exist_ok=True)
-        # threads that are no more urgent than the shims they start
-        self._threads = ThreadPoolExecutor(SHIMS_AT_ONCE, "shims", priority.calm)
+        # threads with the normal priority, which the shims inherit
+        self._threads = ThreadPoolExecutor(PARALLEL_STARTS_MAX, "shims", priority.reset)
         self.boot_id = Path("/proc/sys/kernel/random/boot_id").read_text().strip().replace("-", "")
 
     def folder(self, unit: str) -> Path:
@@ -72,16 +72,16 @@ class Shims:
         await self._in_thread(lambda: self._start(unit, fenced))
         return await self.connect(unit)
 
-    async def end_leftovers(self, unit: str) -> None:
-        """A shim that died took its main process along: end what that one had started."""
-        await self._in_thread(lambda: self._end_leftovers(unit))
+    async def kill_leftovers(self, unit: str) -> None:
+        """Kill the remaining processes of a unit whose shim has died together with the main process."""
+        await self._in_thread(lambda: self._kill_leftovers(unit))
 
     async def _in_thread(self, work: Callable[[], None]) -> None:
         await self.loop.run_in_executor(self._threads, work)
 
     def _start(self, unit: str, fenced: bool) -> None:
         folder = self.folder(unit)
-        self._end_leftovers(unit)
+        self._kill_leftovers(unit)
         try:
             folder.mkdir(parents=True, exist_ok=True)
             done = subprocess.run(
@@ -104,16 +104,16 @@ class Shims:
             text = done.stderr.decode("utf-8", "replace").strip().splitlines()
             raise NotStarted(text[-1] if text else f"exit status {done.returncode}")
 
-    def _end_leftovers(self, unit: str) -> None:
+    def _kill_leftovers(self, unit: str) -> None:
         self._credentials.drop(unit)
         state = self.folder(unit) / "state.json"
         if not self.folder(unit).exists():
             return
         try:
-            seen = json.loads(state.read_text())
+            saved = json.loads(state.read_text())
         except (OSError, ValueError):
-            seen = {}  # lost or damaged, which is no reason to believe that nothing runs
-        if seen.get("shim", {}).get("boot_id", self.boot_id).replace("-", "") == self.boot_id:
+            saved = {}  # missing or damaged: processes may run all the same
+        if saved.get("shim", {}).get("boot_id", self.boot_id).replace("-", "") == self.boot_id:
             kill_marked(str(self.base), unit)
         state.unlink(missing_ok=True)
 

@@ -21,29 +21,33 @@ logger = logging.getLogger("argosy.units")
 AUTO, SYSTEMD, BUILT_IN = "auto", "systemd", "built-in"
 SUPERVISORS = (AUTO, SYSTEMD, BUILT_IN)
 #: The name of the first process.  A container may see the directories of another systemd.
-_FIRST = Path("/proc/1/comm")
+_INIT_NAME = Path("/proc/1/comm")
 _BUS = Path("/run/dbus/system_bus_socket")
-#: The first version of systemd that has all that is asked of it: ``LoadCredential=`` is the newest.
-_OLDEST = 247
+#: The first version of systemd that has every feature that is used; ``LoadCredential=`` is the newest.
+_VERSION_MIN = 247
 
 
 def missing() -> str:
     """Why systemd cannot run units here; empty if it can."""
-    if _FIRST.read_text().strip() != "systemd":
+    if _INIT_NAME.read_text().strip() != "systemd":
         return "systemd is not the init system of this machine"
     if os.geteuid() != 0:
-        return "only root may give systemd units"
+        return "only root may run units with systemd"
     if not _BUS.is_socket():
         return f"there is no system bus at {_BUS}"
     version = systemd_version()
     number = int("0" + "".join(takewhile(str.isdecimal, version)))
-    return "" if number >= _OLDEST else f"systemd {version or 'of unknown version'} is too old: {_OLDEST} or later can"
+    return (
+        ""
+        if number >= _VERSION_MIN
+        else f"systemd {version or 'of unknown version'} is too old: {_VERSION_MIN} or later is required"
+    )
 
 
 def make_processes(choice: str, loop: asyncio.AbstractEventLoop, base: Path) -> Processes:
-    """The runner of processes; ``base`` is the machine's directory.  Raises ``ValueError`` if it cannot be had.
+    """The runner of processes; ``base`` is the machine's directory.
 
-    Units that systemd runs already stay with it, whatever is chosen.
+    Raises ``ValueError`` if it is unavailable.  Units that systemd runs already stay with it in any case.
     """
     from .port import Processes
 

@@ -35,7 +35,7 @@ def remove_tree(path: str) -> None:
 
 
 def read_small(path: str) -> bytes:
-    """The beginning of a plain file; never waits, as a pipe of that name would."""
+    """The beginning of a file; does not block if the path names a pipe."""
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         return os.read(handle, 64)
@@ -44,7 +44,7 @@ def read_small(path: str) -> bytes:
 
 
 def make_folder(root: str, name: str) -> int:
-    """A directory below ``root``, opened; no link on the way is followed."""
+    """Create and open a directory below ``root``, without following links."""
     at = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     for part in name.split("/"):
         try:
@@ -58,7 +58,7 @@ def make_folder(root: str, name: str) -> int:
 
 
 class SetupError(Exception):
-    """A process could not be made what its unit file says; ``status`` is its exit status."""
+    """A process could not be set up as its unit file says; ``status`` is its exit status."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -66,7 +66,7 @@ class SetupError(Exception):
 
 
 def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | None:
-    """(uid, gid, groups, variables) of User= and its kin; None for the shim's own."""
+    """(uid, gid, groups, variables) for User=, Group= and SupplementaryGroups=; None if none is set."""
     user, group = command.get("user"), command.get("group")
     names = command.get("groups") or []
     if not user and not group and not names:
@@ -111,12 +111,14 @@ def set_limits(command: dict) -> None:
 
 
 def make_directories(command: dict, found: tuple[int, int, list[int], dict[str, str]] | None) -> None:
-    """RuntimeDirectory= and its kin, owned by the service's user."""
+    """Create RuntimeDirectory=, StateDirectory= and the like, owned by the service's user."""
     for root, name, mode, is_owned in command.get("directories") or []:
         try:
             folder = make_folder(root, name)
         except OSError as error:
-            raise SetupError(DIRECTORY, f"{root}/{name} is no directory of its own: {error.strerror}") from None
+            raise SetupError(
+                DIRECTORY, f"{root}/{name} is a link or a file, or cannot be created: {error.strerror}"
+            ) from None
         os.fchmod(folder, mode)
         if is_owned and found is not None:
             os.fchown(folder, found[0], found[1])
@@ -124,8 +126,8 @@ def make_directories(command: dict, found: tuple[int, int, list[int], dict[str, 
 
 
 def set_streams(command: dict, output: int) -> None:
-    """``output``: where the log of the unit is fed from."""
-    if command.get("tty"):  # of a session that an operator opened: the first terminal of a new session is its own
+    """Set up the standard streams; ``output`` is the pipe to the unit's log."""
+    if command.get("tty"):  # an operator's session: the first terminal that it opens becomes its controlling one
         terminal = os.open(command["tty"], os.O_RDWR)
         for number in (0, 1, 2):
             os.dup2(terminal, number)
@@ -149,7 +151,7 @@ def set_streams(command: dict, output: int) -> None:
 
 
 def open_pipe(path: str, flags: int) -> int:
-    """An end of a session's pipe: neither made nor waited for if the other end is gone."""
+    """Open an end of a session's pipe; it is neither created nor waited for if the other end is gone."""
     pipe = os.open(path, flags | os.O_NONBLOCK)
     os.set_blocking(pipe, True)
     return pipe
@@ -185,9 +187,9 @@ def execute(command: dict, environment: dict) -> None:
 def become(command: dict, parent: int, group: Group | None, output: int, error_write: int) -> NoReturn:
     """Run a command in this process; report a failure and exit.
 
-    ``parent``: the shim with which it dies, as nobody else would end it when the lease is over; 0 if there is a guard.
+    ``parent``: the shim with which it must die, as nothing else would enforce the fence; 0 if there is a guard.
 
-    ``output``: where the log of the unit is fed from.  ``error_write``: a pipe that takes the
+    ``output``: the pipe to the unit's log.  ``error_write``: a pipe that receives the
     exit status and the reason, and that closes when the program runs.
     """
     status = EXEC
@@ -229,7 +231,7 @@ def become(command: dict, parent: int, group: Group | None, output: int, error_w
         if command.get("no_new_privileges"):
             libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
         if parent:
-            libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # another user's process has lost it
+            libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # changing the user has cleared it
             if os.getppid() != parent:
                 os._exit(203)
         if environment.get("WATCHDOG_USEC"):

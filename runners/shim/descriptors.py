@@ -8,10 +8,10 @@ from .spool import Spool
 
 
 class Descriptors:
-    """Sockets and pipes of a unit, and the lock of its folder."""
+    """Sockets and pipes of a unit, and the lock of its directory."""
 
     def __init__(self, lock: int) -> None:
-        self.lock = lock  # held for as long as one of them is left
+        self.lock = lock  # held for as long as the shim or its guard lives
         self.spool = Spool()
         self.out_read, self.out_write = os.pipe2(os.O_CLOEXEC)
         os.set_blocking(self.out_read, False)
@@ -25,7 +25,7 @@ class Descriptors:
         os.umask(old)
         self.server.listen(4)
         self.server.setblocking(False)
-        # an abstract name: whatever user the service runs as may reach it, and no path is too long
+        # an abstract name: every user can reach it, and the length of the directory's path does not matter
         self.notify_name = f"argosy-notify-{os.getpid()}-{os.urandom(8).hex()}"
         self.notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
         self.notify.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
@@ -33,7 +33,7 @@ class Descriptors:
         self.notify.setblocking(False)
 
     def close(self) -> None:
-        """The unit is through with them, and so is the other one."""
+        """Remove the socket and the state, and release the lock for both the shim and its guard."""
         for name in ("shim.sock", "state.json"):
             try:
                 os.unlink(name)

@@ -1,4 +1,4 @@
-"""Control groups of units, by whichever hierarchy the kernel has."""
+"""Control groups of units, in cgroup v2 or v1."""
 
 import errno
 import os
@@ -8,7 +8,7 @@ class Group:
     """A control group of one unit, in the unified hierarchy or in those of version 1."""
 
     ROOT = "/sys/fs/cgroup"
-    #: key of a limit -> (controller, file, value) in version 2 and in version 1
+    #: the file of each limit in version 2
     V2 = {
         "memory_max": "memory.max",
         "memory_high": "memory.high",
@@ -31,7 +31,7 @@ class Group:
         if self.unified:
             at = self.ROOT
             for part in os.path.relpath(self.folders[""], self.ROOT).split("/"):
-                self.put(at, "cgroup.subtree_control", "+memory +cpu +pids")
+                self.write_setting(at, "cgroup.subtree_control", "+memory +cpu +pids")
                 at = os.path.join(at, part)
         for key, value in limits.items():
             self.limit(key, value)
@@ -40,32 +40,32 @@ class Group:
         if key == "cpu_quota":  # processors, per tenth of a second
             quota = max(int(value * 100_000), 1000)
             if self.unified:
-                self.put(self.folders[""], "cpu.max", f"{quota} 100000")
+                self.write_setting(self.folders[""], "cpu.max", f"{quota} 100000")
             else:
-                self.put(self.folders["cpu"], "cpu.cfs_period_us", "100000")
-                self.put(self.folders["cpu"], "cpu.cfs_quota_us", str(quota))
+                self.write_setting(self.folders["cpu"], "cpu.cfs_period_us", "100000")
+                self.write_setting(self.folders["cpu"], "cpu.cfs_quota_us", str(quota))
         elif self.unified:
-            self.put(self.folders[""], self.V2[key], str(int(value)))
+            self.write_setting(self.folders[""], self.V2[key], str(int(value)))
         elif key == "memory_max":
-            self.put(self.folders["memory"], "memory.limit_in_bytes", str(int(value)))
+            self.write_setting(self.folders["memory"], "memory.limit_in_bytes", str(int(value)))
         elif key == "memory_high":
-            self.put(self.folders["memory"], "memory.soft_limit_in_bytes", str(int(value)))
+            self.write_setting(self.folders["memory"], "memory.soft_limit_in_bytes", str(int(value)))
         elif key == "cpu_weight":
-            self.put(self.folders["cpu"], "cpu.shares", str(max(int(value * 1024 / 100), 2)))
+            self.write_setting(self.folders["cpu"], "cpu.shares", str(max(int(value * 1024 / 100), 2)))
         elif key == "tasks_max":
-            self.put(self.folders["pids"], "pids.max", str(int(value)))
+            self.write_setting(self.folders["pids"], "pids.max", str(int(value)))
         else:
             raise OSError(errno.ENOTSUP, f"{key} needs the unified hierarchy of control groups")
 
     @staticmethod
-    def put(folder: str, name: str, value: str) -> None:
+    def write_setting(folder: str, name: str, value: str) -> None:
         with open(os.path.join(folder, name), "w") as f:
             f.write(value)
 
     def join(self) -> None:
-        """Called by the process that becomes one of the unit's."""
+        """Move the calling process into the group."""
         for folder in self.folders.values():
-            self.put(folder, "cgroup.procs", "0")
+            self.write_setting(folder, "cgroup.procs", "0")
 
     def members(self) -> list[int]:
         try:
@@ -83,7 +83,7 @@ class Group:
             return 0
 
     def had_oom_kill(self) -> bool:
-        """Whether there was one since this was asked last."""
+        """Whether the OOM killer has killed a process of the group since the last call."""
         before, self.oom_kills = self.oom_kills, self.count_oom_kills()
         return self.oom_kills > before
 
@@ -92,4 +92,4 @@ class Group:
             try:
                 os.rmdir(folder)
             except OSError:
-                pass  # something is left in it: it goes with the next run
+                pass  # it is not empty, and is removed after the next run

@@ -1,9 +1,9 @@
-"""The shim's beginning, and its guard: a parent that does nothing, until the shim dies.
+"""Starts the shim and its guard, a parent process that takes over if the shim dies.
 
-What a unit needs to go on is held by both: the pipe of its output, its notify socket, the door for the host process,
-the lock of its folder, and output that was read and is not in the log yet.  Both are sub-reapers, so when the shim is
-killed the unit's processes become the guard's own: it goes on as their shim, and hears how they end.  It has no guard
-itself; what it starts dies with it, as the fence asks for.
+Both hold what the unit needs: its output pipe, its notify socket, the listener for the host process, the lock of its
+directory, and output that was read but not yet logged.  Both are subreapers, so when the shim is killed the unit's
+processes become children of the guard, which continues as their shim and gets their exit statuses.  It has no guard
+itself, so the processes that it starts die with it: nothing else would enforce the fence for them.
 """
 
 import fcntl
@@ -19,7 +19,7 @@ from .shim import Shim
 
 
 def main() -> None:
-    """``DIRECTORY LEASE_FILE|-``: returns in the first process once there is a shim."""
+    """``DIRECTORY LEASE_FILE|-``: the first process exits once the shim is running."""
     directory, lease_path = sys.argv[1], sys.argv[2]
     os.chdir(directory)
     ready_write = daemonize({b".": 0, b"b": BUSY})
@@ -29,24 +29,24 @@ def main() -> None:
     except BlockingIOError:
         os.write(ready_write, b"b")
         return
-    doors = Descriptors(lock)
+    descriptors = Descriptors(lock)
     shim = os.fork()
     child.libc.prctl(child.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     if shim == 0:
-        made = Shim(lease_path, doors, guarded=True)
+        worker = Shim(lease_path, descriptors, guarded=True)
         os.write(ready_write, b".")
         os.close(ready_write)
-        doors.spool.begun = True
-        made.run()
-        doors.close()
+        descriptors.spool.has_shim_started = True
+        worker.run()
+        descriptors.close()
         return
     os.close(ready_write)
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
     _, status = os.waitpid(shim, 0)
-    if status == 0 or not doors.spool.begun:
+    if status == 0 or not descriptors.spool.has_shim_started:
         return
-    heir = Shim(lease_path, doors, guarded=False)
-    heir.inherit()
-    heir.run()
-    doors.close()
+    successor = Shim(lease_path, descriptors, guarded=False)
+    successor.take_over()
+    successor.run()
+    descriptors.close()

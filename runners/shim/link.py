@@ -5,13 +5,13 @@ import socket
 
 #: Exit status of a shim whose directory has another one already.
 BUSY = 75
-#: Longest command from the host process, and what may wait to be read by it, in bytes.
+#: Longest command from the host process, and most unsent output for it, in bytes.
 LINE_BYTES_MAX = 4 * 1024 * 1024
 WAITING_BYTES_MAX = 1024 * 1024
 
 
 class Link:
-    """At most one host process; the latest to connect replaces the one before."""
+    """At most one host process; a new connection replaces the previous one."""
 
     def __init__(self, server: socket.socket) -> None:
         self.server = server
@@ -33,7 +33,7 @@ class Link:
         self.waiting = b""
 
     def receive(self) -> list[dict]:
-        """Commands that are complete."""
+        """The commands that have arrived completely."""
         try:
             data = self.client.recv(65536)
         except BlockingIOError:

@@ -1,4 +1,4 @@
-"""The log of a unit: lines with their time, in files that are rotated by size."""
+"""The log of a unit: timestamped lines, in files that are rotated by size."""
 
 import errno
 import os
@@ -18,7 +18,7 @@ RUNS_MAX = 1000
 
 
 class Log:
-    """Lines with their time, in a file that is rotated by size."""
+    """Appends timestamped lines to a file, and rotates it by size."""
 
     def __init__(self, path: str, losses: Losses | None = None) -> None:
         self.path = path
@@ -47,7 +47,7 @@ class Log:
         self.append(b"".join(stamp + line + b"\n" for line in lines))
 
     def append(self, out: bytes) -> None:
-        """Write lines that have their times.  A full disk loses them, not the unit; a marker takes their place."""
+        """Write timestamped lines.  On a full disk they are dropped, and a marker replaces them later."""
         if self.size + len(out) > LOG_BYTES_MAX:
             self._rotate()
         losses = self.losses
@@ -82,11 +82,11 @@ class Log:
             pass  # the next line continues this one
 
     def _rotate(self) -> None:
-        """Start a new file if there is room; otherwise continue with the old one."""
+        """Start a new file if there is space; otherwise continue with the old one."""
         try:
             new = os.open(f"{self.path}.new", os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o640)
         except OSError:
-            self.size = 0  # tried again after as much
+            self.size = 0  # try again after the same amount of output
             return
         if os.path.exists(f"{self.path}.{LOG_FILES_KEPT}"):
             self.losses.rotated = True
@@ -107,7 +107,7 @@ class Log:
 
 
 def losses_of(folder: str) -> Losses:
-    """What the log in a unit's folder lacks.  Where nobody has recorded it, a log with all its files was rotated."""
+    """The losses of the log in a directory.  Without a record, a log that has all its files counts as rotated."""
     losses = Losses(os.path.join(folder, FILE_NAME))
     if not losses.is_stored:
         losses.rotated = os.path.exists(os.path.join(folder, f"log.{LOG_FILES_KEPT}"))

@@ -1,4 +1,4 @@
-"""What a unit's log does not have, in a small file beside it.
+"""Records which lines are missing from a unit's log, in a small file beside it.
 
 The file is created with the log and then overwritten in place, which also works on a full disk.
 """
@@ -17,7 +17,7 @@ def utc(moment: float) -> str:
 
 
 class Losses:
-    """Without a ``path`` they are only kept in memory."""
+    """The missing lines of one log.  Without a ``path``, the record is kept only in memory."""
 
     def __init__(self, path: str = "") -> None:
         self.path = path
@@ -40,7 +40,7 @@ class Losses:
         self.save()
 
     def marker(self) -> str:
-        """The sentence that stands for the dropped lines."""
+        """The line that replaces the dropped ones."""
         lines = "1 line was" if self.dropped == 1 else f"{self.dropped} lines were"
         return f"{lines} dropped since {utc(self.since)}: the log could not be written: {os.strerror(self.error)}"
 
@@ -55,4 +55,4 @@ class Losses:
             finally:
                 os.close(fd)
         except OSError:
-            pass  # the writer still knows them, and writes their marker when there is room
+            pass  # the writer still knows them, and writes their marker when there is space

@@ -23,9 +23,9 @@ from .groups import Group
 from .link import Link
 from .log import READ_BYTES, open_log, record_run
 
-#: Seconds a shim whose unit has ended waits for a host process.
-LONELY_S_MAX = 120.0
-#: Events kept for a host process that is away.
+#: Seconds a shim whose unit has stopped waits for a host process before it exits.
+IDLE_S_MAX = 120.0
+#: Events that are kept while no host process is connected.
 EVENTS_MAX = 256
 #: Bytes of output read in one turn, so that a unit that writes a lot does not delay its fence.
 OUTPUT_BYTES_TURN = 1024 * 1024
@@ -34,13 +34,13 @@ SESSION = "exec."
 
 
 class Shim:
-    def __init__(self, lease_path: str, doors: Descriptors, guarded: bool) -> None:
+    def __init__(self, lease_path: str, descriptors: Descriptors, guarded: bool) -> None:
         """``guarded``: another process takes over if this one dies."""
         self.fence = Fence(lease_path)
-        self.link = Link(doors.server)
-        self.doors = doors
+        self.link = Link(descriptors.server)
+        self.descriptors = descriptors
         self.guarded = guarded
-        self.notify, self.out_read = doors.notify, doors.out_read
+        self.notify, self.out_read = descriptors.notify, descriptors.out_read
         self.processes: dict[int, dict] = {}  # pid -> {step, main, start}
         self.starting: dict[int, dict] = {}  # pipe of a process that is being set up -> {pid, program, text}
         self.foreign = ForeignProcesses()
@@ -48,14 +48,14 @@ class Shim:
         self.meta: dict = {}
         self.ends: dict[str, dict] = {}  # exit statuses of this run, by step
         self.group: Group | None = None
-        self.notified: dict[str, str] = {}  # what the service said of itself in this run
+        self.notified: dict[str, str] = {}  # the service's notifications in this run
         self.candidate = 0  # for the main process of a forking service
         self.access = "none"  # who may send notifications: NotifyAccess=
         self.kill_signal = int(signal.SIGTERM)  # KillSignal=, for the fence
         self.quitting = False
         self.quit_deadline = 0.0
         self.was_empty = True
-        self.lonely_since = boottime()
+        self.idle_since = boottime()
         self.log = open_log(".")
         with open("/proc/sys/kernel/random/boot_id") as f:
             self.boot_id = f.read().strip()
@@ -65,13 +65,13 @@ class Shim:
         for handled in HANDLED:
             signal.signal(handled, lambda *_: None)
         if guarded:
-            self.read_word()
+            self.load_last_run()
             self.save()
 
-    def inherit(self) -> None:
+    def take_over(self) -> None:
         """Take over from the shim that died; its children now belong to this process."""
-        self.log.feed(self.doors.spool.left())
-        self.doors.spool.keep(self.log.partial)
+        self.log.feed(self.descriptors.spool.unlogged())
+        self.descriptors.spool.keep(self.log.partial)
         self.log.write([b"argosy: the shim of this unit was killed; its guard goes on"])
         try:
             with open("state.json") as f:
@@ -85,15 +85,15 @@ class Shim:
         if state.get("cgroup"):
             self.group = Group(state["cgroup"])
             self.group.had_oom_kill()
-        known = {int(pid): about for pid, about in state.get("processes", {}).items()}
-        self.processes = {pid: about for pid, about in known.items() if start_time(pid) == about["start"]}
-        self.was_empty = not self.everything()
-        for pid, about in self.processes.items():
-            if about["main"]:
+        tracked = {int(pid): info for pid, info in state.get("processes", {}).items()}
+        self.processes = {pid: info for pid, info in tracked.items() if start_time(pid) == info["start"]}
+        self.was_empty = not self.all_processes()
+        for pid, info in self.processes.items():
+            if info["main"]:
                 self.foreign.watch(pid)
-        for about in [about for pid, about in known.items() if pid not in self.processes]:  # exit status unknown
-            self.note_end(about["step"], about["main"], {"code": 0, "signal": 0})
-            self.emit({"ev": "ended", "step": about["step"], "main": about["main"], "code": 0, "signal": 0})
+        for info in [info for pid, info in tracked.items() if pid not in self.processes]:  # exit status unknown
+            self.record_exit(info["step"], info["main"], {"code": 0, "signal": 0})
+            self.emit({"ev": "ended", "step": info["step"], "main": info["main"], "code": 0, "signal": 0})
         self.save()
 
     # -- the loop --------------------------------------------------------------------
@@ -108,7 +108,7 @@ class Shim:
                 if link.waiting:
                     writers.append(link.client)
             try:
-                ready, _, _ = select.select(readers, writers, [], self.patience())
+                ready, _, _ = select.select(readers, writers, [], self.timeout())
             except InterruptedError:
                 ready = []
             if self.out_read in ready:
@@ -116,7 +116,7 @@ class Shim:
             if self.wake_read in ready:
                 os.read(self.wake_read, 4096)
             for pipe in [pipe for pipe in self.starting if pipe in ready]:
-                self.look_at_start(pipe)
+                self.read_start_result(pipe)
             if self.notify in ready:
                 notify.receive(self.notify, self.on_notification)  # before its sender is reaped
             self.reap()
@@ -124,17 +124,17 @@ class Shim:
                 self.foreign_exited(pid)
             link.send()
             if link.server in ready:
-                self.greet()
+                self.accept()
             if link.client is not None and link.client in ready:
                 for command in link.receive():
-                    self.obey(command)
+                    self.execute(command)
             self.check_fence()
-            if self.may_end():
+            if self.may_exit():
                 self.read_output()
                 self.drop_credentials()
                 return
 
-    def patience(self) -> float:
+    def timeout(self) -> float:
         if self.quitting:
             return 0.05
         if self.foreign.polled:
@@ -143,7 +143,7 @@ class Shim:
             return 30.0
         return self.fence.timeout()
 
-    def may_end(self) -> bool:
+    def may_exit(self) -> bool:
         if self.quitting:
             if self.was_empty:
                 return True
@@ -151,12 +151,12 @@ class Shim:
                 self.signal_all(signal.SIGKILL)
                 self.quit_deadline = boottime() + 0.2
             return False
-        # the unit has ended and no host process connects: end, too
-        alone = self.link.client is None and self.was_empty
-        if not alone:
-            self.lonely_since = boottime()
-        if alone and boottime() - self.lonely_since > LONELY_S_MAX:
-            return self.leave_word()
+        # the unit has ended and no host process connects: exit, too
+        is_idle = self.link.client is None and self.was_empty
+        if not is_idle:
+            self.idle_since = boottime()
+        if is_idle and boottime() - self.idle_since > IDLE_S_MAX:
+            return self.save_last_run()
         return False
 
     def drop_credentials(self) -> None:
@@ -167,26 +167,26 @@ class Shim:
             except OSError:
                 pass  # the host process did it
 
-    def leave_word(self) -> bool:
+    def save_last_run(self) -> bool:
         """Save for the next shim how the last run ended; returns whether that worked."""
         last_run = {"boot_id": self.boot_id, "meta": self.meta, "ends": self.ends, "said": self.notified}
         try:
             write_atomically("left.json", json.dumps(last_run).encode())
         except OSError:
-            self.lonely_since = boottime()  # tried again after the same time
+            self.idle_since = boottime()  # tried again after the same time
             return False
         return True
 
-    def read_word(self) -> None:
+    def load_last_run(self) -> None:
         """Load what the previous shim saved, unless the machine has booted since."""
         try:
             with open("left.json") as f:
-                left = json.load(f)
+                last_run = json.load(f)
             os.unlink("left.json")
         except (OSError, ValueError):
             return
-        if left["boot_id"] == self.boot_id:
-            self.meta, self.ends, self.notified = left["meta"], left["ends"], left["said"]
+        if last_run["boot_id"] == self.boot_id:
+            self.meta, self.ends, self.notified = last_run["meta"], last_run["ends"], last_run["said"]
 
     # -- children ---------------------------------------------------------------------
 
@@ -202,7 +202,7 @@ class Shim:
                     self.was_empty = True
                     self.read_output()
                     self.log.flush()
-                    self.doors.spool.keep(b"")
+                    self.descriptors.spool.keep(b"")
                     self.emit({"ev": "empty", **self.fence.mark()})
                     self.fence.signalled = False
                 return
@@ -210,17 +210,17 @@ class Shim:
                 for event in ended:
                     self.emit({**event, "left": True})
                 return
-            for pipe in [pipe for pipe, about in self.starting.items() if about["pid"] == pid]:
+            for pipe in [pipe for pipe, info in self.starting.items() if info["pid"] == pid]:
                 while pipe in self.starting:  # it is closed by now: all that was written to it can be read
-                    self.look_at_start(pipe)
-            known = self.processes.pop(pid, None)
-            if known is None:
+                    self.read_start_result(pipe)
+            tracked = self.processes.pop(pid, None)
+            if tracked is None:
                 continue
             code = os.waitstatus_to_exitcode(status)
             event = {
                 "ev": "ended",
-                "step": known["step"],
-                "main": known["main"],
+                "step": tracked["step"],
+                "main": tracked["main"],
                 "code": max(code, 0),
                 "signal": max(-code, 0),
                 **self.fence.mark(),
@@ -229,7 +229,7 @@ class Shim:
                 event["dumped"] = True
             if self.group is not None and self.group.had_oom_kill():
                 event["oom"] = True
-            self.note_end(known["step"], known["main"], event)
+            self.record_exit(tracked["step"], tracked["main"], event)
             self.read_output()
             ended.append(event)
 
@@ -253,7 +253,7 @@ class Shim:
             self.access = command.get("access", "none")
             self.notified = {}
         if command.get("access", "none") != "none":
-            command["env"]["NOTIFY_SOCKET"] = "@" + self.doors.notify_name
+            command["env"]["NOTIFY_SOCKET"] = "@" + self.descriptors.notify_name
         if command.get("cgroup"):
             self.group = self.group or Group(command["cgroup"]["name"])
             self.group.had_oom_kill()  # ignore those of earlier runs
@@ -267,9 +267,9 @@ class Shim:
                 for handle in (self.link.server, self.link.client, self.notify):  # the child must not keep them open
                     if handle is not None:
                         os.close(handle.fileno())
-                os.close(self.doors.lock)
+                os.close(self.descriptors.lock)
                 child.become(
-                    command, 0 if self.guarded else self.me["pid"], self.group, self.doors.out_write, error_write
+                    command, 0 if self.guarded else self.me["pid"], self.group, self.descriptors.out_write, error_write
                 )
         except OSError as error:  # no more processes, or descriptors
             for end in pipe:
@@ -285,37 +285,37 @@ class Shim:
         self.processes[pid] = {"step": command["step"], "main": command["main"], "start": start_time(pid)}
         self.starting[error_read] = {"pid": pid, "program": command["argv"][0], "text": b""}
 
-    def look_at_start(self, pipe: int) -> None:
-        """A new process has started its program (its pipe ends), or reports why not."""
-        about = self.starting[pipe]
+    def read_start_result(self, pipe: int) -> None:
+        """A new process has executed its program (its pipe is closed), or reports why it could not."""
+        info = self.starting[pipe]
         try:
             data = os.read(pipe, 65536)
         except BlockingIOError:
             return
         if data:
-            about["text"] += data
+            info["text"] += data
             return
         os.close(pipe)
         del self.starting[pipe]
-        pid, known = about["pid"], self.processes.get(about["pid"])
-        if known is None:
+        pid, tracked = info["pid"], self.processes.get(info["pid"])
+        if tracked is None:
             return
-        if not about["text"]:
-            self.emit({"ev": "started", "step": known["step"], "main": known["main"], "pid": pid})
+        if not info["text"]:
+            self.emit({"ev": "started", "step": tracked["step"], "main": tracked["main"], "pid": pid})
             return
         del self.processes[pid]  # ``failed`` reports its end
-        status, _, text = about["text"].decode("utf-8", "replace").partition(" ")
-        problem = f"{about['program']}: {text}"
+        status, _, text = info["text"].decode("utf-8", "replace").partition(" ")
+        problem = f"{info['program']}: {text}"
         self.log.write([problem.encode()])
-        self.failed(known["step"], known["main"], int(status), problem)
+        self.failed(tracked["step"], tracked["main"], int(status), problem)
 
     def failed(self, step: str, main: bool, code: int, text: str) -> None:
         """A command could not be started."""
-        self.note_end(step, main, {"code": code, "signal": 0})
+        self.record_exit(step, main, {"code": code, "signal": 0})
         self.emit({"ev": "failed", "step": step, "main": main, "error": text, "code": code})
 
-    def note_end(self, step: str, main: bool, event: dict) -> None:
-        """Keep an exit status for a host process that was away."""
+    def record_exit(self, step: str, main: bool, event: dict) -> None:
+        """Keep an exit status for a host process that connects later."""
         if not step.startswith(SESSION):
             self.ends["main" if main else step] = event
 
@@ -323,7 +323,7 @@ class Shim:
         self.processes[pid] = {"step": step, "main": main, "start": start_time(pid)}
         self.emit({"ev": "started", "step": step, "main": main, "pid": pid})
 
-    def everything(self) -> list[int]:
+    def all_processes(self) -> list[int]:
         """All processes of the unit."""
         found = descendants(os.getpid())
         if self.group is not None:
@@ -331,58 +331,58 @@ class Shim:
         return found
 
     def signal_all(self, number: int) -> None:
-        send_signal(self.everything(), number)
+        send_signal(self.all_processes(), number)
 
-    # -- what the service says, and which process it is ----------------------------------------
+    # -- notifications, and the main process ----------------------------------------
 
-    def on_notification(self, sender: tuple[int, ...], said: dict[str, str]) -> None:
+    def on_notification(self, sender: tuple[int, ...], fields: dict[str, str]) -> None:
         """Handle a message of sd_notify(3), if NotifyAccess= permits its sender."""
-        if not self.may_speak(sender[0]):
+        if not self.may_notify(sender[0]):
             return
-        pid = said.get("MAINPID", "")
+        pid = fields.get("MAINPID", "")
         if pid.isascii() and pid.isdigit() and len(pid) <= 10:
-            self.name_main(int(pid))
-        if set(said) <= {"WATCHDOG"}:  # frequent, and useless later
-            if said and self.link.client is not None:
-                self.link.push({"ev": "notify", "said": said})
+            self.set_main(int(pid))
+        if set(fields) <= {"WATCHDOG"}:  # frequent, and useless later
+            if fields and self.link.client is not None:
+                self.link.push({"ev": "notify", "said": fields})
             return
-        self.notified.update({k: v for k, v in said.items() if k in notify.KEPT_FIELDS})
-        self.emit({"ev": "notify", "said": said})
+        self.notified.update({k: v for k, v in fields.items() if k in notify.KEPT_FIELDS})
+        self.emit({"ev": "notify", "said": fields})
 
-    def may_speak(self, sender: int) -> bool:
-        known = self.processes.get(sender)
+    def may_notify(self, sender: int) -> bool:
+        tracked = self.processes.get(sender)
         if self.access == "main":
-            return known is not None and known["main"]
+            return tracked is not None and tracked["main"]
         if self.access == "exec":
-            return known is not None
-        return self.access == "all" and sender in self.everything()
+            return tracked is not None
+        return self.access == "all" and sender in self.all_processes()
 
-    def name_main(self, pid: int) -> bool:
+    def set_main(self, pid: int) -> bool:
         """Make another process of the unit the main one; returns whether it belongs to the unit."""
-        if pid not in self.everything():
+        if pid not in self.all_processes():
             return False
         if self.processes.get(pid, {}).get("main"):
             return True
-        for known in self.processes.values():
-            if known["main"]:
-                known.update(main=False, step="former")
+        for tracked in self.processes.values():
+            if tracked["main"]:
+                tracked.update(main=False, step="former")
         self.foreign.watch(pid)  # first, because it may end at any moment
         self.adopt(pid, "start.0", True)
         return True
 
     def foreign_exited(self, pid: int) -> None:
         """A main process that is not a child has ended; its exit status is unknown."""
-        known = self.processes.pop(pid, None)
-        if known is not None:  # otherwise it had become a child, and was reaped
+        tracked = self.processes.pop(pid, None)
+        if tracked is not None:  # otherwise it had become a child, and was reaped
             event = {
                 "ev": "ended",
-                "step": known["step"],
-                "main": known["main"],
+                "step": tracked["step"],
+                "main": tracked["main"],
                 "code": 0,
                 "signal": 0,
                 **self.fence.mark(),
             }
-            self.note_end(known["step"], known["main"], event)
+            self.record_exit(tracked["step"], tracked["main"], event)
             self.emit(event)
 
     def find_main(self, command: dict) -> None:
@@ -394,17 +394,17 @@ class Shim:
             except (OSError, ValueError) as error:
                 self.emit({"ev": "main", "found": False, "error": f"PIDFile {path}: {error}"})
                 return
-            found = self.name_main(pid)
-            error = "" if found else f"PIDFile {path}: process {pid} is none of this unit"
+            found = self.set_main(pid)
+            error = "" if found else f"PIDFile {path}: process {pid} does not belong to this unit"
             self.emit({"ev": "main", "found": found, "error": error})
             return
-        sessions = {pid for pid, known in self.processes.items() if known["step"].startswith(SESSION)}
-        left = [pid for pid in self.everything() if pid not in sessions]
+        sessions = {pid for pid, tracked in self.processes.items() if tracked["step"].startswith(SESSION)}
+        left = [pid for pid in self.all_processes() if pid not in sessions]
         children = [pid for pid in left if parent_of(pid) == os.getpid()]
         # it must be found twice: while a service becomes a daemon, it has short-lived processes
         candidate, self.candidate = self.candidate, children[0] if len(children) == 1 else 0
         if command.get("guess") and candidate and candidate == self.candidate:
-            self.emit({"ev": "main", "found": self.name_main(candidate), "error": ""})
+            self.emit({"ev": "main", "found": self.set_main(candidate), "error": ""})
         else:
             self.emit({"ev": "main", "found": False, "running": bool(left), "error": ""})
 
@@ -421,13 +421,13 @@ class Shim:
 
     def kill(self, command: dict) -> None:
         if command.get("step"):  # an operator's session ends
-            groups = [-pid for pid, known in self.processes.items() if known["step"] == command["step"]]
+            groups = [-pid for pid, tracked in self.processes.items() if tracked["step"] == command["step"]]
             send_signal(groups, command["signal"])  # each leads a process group
         elif command["whole"]:
             self.signal_all(command["signal"])
         else:
-            for pid, known in self.processes.items():  # the main process, and a step that runs
-                if known["step"] != "former" and not known["step"].startswith(SESSION):
+            for pid, tracked in self.processes.items():  # the main process, and a step that runs
+                if tracked["step"] != "former" and not tracked["step"].startswith(SESSION):
                     send_signal([pid], command["signal"])
         self.reap()
         if self.was_empty:
@@ -445,8 +445,8 @@ class Shim:
 
     # -- the host process ----------------------------------------------------------------
 
-    def greet(self) -> None:
-        """Accept a connection, and send all that is known."""
+    def accept(self) -> None:
+        """Accept a connection, and send the whole state."""
         self.link.accept()
         pending, self.events = self.events, []
         self.emit(
@@ -463,7 +463,7 @@ class Shim:
             }
         )
 
-    def obey(self, command: dict) -> None:
+    def execute(self, command: dict) -> None:
         op = command["op"]
         if op == "run":
             self.start(command)
@@ -512,12 +512,12 @@ class Shim:
         try:
             write_atomically("state.json", json.dumps(state).encode())
         except OSError:
-            pass  # a full disk loses this, not the unit
+            pass  # a full disk must not stop the unit
 
     def read_output(self) -> None:
         for _ in range(OUTPUT_BYTES_TURN // READ_BYTES):
             try:
-                if not self.doors.spool.take(self.out_read, self.log):
+                if not self.descriptors.spool.take(self.out_read, self.log):
                     return
             except BlockingIOError:
                 return

@@ -11,33 +11,33 @@ _HALF_BYTES = LINE_BYTES_MAX + READ_BYTES
 
 
 class Spool:
-    """Output that was taken from its pipe and is not in the log yet, in memory that a shim and its guard share.
+    """Output that was read from the pipe but is not in the log yet, in memory that a shim and its guard share.
 
-    Two halves in turn, each the beginning of a line and room for what is read after it, zero where nothing is; so
-    whenever the shim is killed, no byte is lost (the last lines may be in the log twice).
+    Its two halves alternate.  Each holds an incomplete line followed by space for the next read, and is zero where it
+    is unused.  So no byte is lost whenever the shim is killed, although the last lines may be logged twice.
     """
 
     def __init__(self) -> None:
-        self.memory = mmap.mmap(-1, 16 + 2 * _HALF_BYTES)  # byte 0: the half in use; 1: whether the shim had begun
+        self.memory = mmap.mmap(-1, 16 + 2 * _HALF_BYTES)  # byte 0: the half in use; 1: has_shim_started
 
     @property
-    def begun(self) -> bool:
-        """Whether there is something to read."""
+    def has_shim_started(self) -> bool:
+        """Whether the shim got as far as its loop, so that there is something to take over."""
         return bool(self.memory[1])
 
-    @begun.setter
-    def begun(self, value: bool) -> None:
+    @has_shim_started.setter
+    def has_shim_started(self, value: bool) -> None:
         self.memory[1] = int(value)
 
     def _half(self) -> tuple[int, int]:
-        """(where the half in use begins, bytes of the line in it)."""
+        """Offset of the half in use, and length of the incomplete line in it."""
         half = self.memory[0]
         return 16 + half * _HALF_BYTES, _USED.unpack_from(self.memory, 8 + 4 * half)[0]
 
     def take(self, pipe: int, log: Log) -> bool:
         """Copy from a pipe into the log; False once all writers have closed it.
 
-        Raises ``BlockingIOError`` if nothing waits.
+        Raises ``BlockingIOError`` if the pipe is empty.
         """
         at, used = self._half()
         with memoryview(self.memory) as view:
@@ -48,16 +48,16 @@ class Spool:
         return count > 0
 
     def keep(self, partial: bytes, filled: int = _HALF_BYTES) -> None:
-        """All is in the log but the beginning of a line; ``filled``: bytes of the half in use that are not zero."""
+        """Discard everything but the incomplete line; ``filled``: bytes of the half in use that must be zeroed."""
         at, _ = self._half()
         new = 1 - self.memory[0]
-        there = 16 + new * _HALF_BYTES
-        self.memory[there : there + len(partial)] = partial
+        target = 16 + new * _HALF_BYTES
+        self.memory[target : target + len(partial)] = partial
         _USED.pack_into(self.memory, 8 + 4 * new, len(partial))
         self.memory[0] = new
         self.memory[at : at + filled] = bytes(filled)
 
-    def left(self) -> bytes:
-        """What may not be in the log."""
+    def unlogged(self) -> bytes:
+        """Output that may be missing from the log."""
         at, used = self._half()
         return self.memory[at : at + used] + self.memory[at + used : at + _HALF_BYTES].rstrip(b"\0")

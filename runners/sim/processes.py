@@ -1,8 +1,8 @@
 """The processes port in the simulator: shims and workloads that obey the same rules.
 
 A shim here outlives the host process, dies with the machine's power, and ends its workload
-when the machine's lease is not renewed, exactly as ``runners/shim`` does.  What runs
-where is in ``World``-wide books, so a test can see two copies the moment they exist.
+when the machine's lease is not renewed, exactly as ``runners/shim`` does.  One ledger for
+the whole ``World`` records what runs where, so a test detects a second copy the moment it exists.
 """
 
 from __future__ import annotations
@@ -36,51 +36,19 @@ from fleet.workloads import (
     ShimEvent,
     Started,
 )
-from kernel.sim import SimMachine, SimTimer, World
+from kernel.sim import SimMachine, SimTimer
+
+from .ledger import ProcessLedger
 
 #: Virtual seconds until an image was fetched.
 IMAGE_S = 3.0
 
 
-class Books:
-    """Every main process of the simulated world."""
-
-    def __init__(self, world: World) -> None:
-        self.world = world
-        self.running: dict[str, dict[str, int]] = {}  # unit -> machine -> fence
-        self.violations: list[str] = []
-        self.starts = 0
-        self.highest_fence: dict[str, int] = {}
-        self.everywhere: set[str] = set()  # units that run on every machine
-        self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
-
-    def started(self, unit: str, machine: str, fence: int) -> None:
-        """A main process begins; a second one elsewhere is what must never be."""
-        self.starts += 1
-        where = self.running.setdefault(unit, {})
-        is_exclusive = unit not in self.everywhere | self.kept
-        others = sorted(m for m in where if m != machine) if is_exclusive else []
-        self.world.note(f"{unit} starts on {machine} (fence {fence})")
-        if others:
-            self.violations.append(
-                f"{self.world.now:.4f}: {unit} starts on {machine} while it runs on {', '.join(others)}"
-            )
-        if fence < self.highest_fence.get(unit, 0) and is_exclusive:
-            self.violations.append(f"{self.world.now:.4f}: the fence of {unit} went back to {fence}")
-        self.highest_fence[unit] = max(fence, self.highest_fence.get(unit, 0))
-        where[machine] = fence
-
-    def ended(self, unit: str, machine: str) -> None:
-        """A main process is gone."""
-        self.world.note(f"{unit} ends on {machine}")
-        self.running.get(unit, {}).pop(machine, None)
-
-
 class _Shim:
     """One unit's shim on one machine; survives the host process."""
 
-    def __init__(self, place: Workloads, unit: str, fenced: bool, in_container: bool) -> None:
-        self.place = place
+    def __init__(self, workloads: Workloads, unit: str, fenced: bool, in_container: bool) -> None:
+        self.workloads = workloads
         self.unit = unit
         self.fenced = fenced
         self.in_container = in_container
@@ -100,28 +68,28 @@ class _Shim:
         self.pending.append(event)
 
     def start(self, step: str, main: bool, fence: int) -> None:
-        world = self.place.world
-        self.place.next_pid += 1
+        world = self.workloads.world
+        self.workloads.next_pid += 1
         if not main:
-            world.note(f"{self.unit} runs {step} on {self.place.machine.name}")
-            self.emit(Started(step, False, self.place.next_pid))
+            world.note(f"{self.unit} runs {step} on {self.workloads.machine.name}")
+            self.emit(Started(step, False, self.workloads.next_pid))
             world.call_later(0.01, lambda: self.emit(Ended(step)))
             return
-        if self.fenced and world.now >= self.place.stop_at:
+        if self.fenced and world.now >= self.workloads.stop_at:
             self.emit(Ended(step, True, signal=9, fenced=True))
             return
-        self.pid = self.place.next_pid
+        self.pid = self.workloads.next_pid
         self.main = KnownProcess(step, True, str(self.pid))
         self.was_fenced = False
-        self.place.books.started(self.unit, self.place.machine.name, fence)
+        self.workloads.ledger.started(self.unit, self.workloads.machine.name, fence)
         self.emit(Started(step, True, self.pid))
         self.watch_lease()
 
     def end(self, number: int) -> None:
-        """The main process ends by a signal (0: of itself, with status 1)."""
+        """The main process ends by a signal (0: it exits with status 1)."""
         main, self.main = self.main, None
         if main is not None:
-            self.place.books.ended(self.unit, self.place.machine.name)
+            self.workloads.ledger.ended(self.unit, self.workloads.machine.name)
             event = Ended(main.step, True, 0 if number else 1, number, fenced=self.was_fenced)
             self.ends["main"] = event
             self.emit(event)
@@ -129,16 +97,16 @@ class _Shim:
 
     def watch_lease(self) -> None:
         """Stop the workload when the lease ends: SIGTERM first, then SIGKILL."""
-        world, main = self.place.world, self.main
+        world, main = self.workloads.world, self.main
         if not self.fenced or main is None or not self.alive:
             return
-        if world.now >= self.place.kill_at:
+        if world.now >= self.workloads.kill_at:
             self.was_fenced = True
             self.end(9)
             return
-        due = self.place.kill_at
-        if world.now < self.place.stop_at:
-            due = self.place.stop_at
+        due = self.workloads.kill_at
+        if world.now < self.workloads.stop_at:
+            due = self.workloads.stop_at
         elif not self.was_fenced:
             self.was_fenced = True
             world.call_later(world.random.random() * 2, lambda: self.end(15) if self.main is main else None)
@@ -147,10 +115,10 @@ class _Shim:
     def die(self) -> None:
         """The shim is killed, and its workload with it."""
         self.alive = False
-        self.place.shims.pop(self.unit, None)
+        self.workloads.shims.pop(self.unit, None)
         if self.main is not None:
             self.main = None
-            self.place.books.ended(self.unit, self.place.machine.name)
+            self.workloads.ledger.ended(self.unit, self.workloads.machine.name)
         if self.listener is not None:
             self.listener.report(Lost("the shim ended"))
 
@@ -164,10 +132,10 @@ class _Shim:
 class Workloads:
     """The shims of one machine: they live as long as its power does."""
 
-    def __init__(self, machine: SimMachine, books: Books) -> None:
+    def __init__(self, machine: SimMachine, ledger: ProcessLedger) -> None:
         self.machine = machine
         self.world = machine.world
-        self.books = books
+        self.ledger = ledger
         self.shims: dict[str, _Shim] = {}
         self.stop_at = 0.0
         self.kill_at = 0.0
@@ -177,12 +145,12 @@ class Workloads:
         self.users: list[str] = []
 
     def power_off(self) -> None:
-        """Everything is gone at once."""
+        """Lose all shims and processes at once."""
         for shim in self.shims.values():
             shim.alive = False
             if shim.main is not None:
-                shim.main = None  # a signal that is still on its way finds nobody
-                self.books.ended(shim.unit, self.machine.name)
+                shim.main = None  # a signal that is still in flight has no effect
+                self.ledger.ended(shim.unit, self.machine.name)
         self.shims.clear()
         self.stop_at = self.kill_at = 0.0
         self.boots += 1
@@ -206,13 +174,13 @@ class SimSession(Session):
         return out
 
     def write(self, data: bytes) -> None:
-        """It does not read."""
+        """The command ignores its input."""
 
     def end_input(self) -> None:
-        """It does not read."""
+        """The command ignores its input."""
 
     def resize(self, rows: int, columns: int) -> None:
-        """It does not care."""
+        """The command has no terminal."""
 
     def begun(self) -> None:
         """It began at once."""
@@ -228,7 +196,7 @@ class SimSession(Session):
 
 
 class SimHandle(Handle):
-    """What ``open`` returns; valid for one life of the host process."""
+    """What ``open`` returns; valid for one incarnation of the host process."""
 
     def __init__(self, owner: SimRunner, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> None:
         self._owner = owner
@@ -237,15 +205,15 @@ class SimHandle(Handle):
         self._on_event = on_event
         self._closed = False
         self._shim: _Shim | None = None
-        owner.machine.later(0.02, self._reach)
+        owner.machine.later(0.02, self._connect)
 
-    def _reach(self) -> None:
+    def _connect(self) -> None:
         if self._closed:
             return
-        shims = self._owner.place.shims
+        shims = self._owner.workloads.shims
         shim = shims.get(self._unit)
         if shim is None:
-            shim = shims[self._unit] = _Shim(self._owner.place, self._unit, self._fenced, self._owner.in_containers)
+            shim = shims[self._unit] = _Shim(self._owner.workloads, self._unit, self._fenced, self._owner.in_containers)
         self._shim = shim
         shim.listener = self
         pending, shim.pending = shim.pending, []
@@ -263,16 +231,16 @@ class SimHandle(Handle):
         )
 
     def break_link(self, seconds: float) -> None:
-        """As when the real handle's connection ends, and a new one says hello."""
+        """As when the real handle's connection ends, and a new one begins with ``Hello``."""
         self._shim = None
 
         def again() -> None:
-            shim = self._owner.place.shims.get(self._unit)
+            shim = self._owner.workloads.shims.get(self._unit)
             if shim is None:
                 self.report(Lost("the shim ended"))
             elif shim.listener is None:
                 shim.pending.clear()
-                self._reach()
+                self._connect()
 
         self._owner.machine.later(seconds, again)
 
@@ -340,7 +308,7 @@ class SimHandle(Handle):
         if shim.main is not None:
             shim.end(9)
         shim.alive = False
-        self._owner.place.shims.pop(self._unit, None)
+        self._owner.workloads.shims.pop(self._unit, None)
         self.report(Lost("the shim ended"))
 
     def close(self) -> None:
@@ -364,63 +332,63 @@ class SimCredentials(Credentials):
 
 
 class SimRunner(Runner):
-    """What runs on a machine, as one life of its host process sees it."""
+    """What runs on a machine, as one incarnation of its host process sees it."""
 
     in_containers = False
 
-    def __init__(self, machine: SimMachine, place: Workloads) -> None:
+    def __init__(self, machine: SimMachine, workloads: Workloads) -> None:
         self.machine = machine
-        self.place = place
+        self.workloads = workloads
         self.life = machine.life
 
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> SimHandle:
         return SimHandle(self, unit, fenced, on_event)
 
     def existing(self) -> list[str]:
-        return sorted(unit for unit, shim in self.place.shims.items() if shim.in_container is self.in_containers)
+        return sorted(unit for unit, shim in self.workloads.shims.items() if shim.in_container is self.in_containers)
 
     def forget(self, unit: str) -> None:
-        self.place.shims.pop(unit, None)
+        self.workloads.shims.pop(unit, None)
 
 
 class SimProcesses(SimRunner, Processes):
     """Processes print nothing, and need neither files nor an environment."""
 
-    def __init__(self, machine: SimMachine, place: Workloads) -> None:
-        super().__init__(machine, place)
-        self.boot_id = f"{machine.name}-{place.boots}"
+    def __init__(self, machine: SimMachine, workloads: Workloads) -> None:
+        super().__init__(machine, workloads)
+        self.boot_id = f"{machine.name}-{workloads.boots}"
         self.credentials = SimCredentials()
         self._next_port = 20_000
 
     def set_lease(self, stop_in: float, kill_in: float) -> None:
-        """How long, in this machine's seconds, its lease is good."""
-        before = self.place.stop_at
-        self.place.stop_at = self.machine.world.now + stop_in / self.machine.rate
-        self.place.kill_at = self.machine.world.now + kill_in / self.machine.rate
-        if self.place.stop_at < before:  # after a planned restart: the shims wait for a later moment
-            for shim in list(self.place.shims.values()):
+        """Set the deadlines of the lease, in seconds of this machine's clock."""
+        before = self.workloads.stop_at
+        self.workloads.stop_at = self.machine.world.now + stop_in / self.machine.rate
+        self.workloads.kill_at = self.machine.world.now + kill_in / self.machine.rate
+        if self.workloads.stop_at < before:  # after a planned restart: the shims wait for a later moment
+            for shim in list(self.workloads.shims.values()):
                 shim.watch_lease()
 
     def free_port(self) -> int:
-        """The next one."""
+        """The next port number."""
         self._next_port += 1
         return self._next_port
 
     def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
-        """Well as long as the unit's main process runs; a program succeeds unless it is called ``bad``, a query too."""
+        """Passes while the unit's main process runs; a command or a query passes unless it ends with ``bad``."""
         passed, detail = False, "simulated"
         if probe.kind == "users":
-            detail = ", ".join(self.place.users)
+            detail = ", ".join(self.workloads.users)
             passed = not detail
         elif probe.kind in ("exec", "query"):
             passed, detail = not probe.target.endswith("bad"), "exit status 1"
         elif probe.instance is not None:
-            shim = self.place.shims.get(probe.instance.unit)
+            shim = self.workloads.shims.get(probe.instance.unit)
             passed = shim is not None and shim.main is not None
         self.machine.later(0.005, lambda: done(passed, detail))
 
     def read_environment(self, path: str) -> dict[str, str]:
-        """No files here."""
+        """The simulator has no files."""
         raise OSError(path)
 
     def variable(self, name: str) -> str | None:
@@ -432,7 +400,7 @@ class SimProcesses(SimRunner, Processes):
         self.machine.later(0.001, lambda: done(None))
 
     def running(self, unit: str, container: str, pid: int, done: Callable[[list[RunningProcess]], None]) -> None:
-        shim = self.place.shims.get(unit)
+        shim = self.workloads.shims.get(unit)
         rows = [RunningProcess(shim.pid, 0, unit, 0, 0.0)] if shim is not None and shim.main is not None else []
         self.machine.later(0.001, lambda: done(rows))
 
@@ -443,7 +411,7 @@ class SimProcesses(SimRunner, Processes):
 
     def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
         """Simulated workloads leave no log behind."""
-        found = [unit for unit in units if unit in self.place.shims]
+        found = [unit for unit in units if unit in self.workloads.shims]
         self.machine.later(0.001, lambda: done(found))
 
 

@@ -1,12 +1,10 @@
 """The files of one directory, written by one thread, in order.
 
-``fdatasync`` blocks for as long as the disk likes, so it never runs on the event loop:
-heartbeats do not wait for it.  After one failed operation nothing more is written: what a
-failed sync left behind is unknown, and going on would be a guess.  A full disk is no such
-failure: files get their room before anything is promised on them, so the operation that
-found none is tried again until there is some, and all that comes after it waits.  A batch
-that is not needed (a piece of a snapshot) is given up instead, also long before the last
-byte is gone, and what was written of it goes as soon as something waits for room.
+``fdatasync`` may block for any time, so it never runs on the event loop, and heartbeats do not wait for it.  After a
+failed operation nothing more is written, because the state after a failed sync is unknown.  A full disk is not such a
+failure: space is allocated before any write to it is acknowledged, so the operation is retried until there is space,
+and all later ones wait.  An optional batch (a piece of a snapshot) is refused instead, well before the disk is full,
+and its file is removed as soon as another operation waits for space.
 """
 
 from __future__ import annotations
@@ -29,12 +27,12 @@ FULL_RETRY_S = 0.25
 #: Bytes of a disk that are reserved for the log: two segments, and some more.
 RESERVE_BYTES = 40 * 1024 * 1024
 _FULL = (errno.ENOSPC, errno.EDQUOT)
-#: Operations that can be repeated when there was no room.
+#: Operations that can be repeated after the disk was full.
 _REPEATABLE = ("create", "write", "rename")
 
 
 class RealDisk(Disk):
-    """See the module docstring."""
+    """Executes batches of operations on the files of ``folder``, in a thread of its own."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, folder: Path) -> None:
         self._loop = loop
@@ -44,8 +42,8 @@ class RealDisk(Disk):
         self._handles: dict[str, int] = {}
         self._failed: DiskError | None = None
         # used by the thread alone
-        self._spare: set[str] = set()  # files that are not needed
-        self._dropped: set[str] = set()  # of them, those that made room for something else
+        self._optional: set[str] = set()  # files of optional batches
+        self._dropped: set[str] = set()  # optional files that were removed to free space
         self._closing = False
         self.full = ""
         self._thread = threading.Thread(target=self._serve, name="disk", daemon=True)
@@ -80,13 +78,13 @@ class RealDisk(Disk):
                 try:
                     for operation in operations:
                         if if_room:
-                            self._look_for_room(operation)
+                            self._check_space(operation)
                         self._perform(operation, not if_room)
                 except OSError as error:
                     if if_room and error.errno in _FULL:
-                        refused = self._explain(error, operation)
+                        refused = self._error_of(error, operation)
                     else:
-                        self._failed = self._explain(error, operation)
+                        self._failed = self._error_of(error, operation)
             try:
                 self._loop.call_soon_threadsafe(done, self._failed or refused)
             except RuntimeError:  # the loop is closed: the process is ending
@@ -99,35 +97,35 @@ class RealDisk(Disk):
             except OSError as error:
                 if error.errno not in _FULL or operation[0] not in _REPEATABLE or self._closing or not waits:
                     raise
-                self.full = str(self._explain(error, operation))
-                if not self._drop_spare():
+                self.full = str(self._error_of(error, operation))
+                if not self._drop_optional():
                     time.sleep(FULL_RETRY_S)
             else:
                 self.full = ""
                 return
 
-    def _look_for_room(self, operation: tuple[Any, ...]) -> None:
-        """Raise ``OSError`` for a write that would use the reserve, or whose file was removed to make room."""
+    def _check_space(self, operation: tuple[Any, ...]) -> None:
+        """Raise ``OSError`` for a write that would use the reserve, or whose file was removed to free space."""
         if operation[0] == "create":
             self._dropped.discard(operation[1])
-            self._spare.add(operation[1])
+            self._optional.add(operation[1])
         elif operation[1] in self._dropped:
-            raise OSError(errno.ENOSPC, "it made room for the log")
+            raise OSError(errno.ENOSPC, "it was removed to free space for the log")
         if operation[0] == "write":
-            there = os.statvfs(self._folder)
-            if there.f_bavail * there.f_frsize < RESERVE_BYTES + len(operation[3]):
+            usage = os.statvfs(self._folder)
+            if usage.f_bavail * usage.f_frsize < RESERVE_BYTES + len(operation[3]):
                 raise OSError(errno.ENOSPC, f"less than {RESERVE_BYTES >> 20} MB would be left for the log")
 
-    def _drop_spare(self) -> bool:
-        """Remove files that are not needed; whether there were any."""
-        spare, self._spare = self._spare, set()
-        for name in spare:
-            self._forget(name)
+    def _drop_optional(self) -> bool:
+        """Remove the optional files; returns whether there were any."""
+        optional, self._optional = self._optional, set()
+        for name in optional:
+            self._close_file(name)
             (self._folder / name).unlink(missing_ok=True)
-        self._dropped |= spare
-        return bool(spare)
+        self._dropped |= optional
+        return bool(optional)
 
-    def _explain(self, error: OSError, operation: tuple[Any, ...]) -> DiskError:
+    def _error_of(self, error: OSError, operation: tuple[Any, ...]) -> DiskError:
         path = self._folder / operation[1] if len(operation) > 1 else self._folder
         if error.errno in _FULL:
             return DiskError(f"disk full: {path} could not be written ({error.strerror})", full=True)
@@ -147,7 +145,7 @@ class RealDisk(Disk):
         elif verb == "sync":
             os.fdatasync(self._handle(operation[1]))
         elif verb == "create":
-            self._forget(operation[1])
+            self._close_file(operation[1])
             flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
             handle = os.open(self._folder / operation[1], flags, 0o600)
             self._handles[operation[1]] = handle
@@ -155,18 +153,18 @@ class RealDisk(Disk):
                 if operation[2]:  # writing zeros instead would hold up the log for 40 ms or more
                     os.posix_fallocate(handle, 0, operation[2])
                 os.fsync(handle)
-            except OSError:  # what room it got, others may need
-                self._forget(operation[1])
+            except OSError:  # free the space that it got
+                self._close_file(operation[1])
                 (self._folder / operation[1]).unlink(missing_ok=True)
                 raise
         elif verb == "rename":
-            self._forget(operation[1])
-            self._forget(operation[2])
+            self._close_file(operation[1])
+            self._close_file(operation[2])
             os.replace(self._folder / operation[1], self._folder / operation[2])
         elif verb == "remove":
             self._remove(operation[1])
         elif verb == "keep":
-            self._spare.discard(operation[1])
+            self._optional.discard(operation[1])
         elif verb == "sync_dir":
             _sync_folder(self._folder)
         else:
@@ -178,12 +176,12 @@ class RealDisk(Disk):
             handle = os.open(self._folder / name, os.O_PATH | os.O_CLOEXEC)
         except OSError:  # it is gone, or no descriptor is free
             handle = None
-        self._forget(name)
+        self._close_file(name)
         (self._folder / name).unlink(missing_ok=True)
         if handle is not None:
             threading.Thread(target=os.close, args=(handle,), name="disk-close", daemon=True).start()
 
-    def _forget(self, name: str) -> None:
+    def _close_file(self, name: str) -> None:
         handle = self._handles.pop(name, None)
         if handle is not None:
             os.close(handle)

@@ -34,7 +34,7 @@ _THREADS = 2
 _TOKEN_ENDED = ("invalid auth token", "auth: user name is empty", "revision of auth store is old")
 #: Characters of an unexpected answer that an error quotes.
 _QUOTED_MAX = 100
-#: What to do about an answer that contains one of these texts.
+#: What to do about an answer that contains one of these strings.
 _REMEDIES = {
     "CommonName of client": "use a store-certificate without a CommonName, and log in with store-user",
     "404 page not found": "start etcd with --enable-grpc-gateway",
@@ -47,7 +47,7 @@ class _EndpointError(Exception):
 
 
 class EtcdAccess(NamedTuple):
-    """Where a cluster of etcd is, and as whom it is used; paths are empty without TLS or a user."""
+    """The endpoints of an etcd cluster and the credentials for it; paths are empty without TLS or a user."""
 
     endpoints: tuple[str, ...]  # HOST:PORT
     authority: str = ""
@@ -58,11 +58,11 @@ class EtcdAccess(NamedTuple):
 
 
 class EtcdClient(Etcd):
-    """See the module docstring."""
+    """Sends each request to the first endpoint that works, and logs in when necessary."""
 
     def __init__(self, access: EtcdAccess) -> None:
         self._access = access
-        self._at = 0
+        self._current = 0
         self._token = ""
         self._threads = ThreadPoolExecutor(_THREADS, "etcd")
         self._pool = HttpPool(CONNECT_S, ANSWER_S, self._tls_context if access.authority else None)
@@ -91,14 +91,14 @@ class EtcdClient(Etcd):
 
     def change(self, change: EtcdChange, done: Callable[[int | None, Any], None]) -> None:
         compares = [
-            {"key": _text(key), "target": "MOD", "result": "EQUAL", "modRevision": str(revision)}
+            {"key": _base64(key), "target": "MOD", "result": "EQUAL", "modRevision": str(revision)}
             for key, revision in change.unchanged
         ]
         steps: list[dict[str, Any]] = [
-            {"requestDeleteRange": {"key": _text(key), "rangeEnd": _text(end)}} for key, end in change.deletes
+            {"requestDeleteRange": {"key": _base64(key), "rangeEnd": _base64(end)}} for key, end in change.deletes
         ]
         steps += [
-            {"requestPut": {"key": _text(key), "value": _text(value), "lease": str(lease)}}
+            {"requestPut": {"key": _base64(key), "value": _base64(value), "lease": str(lease)}}
             for key, value, lease in change.puts
         ]
 
@@ -127,7 +127,7 @@ class EtcdClient(Etcd):
     ) -> None:
         def work() -> None:
             try:
-                answer = read(self._ask(path, body))
+                answer = read(self._request(path, body))
             except EtcdError as error:
                 done(None, error)
             except (LookupError, TypeError, ValueError, AttributeError, binascii.Error) as error:
@@ -140,21 +140,21 @@ class EtcdClient(Etcd):
         except RuntimeError:
             done(None, EtcdError("the connection to etcd is closed"))
 
-    def _ask(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def _request(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """The answer of the first endpoint that gives one, beginning with the one that answered last."""
-        endpoints, start = self._access.endpoints, self._at
+        endpoints, start = self._access.endpoints, self._current
         problems: dict[int, str] = {}
         for at in (*range(start, len(endpoints)), *range(start)):
             try:
-                answer = self._ask_endpoint(endpoints[at], path, body)
+                answer = self._request_at(endpoints[at], path, body)
             except _EndpointError as error:
                 problems[at] = f"{endpoints[at]} {error}"
             else:
-                self._at = at
+                self._current = at
                 return answer
         raise EtcdError("no endpoint of etcd works: " + "; ".join(problems[at] for at in sorted(problems)))
 
-    def _ask_endpoint(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def _request_at(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         if self._access.user and not self._token:
             self._token = self._log_in(endpoint)
         status, answer = self._post(endpoint, path, body)
@@ -214,7 +214,7 @@ def _cause(error: BaseException) -> str:
 
 
 def _with_remedy(text: str) -> str:
-    return next((f"{text} ({remedy})" for sign, remedy in _REMEDIES.items() if sign in text), text)
+    return next((f"{text} ({remedy})" for symptom, remedy in _REMEDIES.items() if symptom in text), text)
 
 
 def _quote(data: bytes) -> str:
@@ -228,14 +228,14 @@ def _reason(answer: dict[str, Any]) -> str:
     return _with_remedy(str(answer.get("message") or answer.get("error") or answer))
 
 
-def _text(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
 def _range(wanted: EtcdRange) -> dict[str, Any]:
-    out: dict[str, Any] = {"key": _text(wanted.key), "limit": str(wanted.limit)}
+    out: dict[str, Any] = {"key": _base64(wanted.key), "limit": str(wanted.limit)}
     if wanted.end is not None:
-        out["rangeEnd"] = _text(wanted.end)
+        out["rangeEnd"] = _base64(wanted.end)
     if wanted.backwards:
         out |= {"sortOrder": "DESCEND", "sortTarget": "KEY"}
     return out

@@ -21,7 +21,7 @@ logger = logging.getLogger("argosy.sealing")
 SEAL_S_MAX = 10.0
 #: Names of the key and the content in their ciphertexts.
 _NAME = "argosy-keyring"
-#: A sealed file: this, the sealed key in base64, a line's end, the encrypted content.
+#: A sealed file: this, the sealed key in base64, a newline, the encrypted content.
 _SEALED = b"argosy-sealed:1:"
 
 
@@ -63,7 +63,7 @@ class SealedFile:
     def open(self) -> None:
         """Get the key, and seal a plain file; blocks.
 
-        A file that exists is not to be read before; a new one may be, and its first write waits for the end of this.
+        An existing file must not be read earlier.  A new one may be, and its first write waits for this call.
         """
         try:
             self._get_key(self._file.read())
@@ -90,7 +90,7 @@ class SealedFile:
             if content and self._is_sealing != self._file.read().startswith(_SEALED):
                 self._replace(content)
         except (ValueError, OSError) as error:  # it stays as it is, and the next start tries again
-            logger.warning("identity/keyring could not be written anew: %s", error)
+            logger.warning("identity/keyring could not be rewritten: %s", error)
 
     def _unseal(self, stored: bytes) -> None:
         head = stored.partition(b"\n")[0]
@@ -98,7 +98,7 @@ class SealedFile:
         self._head = head + b"\n"
 
     def _seal(self) -> bool:
-        """Make a key and seal it; whether this machine can."""
+        """Create a key and seal it; returns whether this machine can."""
         text = f"{os.urandom(8).hex()} {os.urandom(KEY_BYTES).hex()}"
         try:  # bound to no PCRs: an update of the firmware must not lock out all voters at once
             sealed = systemd_creds("encrypt", text.encode(), "--with-key=auto", "--tpm2-pcrs=")

@@ -1,6 +1,6 @@
 """The connection to systemd over the system bus (org.freedesktop.systemd1(5)).
 
-A lost connection is made again.  Whoever watches a unit is told so, because signals were missed.
+A lost connection is restored.  Watchers of units are notified of that, because they have missed signals.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ _RULES = (
     f"type='signal',sender='{_BUS}',interface='{_BUS}',member='NameOwnerChanged',arg0='{_NAME}'",
 )
 #: Errors of the bus itself while systemd is not on it, as during ``systemctl daemon-reexec``.
-_AWAY = tuple(f"{_BUS}.Error.{name}" for name in ("NoReply", "ServiceUnknown", "NameHasNoOwner"))
+_UNAVAILABLE = tuple(f"{_BUS}.Error.{name}" for name in ("NoReply", "ServiceUnknown", "NameHasNoOwner"))
 #: Results of jobs that are kept: a job may end before the answer that names it is read.
 _RESULTS_MAX = 4096
 #: Requests that wait for an answer at the same time; the bus allows 128 (max_replies_per_connection).
 _REQUESTS_MAX = 32
 #: Seconds between attempts to connect.
-_AGAIN_S = 0.5
+_RETRY_S = 0.5
 
 #: The properties of a service that changed; None: the connection is new, and changes were missed.
 Watcher = Callable[[dict[str, Any] | None], None]
@@ -68,22 +68,22 @@ def path_of(unit: str) -> str:
 
 
 class Systemd:
-    """See the module docstring.  Everything runs on the event loop."""
+    """A client of systemd's D-Bus API.  Everything runs on the event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self._bus: MessageBus | None = None
         self._connected = asyncio.Event()
-        self._room = asyncio.Semaphore(_REQUESTS_MAX)
+        self._requests = asyncio.Semaphore(_REQUESTS_MAX)
         self._watchers: dict[str, Watcher] = {}  # by object path
         self._job_watchers: dict[str, Callable[[], None]] = {}  # by unit
-        self._asked: Counter[str] = Counter()  # units for which a job is being requested
+        self._requested: Counter[str] = Counter()  # units for which a job is being requested
         self._results: OrderedDict[str, str] = OrderedDict()  # of jobs that ended, by object path
         self._jobs: dict[str, list[asyncio.Future[str]]] = {}  # systemd merges equal requests into one job
         self._task = loop.create_task(self._serve())
 
     def close(self) -> None:
-        """Disconnect for good."""
+        """Disconnect permanently."""
         self._task.cancel()
 
     async def ready(self) -> None:
@@ -92,18 +92,18 @@ class Systemd:
 
     # -- requests -------------------------------------------------------------------------------------
 
-    async def start(self, unit: str, anew: bool = False) -> asyncio.Future[str]:
+    async def start(self, unit: str, restart: bool = False) -> asyncio.Future[str]:
         """Start a unit; the future has the result of the job: ``done``, ``failed``, ``assert`` ...
 
-        ``anew``: end it first if it runs.
+        ``restart``: stop it first if it runs.
         """
-        return await self._enqueue("RestartUnit" if anew else "StartUnit", unit)
+        return await self._enqueue("RestartUnit" if restart else "StartUnit", unit)
 
     async def stop(self, unit: str) -> None:
         """Stop a unit, and forget its failure; does nothing if it is not loaded."""
         try:
             await (await self._enqueue("StopUnit", unit))
-            await self._ask("ResetFailedUnit", "s", unit)
+            await self._call_manager("ResetFailedUnit", "s", unit)
         except Disconnected:
             raise
         except SystemdError:
@@ -112,7 +112,7 @@ class Systemd:
     async def load(self, unit: str) -> None:
         """Let systemd read the file of a unit again if it still knows an older one."""
         if await self._call(path_of(unit), _PROPERTIES, "Get", "ss", f"{_NAME}.Unit", "NeedDaemonReload"):
-            await self._ask("Reload", "")
+            await self._call_manager("Reload", "")
 
     async def properties(self, unit: str) -> dict[str, Any]:
         """All properties of a service."""
@@ -121,12 +121,12 @@ class Systemd:
 
     async def states(self, *units: str) -> list[UnitState]:
         """The states of units at one moment."""
-        rows = await self._ask("ListUnitsByNames", "as", list(units))
+        rows = await self._call_manager("ListUnitsByNames", "as", list(units))
         found = {row[0]: UnitState(active=row[3], job=row[8]) for row in rows}
         return [found.get(unit, UnitState()) for unit in units]
 
     async def setting(self, name: str) -> list[str]:
-        """A property of systemd itself that is a list of texts."""
+        """A property of systemd itself that is a list of strings."""
         found: list[str] = await self._call(_ROOT, _PROPERTIES, "Get", "ss", _MANAGER, name)
         return found
 
@@ -135,7 +135,7 @@ class Systemd:
         self._watchers[path_of(unit)] = watcher
 
     def unwatch(self, unit: str) -> None:
-        """End :meth:`watch`."""
+        """Undo :meth:`watch`."""
         self._watchers.pop(path_of(unit), None)
 
     def watch_jobs(self, unit: str, watcher: Callable[[], None]) -> None:
@@ -143,18 +143,18 @@ class Systemd:
         self._job_watchers[unit] = watcher
 
     def unwatch_jobs(self, unit: str) -> None:
-        """End :meth:`watch_jobs`."""
+        """Undo :meth:`watch_jobs`."""
         self._job_watchers.pop(unit, None)
 
     async def _enqueue(self, member: str, unit: str) -> asyncio.Future[str]:
         """Ask for a job.  systemd announces it before it answers."""
-        self._asked[unit] += 1
+        self._requested[unit] += 1
         try:
-            return self._job(await self._ask(member, "ss", unit, "replace"))
+            return self._job(await self._call_manager(member, "ss", unit, "replace"))
         finally:
-            self._asked -= Counter([unit])
+            self._requested -= Counter([unit])
 
-    async def _ask(self, member: str, signature: str, *body: Any) -> Any:
+    async def _call_manager(self, member: str, signature: str, *body: Any) -> Any:
         return await self._call(_ROOT, _MANAGER, member, signature, *body)
 
     async def _call(self, path: str, interface: str, member: str, signature: str, *body: Any) -> Any:
@@ -165,7 +165,7 @@ class Systemd:
             destination=_NAME, path=path, interface=interface, member=member, signature=signature, body=list(body)
         )
         try:
-            async with self._room:
+            async with self._requests:
                 return await _reply(bus, message)
         except Disconnected:
             self._drop(bus)
@@ -194,15 +194,15 @@ class Systemd:
                         await _until_disconnected(bus)
             except Exception as error:
                 logger.warning("there is no connection to systemd over the system bus: %s", error)
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RETRY_S)
 
     async def _use(self, bus: MessageBus) -> None:
         """Serve requests and watchers until the connection ends."""
-        bus.add_message_handler(self._hear)
+        bus.add_message_handler(self._on_signal)
         for rule in _RULES:
             await _reply(bus, _to_bus("AddMatch", rule))
         self._bus = bus
-        await self._ask("Subscribe", "")
+        await self._call_manager("Subscribe", "")
         self._connected.set()
         for watcher in list(self._watchers.values()):
             watcher(None)
@@ -222,7 +222,7 @@ class Systemd:
             if not future.done():
                 future.set_exception(Disconnected("the connection to systemd ended"))
 
-    def _hear(self, message: Message) -> None:
+    def _on_signal(self, message: Message) -> None:
         if message.message_type is not MessageType.SIGNAL:
             return
         if message.member == "PropertiesChanged":
@@ -234,7 +234,7 @@ class Systemd:
                 self.loop.call_soon(self._drop, self._bus)
         elif message.member == "JobNew":
             unit = message.body[2]
-            if unit in self._job_watchers and unit not in self._asked:
+            if unit in self._job_watchers and unit not in self._requested:
                 self._job_watchers[unit]()
         elif message.member == "JobRemoved":
             _, job, _, result = message.body
@@ -266,6 +266,6 @@ async def _reply(bus: MessageBus, message: Message) -> Any:
     if answer is None:
         return None
     if answer.message_type is MessageType.ERROR:
-        kind = Disconnected if answer.error_name in _AWAY else SystemdError
+        kind = Disconnected if answer.error_name in _UNAVAILABLE else SystemdError
         raise kind(str(answer.body[0]) if answer.body else str(answer.error_name))
     return unpack_variants(answer.body[0]) if answer.body else None

@@ -70,8 +70,8 @@ class FenceService:
 
     async def _start(self) -> str:
         """Write the unit files and start the service; returns the result of the job."""
-        words = [sys.executable, "-I", "-S", str(_PROGRAM), str(self._lease_path)]
-        command = " ".join(f'"{word}"' for word in words)
+        argv = [sys.executable, "-I", "-S", str(_PROGRAM), str(self._lease_path)]
+        command = " ".join(f'"{argument}"' for argument in argv)
         service = f"""{paths.MARK} {VERSION}: ends units when this machine's lease is over.
 [Unit]
 Description=Argosy: ends units with the machine's lease
@@ -98,7 +98,7 @@ PassCredentials=yes
                 paths.write(file, text, 0o644)
                 await self._systemd.load(name)
                 changed = True
-        return await (await self._systemd.start(paths.FENCE, anew=changed))
+        return await (await self._systemd.start(paths.FENCE, restart=changed))
 
     def lease_renewed(self) -> None:
         """Let fenced units start; the service revokes that when the lease expires."""

@@ -23,9 +23,9 @@ _COMMAND = (
 ).split()
 #: journald's report that its rate limit has dropped messages (SD_MESSAGE_JOURNAL_DROPPED of sd-messages.h).
 _DROPPED = ("MESSAGE_ID=a596d6fe7bfa4994828e72309e95d61e", "_TRANSPORT=driver")
-#: Bytes that a line counts beside its text, so that a page of empty lines has an end, too.
+#: Bytes that a line counts beside its text, so that a page of empty lines is bounded, too.
 _LINE_BYTES = 32
-#: The value of a field: text, bytes that are no plain text, or several values.
+#: The value of a field: text, bytes that are not plain text, or several values.
 _Field = str | list[int | str | list[int] | None] | None
 
 
@@ -115,7 +115,7 @@ def _rotated(since: float, began: float) -> tuple[str, ...]:
 
 
 def _entries(*arguments: str) -> Generator[_Entry, None, None]:
-    """What journalctl prints; it is ended when this is closed."""
+    """The entries that journalctl prints; closing the generator kills it."""
     command = [*_COMMAND, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) as reader:
         assert reader.stdout is not None
@@ -124,11 +124,11 @@ def _entries(*arguments: str) -> Generator[_Entry, None, None]:
                 yield _DECODER.decode(raw)
             reader.wait()
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise OSError(f"journalctl has printed no entry of the journal: {error}") from None
+            raise OSError(f"cannot parse the output of journalctl: {error}") from None
         finally:
             reader.kill()
     if reader.returncode:
-        raise OSError(f"journalctl has ended with status {reader.returncode}; the log of the host says why")
+        raise OSError(f"journalctl exited with status {reader.returncode}; the log of the host says why")
 
 
 def _text(field: _Field) -> str:

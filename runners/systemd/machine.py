@@ -64,12 +64,12 @@ class SystemdMachine:
         """The directory in which Argosy keeps what it must know of a unit."""
         return self.base / "units" / folder_name(unit)
 
-    async def stranger(self, service: str) -> str:
-        """The unit file of somebody else that has this name; empty if there is none."""
+    async def conflicting_file(self, service: str) -> str:
+        """A unit file with this name that Argosy did not write for a unit; empty if there is none."""
         if not self._unit_path:
             self._unit_path = await self.systemd.setting("UnitPath")
-            self.inherited = [word.partition("=")[0] for word in await self.systemd.setting("Environment")]
-        return _find_stranger(self._unit_path, service)
+            self.inherited = [assignment.partition("=")[0] for assignment in await self.systemd.setting("Environment")]
+        return _find_foreign_file(self._unit_path, service)
 
     def processes(self, services: Iterable[str], is_fenced: bool) -> list[int]:
         """The processes of some services."""
@@ -82,14 +82,14 @@ class SystemdMachine:
         folder = os.path.dirname(environment.get("ARGOSY_TOKEN_FILE", ""))
         if not folder or not any(key in _OWN_CREDENTIALS for key, _ in command.native.keys):
             return environment, ()
-        there = f"/run/credentials/{service}"
-        moved = {name: environment[name].replace(folder, there, 1) for name in _SECRET_FOLDERS if name in environment}
+        target = f"/run/credentials/{service}"
+        moved = {name: environment[name].replace(folder, target, 1) for name in _SECRET_FOLDERS if name in environment}
         names = sorted(os.listdir(folder)) if os.path.isdir(folder) else []
-        moved["CREDENTIALS_DIRECTORY"] = there
+        moved["CREDENTIALS_DIRECTORY"] = target
         return {**environment, **moved}, tuple(f"{name}:{folder}/{name}" for name in names)
 
 
-def _find_stranger(folders: list[str], service: str) -> str:
+def _find_foreign_file(folders: list[str], service: str) -> str:
     for folder in folders:
         path = os.path.join(folder, service)
         is_of_unit = folder == str(paths.FILES) and service != paths.FENCE and _is_ours(path)

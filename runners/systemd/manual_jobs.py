@@ -38,21 +38,21 @@ class ManualJobs:
         self._on_event = on_event
         self._is_paused = True
         self._is_due = False
-        self._looking: asyncio.Task[None] | None = None
+        self._checking: asyncio.Task[None] | None = None
         self._held: list[Event] = []
-        systemd.watch_jobs(unit, self._notice)
+        systemd.watch_jobs(unit, self._schedule_check)
         systemd.watch(self._gate, self._gate_changed)
 
     def close(self) -> None:
         """Stop watching."""
         self._systemd.unwatch_jobs(self._unit)
         self._systemd.unwatch(self._gate)
-        if self._looking is not None:
-            self._looking.cancel()
+        if self._checking is not None:
+            self._checking.cancel()
 
     def report(self, event: Event) -> None:
         """Pass on an event, after the request that may have caused it."""
-        if self._looking is None:
+        if self._checking is None:
             self._on_event(event)
         else:
             self._held.append(event)
@@ -65,19 +65,19 @@ class ManualJobs:
         return await self._request()
 
     def pause(self) -> None:
-        """Look for no requests until :meth:`resume`."""
+        """Do not check for requests until :meth:`resume`."""
         self._is_paused = True
 
     def resume(self) -> None:
         """Report requests from here on."""
         self._is_paused = False
         if self._is_due:
-            self._notice()
+            self._schedule_check()
 
     async def settled(self) -> None:
         """Wait until :attr:`is_start_asked` covers all jobs that systemd has announced."""
-        if self._looking is not None:
-            await asyncio.wait([self._looking])
+        if self._checking is not None:
+            await asyncio.wait([self._checking])
 
     def write_gate(self) -> None:
         """Write the unit file of the gate."""
@@ -87,7 +87,7 @@ class ManualJobs:
                 paths.write(file, unit_file.gate_text(self._unit), 0o644)
 
     async def open_gate(self) -> None:
-        """Let a waiting job go on; it fails unless Argosy is starting the service."""
+        """Let a waiting job proceed; it fails unless Argosy is starting the service."""
         if self.is_start_asked:
             self.is_start_asked = False
             await self._systemd.stop(self._gate)
@@ -102,20 +102,20 @@ class ManualJobs:
     def _gate_changed(self, changed: Mapping[str, object] | None) -> None:
         """A start shows only at the gate if systemd merges it into an existing job, or if there was no connection."""
         if changed is None or changed.get("MainPID"):
-            self._notice()
+            self._schedule_check()
 
-    def _notice(self) -> None:
+    def _schedule_check(self) -> None:
         self._is_due = True
-        if self._looking is None and not self._is_paused:
-            self._looking = self._systemd.loop.create_task(self._look())
+        if self._checking is None and not self._is_paused:
+            self._checking = self._systemd.loop.create_task(self._check())
 
-    async def _look(self) -> None:
+    async def _check(self) -> None:
         with suppress(Disconnected):  # the next connection finds what was missed
             while self._is_due and not self._is_paused:
                 self._is_due = False
                 if request := await self._request():
                     self._on_event(request)
-        held, self._held, self._looking = self._held, [], None
+        held, self._held, self._checking = self._held, [], None
         for event in held:
             self._on_event(event)
 

@@ -1,7 +1,7 @@
 """Receives the messages of sd_notify(3) of all units, also while there is no host process.
 
 systemd holds their socket, so they wait there while this process is replaced.  They go to the host process,
-which decides what they mean.  systemd gets a copy of those that say what it must know: another main process,
+which decides what they mean.  systemd gets a copy of the fields that it needs: another main process,
 and the status that ``systemctl status`` shows.
 """
 
@@ -19,22 +19,22 @@ WAITING_MAX = 10_000
 TURN_MAX = 100
 SYSTEMD = "/run/systemd/notify"
 #: The first socket that systemd hands over (sd_listen_fds(3)).
-_HANDED = 3
+_LISTEN_FDS_START = 3
 _COPIED = ("MAINPID", "STATUS")
 
 
 def listen(path: str) -> socket.socket:
-    """A socket in the file system, for root only."""
+    """Listen on a Unix socket that only root may connect to."""
     try:
         os.unlink(path)
     except FileNotFoundError:
         pass
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
     old = os.umask(0o177)
-    made.bind(path)
+    listener.bind(path)
     os.umask(old)
-    made.listen(4)
-    return made
+    listener.listen(4)
+    return listener
 
 
 def service_of(pid: int) -> str:
@@ -53,25 +53,25 @@ def service_of(pid: int) -> str:
 
 
 class Relay:
-    """See the module docstring.  ``folder`` gets the socket ``host``, for the host process."""
+    """Forwards notifications to the host process.  ``folder`` gets the socket ``host``, to which that connects."""
 
     def __init__(self, folder: str) -> None:
-        self.notify = socket.socket(fileno=_HANDED)
+        self.notify = socket.socket(fileno=_LISTEN_FDS_START)
         self.notify.setblocking(False)
         self.link = Link(listen(f"{folder}/host"))
         self.waiting: deque[dict[str, Any]] = deque(maxlen=WAITING_MAX)
         self._systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
 
     def readers(self) -> list[socket.socket]:
-        """What :meth:`serve` waits for."""
+        """The sockets that :meth:`serve` reads."""
         return [self.notify, self.link.server, *([self.link.client] if self.link.client is not None else [])]
 
     def writers(self) -> list[socket.socket]:
-        """What takes more of what waits to be written."""
+        """The sockets with unsent output."""
         return [self.link.client] if self.link.client is not None and self.link.waiting else []
 
     def serve(self, ready: list[socket.socket]) -> None:
-        """Handle what is ready."""
+        """Serve the sockets that are ready."""
         if self.link.client in ready:
             self.link.receive()  # nothing, or the end of the connection
         if self.link.server in ready:

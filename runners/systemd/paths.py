@@ -1,4 +1,4 @@
-"""Where things of units lie that systemd runs: unit files, control groups, variables, the lease."""
+"""Paths and names for the units that systemd runs: unit files, control groups, variables, the lease."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..units.labels import folder_name
 
 #: Unit files that exist until the machine is switched off.
 FILES = Path("/run/systemd/system")
-#: What Argosy keeps for its units until then.
+#: Argosy's runtime files for its units.
 RUN = Path("/run/argosy")
 #: Exists while the machine's lease lets fenced units start.
 LEASE = RUN / "lease"
@@ -19,7 +19,7 @@ LEASE = RUN / "lease"
 HOST_LOCK = RUN / "host.lock"
 #: Slices: all units, and those that end with the machine's lease.
 SLICE, FENCED_SLICE = "argosy.slice", "argosy-fenced.slice"
-#: The service that ends them.
+#: The service that stops them.
 FENCE = "argosy-fence.service"
 #: Holds the socket of sd_notify(3) for it, so that messages wait while that service is replaced.
 FENCE_SOCKET = "argosy-fence.socket"
@@ -49,7 +49,7 @@ def pid_file(service: str) -> Path:
 
 
 def write(path: Path, text: str, mode: int) -> None:
-    """Replace a file, so that nobody reads a half of it."""
+    """Replace a file atomically."""
     hidden = path.with_name(f".{path.name}.new")  # systemd ignores such names
     write_atomically(path, text.encode("utf-8", "surrogateescape"), mode=mode, temporary=hidden)
 

@@ -17,7 +17,7 @@ from ..processes import port, proc
 from .bus import Systemd
 from .handle import SystemdHandle
 from .machine import SystemdMachine
-from .record import Kept, read_kept
+from .record import UnitRecord, read_record
 from .unit_log import UnitLog
 
 #: Names of the supervisors, as in the setting ``supervisor``.
@@ -26,19 +26,19 @@ SYSTEMD, BUILT_IN = "systemd", port.Processes.supervisor
 
 def supervisor_of(folder: Path, boot_id: str) -> str:
     """Which supervisor has run the unit with this directory since the machine was booted; empty if none has."""
-    if read_kept(folder, boot_id) != Kept(boot_id):
+    if read_record(folder, boot_id) != UnitRecord(boot_id):
         return SYSTEMD
     try:
         shim = json.loads((folder / "state.json").read_text())["shim"]
     except FileNotFoundError:
         return ""
     except (OSError, ValueError, KeyError):
-        return BUILT_IN  # damaged, which is no reason to believe that nothing runs
+        return BUILT_IN  # damaged: processes may run all the same
     return BUILT_IN if shim["boot_id"].replace("-", "") == boot_id else ""
 
 
 class SystemdProcesses(port.Processes):
-    """See the module docstring.  ``base`` is the machine's directory."""
+    """Runs the commands of units as services of systemd.  ``base`` is the machine's directory."""
 
     supervisor = SYSTEMD
 
@@ -76,8 +76,8 @@ class SystemdProcesses(port.Processes):
             self._machine.fence.lease_renewed()
 
     def _pids(self, unit: str) -> list[int]:
-        kept = read_kept(self.folder(unit), self.boot_id)
-        return self._machine.processes(kept.parts, kept.fenced)
+        record = read_record(self.folder(unit), self.boot_id)
+        return self._machine.processes(record.parts, record.fenced)
 
     def _processes_of(self, instance: Instance) -> list[int] | None:
         if instance.container or self._has_shim(instance.unit):

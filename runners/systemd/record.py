@@ -1,4 +1,4 @@
-"""What Argosy keeps of the commands that systemd runs for a unit, and what systemd's properties say of them."""
+"""The record of the commands that systemd runs for a unit, and the interpretation of their properties."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _EXITED, _KILLED, _DUMPED = 1, 2, 3
 #: Exit statuses that systemd itself gives a process that it could not set up (systemd.exec(5)), and why.
 _SETUP_FAILED = range(200, 246)
 _MISSING = "No such file or directory, or no access to it"
-_DIRECTORY = "one of its directories is no directory of its own, or cannot be made"
+_DIRECTORY = "one of its directories is a link or a file, or cannot be created"
 _REASONS = {
     200: f"WorkingDirectory=: {_MISSING}",
     203: "no such program (No such file or directory), or it may not be run",
@@ -41,8 +41,8 @@ _REASONS = {
 }
 
 
-class Part(msgspec.Struct):
-    """A command of the unit, as a service of systemd's."""
+class CommandRecord(msgspec.Struct):
+    """A command of the unit, as a systemd service."""
 
     step: str
     main: bool
@@ -79,13 +79,13 @@ class Part(msgspec.Struct):
         return any(exited >= self.asked for exited in exits)
 
     def end(self, code: int, status: int) -> Ended:
-        """Its end, from ``si_code`` and ``si_status`` of waitid(2)."""
+        """The event for its exit, from ``si_code`` and ``si_status`` of waitid(2)."""
         is_exit = code == _EXITED
         number = 0 if is_exit else status
         return Ended(self.step, self.main, status if is_exit else 0, number, dumped=code == _DUMPED)
 
     def main_end(self, found: Properties) -> Ended:
-        """Its end.  systemd forgets a service that somebody stops, which is no proof that a job is done."""
+        """The event for its exit.  systemd forgets a stopped service, which does not prove that a job is done."""
         if self.is_forking:
             return self.end(_EXITED, 0)
         if not self.owns(found):
@@ -95,33 +95,33 @@ class Part(msgspec.Struct):
 
 
 def setup_problem(code: int, status: int) -> str:
-    """Why systemd could not set up a process that ended so; empty if its program ran."""
+    """Why systemd could not set up a process that exited with this status; empty if its program ran."""
     if code != _EXITED or status not in _SETUP_FAILED:
         return ""
     return _REASONS.get(status, f"exit status {status} of systemd.exec(5)")
 
 
-class Kept(msgspec.Struct):
+class UnitRecord(msgspec.Struct):
     """What the next host process must know of a unit."""
 
     boot_id: str
     notes: dict[str, Any] = {}
     ends: dict[str, Ended] = {}
-    parts: dict[str, Part] = {}  # by systemd's name
+    parts: dict[str, CommandRecord] = {}  # by systemd's name
     fenced: bool = False
     said: dict[str, str] = {}  # by the service, in messages of sd_notify(3)
 
-    def note_end(self, part: Part, event: Ended) -> None:
-        """Keep how a command of this run ended."""
+    def note_end(self, part: CommandRecord, event: Ended) -> None:
+        """Record how a command of this run ended."""
         part.ended = True
         if not part.is_session:
             self.ends["main" if part.main else part.step] = event
 
 
-def read_kept(folder: Path, boot_id: str) -> Kept:
-    """What an earlier host process kept; nothing if the machine was switched off since."""
+def read_record(folder: Path, boot_id: str) -> UnitRecord:
+    """The record of an earlier host process; an empty one if the machine was switched off since."""
     try:
-        kept = msgspec.json.decode((folder / "systemd.json").read_bytes(), type=Kept)
+        record = msgspec.json.decode((folder / "systemd.json").read_bytes(), type=UnitRecord)
     except (OSError, msgspec.DecodeError):
-        return Kept(boot_id)
-    return kept if kept.boot_id == boot_id else Kept(boot_id)
+        return UnitRecord(boot_id)
+    return record if record.boot_id == boot_id else UnitRecord(boot_id)

@@ -1,4 +1,4 @@
-"""Writes a command of a unit as a unit file of systemd's own, for one start."""
+"""Writes a command of a unit as a systemd unit file, for one start."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ _SPECIAL = str.maketrans({character: f"\\{character}" for character in '"\\`$'})
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """Where systemd puts a command, and what it shares with others."""
+class ServiceContext:
+    """The settings of a service that do not come from its command: slice, files and related services."""
 
     unit: str  # of the cluster
     invocation: str
@@ -74,26 +74,26 @@ def environment_text(environment: dict[str, str]) -> str:
     return "".join(f'{name}="{value.translate(_SPECIAL)}"\n' for name, value in environment.items())
 
 
-def text(command: Process, place: Place) -> str:
+def text(command: Process, context: ServiceContext) -> str:
     """The unit file."""
     setup, native = command.setup, command.native
     program, *arguments = command.argv
     # no variables: they are replaced already
     prefix = ":" + ("@" if setup.argv0 else "") + ("+" if native.privileged else "")
     words = [quoted(program), *([quoted(setup.argv0)] if setup.argv0 else []), *map(quoted, arguments)]
-    unit = [("Description", _plain(native.description or place.unit))]
+    unit = [("Description", _plain(native.description or context.unit))]
     unit.append(("Before", "argosy.service"))  # when the machine stops, its host ends first, and restarts nothing
-    unit += [("AssertPathExists", _plain(place.environment_file)), ("StartLimitIntervalSec", "0")]
-    if place.gate:
-        unit += [("Wants", place.gate), ("After", place.gate)]
-    if place.lease:
-        unit += [("AssertPathExists", place.lease), ("Wants", paths.FENCE), ("After", paths.FENCE)]
-    if place.joins:
-        unit.append(("JoinsNamespaceOf", " ".join(place.joins)))
+    unit += [("AssertPathExists", _plain(context.environment_file)), ("StartLimitIntervalSec", "0")]
+    if context.gate:
+        unit += [("Wants", context.gate), ("After", context.gate)]
+    if context.lease:
+        unit += [("AssertPathExists", context.lease), ("Wants", paths.FENCE), ("After", paths.FENCE)]
+    if context.joins:
+        unit.append(("JoinsNamespaceOf", " ".join(context.joins)))
     is_session = bool(setup.tty or setup.stdin)
-    fields = (f"ARGOSY_UNIT={place.unit}", f"ARGOSY_INVOCATION={place.invocation}")
+    fields = (f"ARGOSY_UNIT={context.unit}", f"ARGOSY_INVOCATION={context.invocation}")
     service = [
-        *(_forking(command, place) if native.forks else [("Type", "exec")]),
+        *(_forking(command, context) if native.forks else [("Type", "exec")]),
         ("ExecStart", prefix + " ".join(words)),
         # Argosy decides what follows the end of a process: systemd only keeps how it ended
         ("RemainAfterExit", "yes"),
@@ -101,10 +101,10 @@ def text(command: Process, place: Place) -> str:
         ("KillSignal", str(setup.kill_signal)),
         ("TimeoutStartSec", "infinity"),
         ("TimeoutStopSec", f"{native.timeout_stop_sec:f}" if math.isfinite(native.timeout_stop_sec) else "infinity"),
-        ("Slice", place.slice),
+        ("Slice", context.slice),
         ("NotifyAccess", "all" if setup.access != "none" else "none"),
-        ("EnvironmentFile", place.environment_file),
-        ("UnsetEnvironment", " ".join(place.unset)),
+        ("EnvironmentFile", context.environment_file),
+        ("UnsetEnvironment", " ".join(context.unset)),
         ("LogExtraFields", " ".join(map(quoted, fields))),
         *([("SuccessExitStatus", " ".join(native.success))] if native.success else []),
         *_execution(setup),
@@ -112,7 +112,7 @@ def text(command: Process, place: Place) -> str:
         *([] if any(key.startswith("LogRateLimit") for key, _ in native.keys) else [_NO_RATE_LIMIT]),
         *_resources(setup),
         *((key, _plain(value)) for key, value in native.keys if not (is_session and key.startswith("StandardInput"))),
-        *(("LoadCredential", _plain(credential)) for credential in place.credentials),
+        *(("LoadCredential", _plain(credential)) for credential in context.credentials),
     ]
     return _file("one start", unit, service)
 
@@ -156,9 +156,9 @@ def _plain(value: str) -> str:
     return value.replace("%", "%%")
 
 
-def _forking(command: Process, place: Place) -> list[tuple[str, str]]:
+def _forking(command: Process, context: ServiceContext) -> list[tuple[str, str]]:
     """A daemon.  systemd would guess its main process at once, and take one that is about to exit."""
-    path = command.native.pid_file or (place.pid_file if command.native.guess_main else "")
+    path = command.native.pid_file or (context.pid_file if command.native.guess_main else "")
     found = [("Type", "forking"), ("GuessMainPID", "no")]
     return [*found, ("PIDFile", _plain(path))] if path else found
 

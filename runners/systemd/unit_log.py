@@ -42,23 +42,27 @@ class UnitLog:
 
     def last(self, lines: int, since: float) -> LogPage:
         """The last ``lines`` since a Unix time."""
-        filed = logs.last(self.folder, lines, since, self.kept)
+        from_files = logs.last(self.folder, lines, since, self.kept)
         if self._is_in_files_only():
-            return filed
-        journaled = journal.last(self.unit, lines, since, self._began())
-        both = sorted([*filed.lines, *journaled.lines], key=lambda line: line.time) if filed.lines else journaled.lines
+            return from_files
+        from_journal = journal.last(self.unit, lines, since, self._began())
+        both = (
+            sorted([*from_files.lines, *from_journal.lines], key=lambda line: line.time)
+            if from_files.lines
+            else from_journal.lines
+        )
         found, notices = logs.newest(reversed(both), lines)
-        position = _joined(journaled.position, filed.position)
-        return LogPage(position, found, (*filed.notices, *journaled.notices, *notices))
+        position = _joined(from_journal.position, from_files.position)
+        return LogPage(position, found, (*from_files.notices, *from_journal.notices, *notices))
 
     def following(self, position: str, since: float) -> LogPage:
         """A page of what follows a position: from the files, and at their end from the journal."""
         in_journal, in_files = _split(position)
-        filed = logs.following(self.folder, in_files, since, self.kept)
-        if filed.position != in_files or self._is_in_files_only():
-            return filed._replace(position=_joined(in_journal, filed.position))
-        journaled = journal.following(self.unit, in_journal, since, self._began())
-        return journaled._replace(position=_joined(journaled.position, in_files))
+        from_files = logs.following(self.folder, in_files, since, self.kept)
+        if from_files.position != in_files or self._is_in_files_only():
+            return from_files._replace(position=_joined(in_journal, from_files.position))
+        from_journal = journal.following(self.unit, in_journal, since, self._began())
+        return from_journal._replace(position=_joined(from_journal.position, in_files))
 
 
 def _joined(in_journal: str, in_files: str) -> str:

@@ -1,1 +1,1 @@
-"""What units need whatever runs them: logs, credentials, health probes and sessions."""
+"""What all runners of units share: logs, credentials, health probes and sessions."""

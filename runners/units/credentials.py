@@ -15,7 +15,7 @@ from fleet.unitfile.secrets import UNITS_OWN, Secret
 from ..shim.child import SetupError, find_user
 
 #: Where file systems in memory are usually mounted, by preference.
-_SHARED = ("/run", "/dev/shm")  # noqa: S108 - whose directory it is gets checked
+_SHARED = ("/run", "/dev/shm")  # noqa: S108 - the owner of the directory is checked
 
 
 def write_file(path: Path, value: bytes, mode: int, uid: int, gid: int) -> None:
@@ -56,8 +56,8 @@ class Credentials(workloads.Credentials):
         uid, gid = found[:2] if found is not None else (os.geteuid(), os.getegid())
         for parent in (self._root, self._folder):
             parent.mkdir(mode=0o700, exist_ok=True)
-            about = parent.lstat()
-            if not stat.S_ISDIR(about.st_mode) or about.st_uid != os.geteuid():
+            status = parent.lstat()
+            if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
                 raise PermissionError(f"{parent} for the secrets of units belongs to somebody else; remove it")
             parent.chmod(0o711)
         folder = self.folder(unit)
@@ -69,11 +69,11 @@ class Credentials(workloads.Credentials):
             )
         if os.geteuid() == 0:
             os.chown(folder, uid, gid)
-        folder.chmod(0o711)  # another user may open a file that is its own, and list none
+        folder.chmod(0o711)  # another user can open its own files, but cannot list the directory
 
     def drop(self, unit: str) -> None:
         shutil.rmtree(self.folder(unit), ignore_errors=True)
-        with suppress(OSError):  # others of the machine have some
+        with suppress(OSError):  # other units still have secrets
             self._folder.rmdir()
 
     def clear(self) -> None:

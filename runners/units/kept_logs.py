@@ -28,7 +28,7 @@ def remove_unit_folder(loop: asyncio.AbstractEventLoop, base: Path, folder: Path
 
 
 def keep(folder: Path, kept: Path) -> None:
-    """Move the log of a unit that leaves to ``kept``, after what is there, until :func:`prune` removes it."""
+    """Move the log of a unit that leaves to ``kept``, after its earlier log, until :func:`prune` removes it."""
     with suppress(OSError):  # a full disk loses the log, and readers are told that the machine has none
         kept.mkdir(parents=True, exist_ok=True)
         _keep(folder, kept)
@@ -36,21 +36,21 @@ def keep(folder: Path, kept: Path) -> None:
 
 def _keep(folder: Path, kept: Path) -> None:
     losses, earlier = losses_of(str(folder)), losses_of(str(kept))
-    new, old = ([path for path in logs.parts(place) if path.stat().st_size] for place in (folder, kept))
-    staying = [] if losses.rotated else old  # what is kept has no gap
-    while staying and not _fits([*staying, *new]):
-        staying = staying[1:]
-    for path in set(logs.parts(kept)) - set(staying):
+    new, old = ([path for path in logs.parts(directory) if path.stat().st_size] for directory in (folder, kept))
+    retained = [] if losses.rotated else old  # the kept log must have no gap
+    while retained and not _fits([*retained, *new]):
+        retained = retained[1:]
+    for path in set(logs.parts(kept)) - set(retained):
         path.unlink()
-    files = [*staying, *new]
+    files = [*retained, *new]
     for number, path in enumerate(files if new else [], 1):
         os.replace(path, logs.part_path(kept, len(files) - number))
     if not (kept / logs.JOURNAL_FILE).exists() and (folder / logs.JOURNAL_FILE).exists():
         os.replace(folder / logs.JOURNAL_FILE, kept / logs.JOURNAL_FILE)
-    if losses.is_stored:  # it has its room on the disk
+    if losses.is_stored:  # its space on the disk is allocated already
         os.replace(losses.path, kept / LOSSES_FILE)
     losses.path = earlier.path
-    losses.rotated |= earlier.rotated or staying != old
+    losses.rotated |= earlier.rotated or retained != old
     if earlier.dropped:
         losses.drop(earlier.dropped, earlier.error, earlier.since)
     if losses.is_stored or losses.rotated or len(files) > LOG_FILES_KEPT:

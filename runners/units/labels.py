@@ -41,7 +41,7 @@ def kill_marked(directory: str, unit: str = "", rounds: int = 50) -> int:
 
 
 def _kill(pid: int, wanted: set[bytes]) -> bool:
-    """Kill a process if it has these variables; whether it was alive."""
+    """Kill a process if it has these variables; returns whether it was alive."""
     try:
         if pid == os.getpid() or not wanted <= set(Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")):
             return False

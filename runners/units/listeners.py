@@ -1,7 +1,7 @@
 """Finds the process that listens on a port of this machine, so that another unit does not pass a health check.
 
-Only what is certain counts: where nobody is seen to listen (the kernel may redirect the port to a
-container), and where the processes of the unit may not be looked into, the answer is taken as the unit's.
+In case of doubt the answer counts as the unit's: if no listener is visible (the kernel may redirect the port to a
+container), or if the processes of the unit cannot be inspected.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 
 #: Processes that listen for the published ports of containers, also for ``docker run`` in a unit.
 ENGINES = frozenset({"dockerd", "docker-proxy", "rootlesskit", "rootlessport"})
-#: The description of a process that only root may look into.
+#: The description of a process that only root may inspect.
 HIDDEN = "a process of another user"
 _LISTENING = "0A"
 
@@ -40,16 +40,16 @@ def listening(address: str, port: int) -> frozenset[str]:
 
 
 def is_reachable_inside(pid: int, port: int) -> bool:
-    """Whether a socket is seen to listen at a port in the network namespace of a process, and not only on loopback.
+    """Whether a socket listens on a port in the network namespace of a process, and not only on loopback.
 
     Every user may read the tables of a namespace (proc_pid_net(5)).
     """
-    places = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
-    return any(int(number, 16) == port and not _is_loopback(address) for address, number in places)
+    endpoints = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
+    return any(int(number, 16) == port and not _is_loopback(address) for address, number in endpoints)
 
 
 def _is_loopback(text: str) -> bool:
-    """Of an address as in /proc/net."""
+    """Whether an address in the format of /proc/net is a loopback address."""
     words = [int(text[at : at + 8], 16) for at in range(0, len(text), 8)]
     address = ip_address(struct.pack(f"={len(words)}I", *words))
     mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
@@ -86,7 +86,7 @@ def foreign(sockets: frozenset[str], own: Iterable[int]) -> frozenset[str]:
         return frozenset()
 
 
-def stranger(sockets: frozenset[str], own: Iterable[int]) -> str:
+def foreign_owner(sockets: frozenset[str], own: Iterable[int]) -> str:
     """The process that has one of these sockets; empty if it is one of ``own`` or an engine, or is unknown."""
     left = foreign(sockets, own)
     if not left:
@@ -94,7 +94,7 @@ def stranger(sockets: frozenset[str], own: Iterable[int]) -> str:
     for name in os.listdir("/proc"):
         try:
             if name.isdigit() and left & _sockets(int(name)):
-                return _named(int(name))
+                return _describe(int(name))
         except PermissionError:
             continue
     return HIDDEN
@@ -116,7 +116,7 @@ def _sockets(pid: int) -> set[str]:
     return found
 
 
-def _named(pid: int) -> str:
+def _describe(pid: int) -> str:
     """The description of a process for an operator; empty for a container engine."""
     folder = Path(f"/proc/{pid}")
     try:

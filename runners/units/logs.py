@@ -1,9 +1,9 @@
 """Reads the logs of units across rotated files.
 
 A unit's folder has ``log`` and its older parts ``log.1`` and so on (see ``shim/log.py``), each line
-with its time in front; ``runs`` says from when on which invocation wrote.  When the unit leaves, they move to a folder
-of kept logs, after those of its earlier stays.  A position names the file by the time of its first line, so that a
-reader who follows loses nothing when the log is rotated or moved (an inode would not do: it is used again).
+with a timestamp; ``runs`` has the start time of each invocation.  When the unit leaves, the files are appended to its
+kept log (``kept_logs.py``).  A position names the file by the time of its first line, so that a follower loses nothing
+when the log is rotated or moved (an inode would not do: it may be reused).
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from ..shim.losses import utc
 
 #: The position before the first line of every log.
 START = "0:0"
-#: The time of a file may be so much (seconds) behind that of its last line: the kernel takes it from a coarser clock.
+#: Seconds by which a file's mtime may be behind the time of its last line: the kernel takes it from a coarser clock.
 FILE_TIME_S = 1.0
-#: Lines that one request returns at most, and bytes of their text: of the last ones, and of what follows.
+#: Lines that one request returns at most, and bytes of their text for :func:`last` and for :func:`following`.
 LINES_MAX = 100_000
 LAST_BYTES_MAX = 4 * 1024 * 1024
 BYTES_MAX = 1024 * 1024
@@ -33,9 +33,9 @@ BYTES_MAX = 1024 * 1024
 KEPT_FILES_MAX = 32
 #: An empty file in the folder of a unit whose output goes to the journal; it is as old as the unit's first start here.
 JOURNAL_FILE = "journal"
-#: What a reader is told whose position is in a part of the log that is gone.
+#: The notice for a reader whose position is in a part of the log that is gone.
 OVERTAKEN = "lines were rotated away before they could be read"
-#: At the end of a position: the reader knows that lines are being dropped.
+#: Suffix of a position whose reader has been told that lines are being dropped.
 _TOLD = ":told"
 
 
@@ -99,7 +99,7 @@ def following(folder: Path, position: str, since: float = 0.0, kept: Path | None
     with _opened(folder, kept) as files:
         at = next((number for number, part in enumerate(files) if part.name == name), None)
         is_overtaken = at is None and name not in ("", "0")
-        if is_overtaken:  # an earlier stay may be older than the file that is gone
+        if is_overtaken:  # the kept log may be older than the file that is gone
             files = [part for part in files if part.folder == folder or part.time > _number(name)]
             if not files:
                 return LogPage(START, [], (OVERTAKEN,))
@@ -121,7 +121,7 @@ def following(folder: Path, position: str, since: float = 0.0, kept: Path | None
 
 
 def _number(text: str) -> float:
-    """A part of a position; 0 if it is none."""
+    """A number of a position; 0 if it is invalid."""
     return float(text) if text.isascii() and text.replace(".", "", 1).isdigit() and len(text) < 32 else 0.0
 
 
@@ -151,7 +151,7 @@ class _Part:
 
     @property
     def time(self) -> float:
-        """Of its first line."""
+        """The time of its first line."""
         return _number(self.name)
 
     def is_before(self, since: float) -> bool:
@@ -159,7 +159,7 @@ class _Part:
         return self.changed < since - FILE_TIME_S
 
     def read(self, offset: int, size: int) -> bytes:
-        """So many bytes from an offset on, and the rest of their last line."""
+        """``size`` bytes from an offset on, and the rest of their last line."""
         self.file.seek(min(offset, self.end))
         data = self.file.read(max(min(size, self.end - offset), 0))
         return data + self.file.readline() if data and not data.endswith(b"\n") else data
@@ -183,16 +183,16 @@ def _opened(folder: Path, kept: Path | None) -> Iterator[list[_Part]]:
     """
     found: dict[int, _Part] = {}  # by inode
     with ExitStack() as stack:
-        for place, count in [(folder, LOG_FILES_KEPT + 1), *([(kept, KEPT_FILES_MAX)] if kept else [])]:
+        for directory, count in [(folder, LOG_FILES_KEPT + 1), *([(kept, KEPT_FILES_MAX)] if kept else [])]:
             for number in range(count):
                 try:
-                    file = stack.enter_context(part_path(place, number).open("rb"))
+                    file = stack.enter_context(part_path(directory, number).open("rb"))
                 except FileNotFoundError:
                     continue
-                about = os.fstat(file.fileno())
-                if end := _end_of_last_line(file, about.st_size):
+                status = os.fstat(file.fileno())
+                if end := _end_of_last_line(file, status.st_size):
                     name = os.pread(file.fileno(), 32, 0).partition(b" ")[0].decode("ascii", "replace")
-                    found.setdefault(about.st_ino, _Part(file, place, name, end, about.st_mtime))
+                    found.setdefault(status.st_ino, _Part(file, directory, name, end, status.st_mtime))
         for oldest in {part.folder: part for part in found.values()}.values():
             oldest.is_oldest = True
         yield list(reversed(found.values()))

@@ -23,7 +23,7 @@ from . import listeners
 
 #: Seconds for a Prometheus server to answer a query.
 QUERY_S = 8.0
-#: Seconds between two looks whether a command has ended, where there are no pidfds.
+#: Seconds between two checks whether a command has ended, where there are no pidfds.
 POLL_S = 0.02
 Verdict = tuple[bool, str]
 
@@ -31,7 +31,7 @@ Verdict = tuple[bool, str]
 class _Listener(NamedTuple):
     """What accepts the connections of a check."""
 
-    problem: str = ""  # why it does not stand for the unit
+    problem: str = ""  # why its answer does not count as the unit's
     is_proxy: bool = False  # a container engine, which accepts them whether the container does or not
 
 
@@ -40,7 +40,7 @@ class Prober:
 
     def __init__(self, processes_of: Callable[[Instance], list[int] | None]) -> None:
         self._processes_of = processes_of
-        self._known: dict[str, tuple[frozenset[str], _Listener]] = {}  # by unit: sockets that stand for it
+        self._known: dict[str, tuple[frozenset[str], _Listener]] = {}  # by unit: sockets that are known to be its own
         self._commands: set[asyncio.Future[int]] = set()  # held until they have ended, also after a timeout
 
     def forget(self, unit: str) -> None:
@@ -53,7 +53,7 @@ class Prober:
             return await asyncio.wait_for(self._check(probe), probe.timeout)
         except TimeoutError:
             return False, f"no answer within {probe.timeout:g} s"
-        except Exception as error:  # whatever it is: without a verdict, the unit would never be checked again
+        except Exception as error:  # without a result, the unit would never be checked again
             return False, str(error) or type(error).__name__
 
     async def _check(self, probe: Probe) -> Verdict:
@@ -76,8 +76,8 @@ class Prober:
         host, reader, writer = await _open(host, number)
         try:
             address = writer.get_extra_info("peername")[0]
-            is_here = ip_address(address).is_loopback or address == writer.get_extra_info("sockname")[0]
-            if probe.instance is not None and is_here:
+            is_local = ip_address(address).is_loopback or address == writer.get_extra_info("sockname")[0]
+            if probe.instance is not None and is_local:
                 listener = await asyncio.to_thread(self._listener, probe.instance, address, number)
                 if listener.problem:
                     return False, listener.problem
@@ -107,7 +107,7 @@ class Prober:
             return listener
         own = [] if is_published else self._processes_of(instance)
         foreign = listeners.foreign(sockets, own) if own is not None else frozenset()
-        other = listeners.stranger(foreign, [])
+        other = listeners.foreign_owner(foreign, [])
         # a container starts only if its engine can bind the port, and only root sees the engine's sockets
         if other and not (is_published and other == listeners.HIDDEN):
             return _Listener(f"port {port} is answered by {other}, not by this unit")
@@ -130,7 +130,7 @@ class Prober:
             stderr=subprocess.DEVNULL,
             **identity,
         )
-        priority.calm(process.pid)
+        priority.reset(process.pid)
         descriptors.restore(process.pid)
         ended = asyncio.ensure_future(_exit_status(process))
         self._commands.add(ended)
@@ -153,7 +153,7 @@ def _resolve(endpoint: str, environment: dict[str, str]) -> tuple[str, int]:
 
 
 async def _open(host: str, port: int) -> tuple[str, asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect, and tell to which host: without one, to the loopback address of IPv4, or else to that of IPv6."""
+    """Connect, and return the host that was used; without one, try the loopback address of IPv4, then of IPv6."""
     first = host or "127.0.0.1"
     try:
         return first, *await asyncio.open_connection(first, port)
@@ -165,7 +165,7 @@ async def _open(host: str, port: int) -> tuple[str, asyncio.StreamReader, asynci
 
 
 async def _behind_proxy(instance: Instance, port: int, reader: asyncio.StreamReader, seconds: float) -> Verdict:
-    """Whether a container takes the connection that its engine's proxy has accepted.
+    """Whether a container accepts the connection that its engine's proxy has accepted.
 
     The kernel shows a container's sockets, except in a sandbox or a virtual machine.  If it shows none, the proxy
     decides: it closes the connection when the container refuses it.
@@ -175,12 +175,12 @@ async def _behind_proxy(instance: Instance, port: int, reader: asyncio.StreamRea
     if target and is_visible and await asyncio.to_thread(listeners.is_reachable_inside, instance.pid, target):
         return True, "connected"
     try:
-        is_taken = bool(await asyncio.wait_for(reader.read(1), seconds))
+        is_accepted = bool(await asyncio.wait_for(reader.read(1), seconds))
     except TimeoutError:
-        is_taken = True
+        is_accepted = True
     except ConnectionError:
-        is_taken = False
-    if is_taken:
+        is_accepted = False
+    if is_accepted:
         return True, "connected"
     where = f"port {target} of the container" if target else f"the container's port that is published as {port}"
     return False, f"nothing listens at {where}, or only on its loopback address"

@@ -14,27 +14,27 @@ from fleet import workloads
 #: Output that waits to be fetched, and input that waits to be read, in bytes of one session.
 OUTPUT_BYTES_MAX = 256 * 1024
 INPUT_BYTES_MAX = 1024 * 1024
-#: What is read at once.
+#: Bytes of one read.
 READ_BYTES = 64 * 1024
 STDOUT, STDERR = "stdout", "stderr"
 
 
 class UnitSession(workloads.Session):
-    """What both kinds share: output that waits, and how the command ended.  On the loop's thread."""
+    """The buffers and the exit status of a session.  Its methods run on the event loop."""
 
     needs_shim = False
 
     def __init__(self, on_news: Callable[[], None]) -> None:
         self._on_news = on_news
         self._output: list[tuple[str, bytes]] = []
-        self._waiting = 0
+        self._output_bytes = 0
         self._backlog = b""  # input that the command has not read
         self.code: int | None = None
         self.error = ""
 
     def fetch(self) -> list[tuple[str, bytes]]:
-        out, self._output, self._waiting = self._output, [], 0
-        self._go_on()
+        out, self._output, self._output_bytes = self._output, [], 0
+        self._resume_reading()
         return out
 
     @property
@@ -42,7 +42,7 @@ class UnitSession(workloads.Session):
         return bool(self._output) or self.code is not None
 
     def begun(self) -> None:
-        """Only a process has something to do then."""
+        """The command has started; only the session of a process reacts to that."""
 
     def ended(self, code: int, error: str = "") -> None:
         if self.code is None:
@@ -53,21 +53,21 @@ class UnitSession(workloads.Session):
         if len(self._backlog) + len(data) > INPUT_BYTES_MAX:
             raise BufferError(f"input_bytes_max: {INPUT_BYTES_MAX} bytes wait for the command to read them")
         self._backlog += data
-        self._push()
+        self._flush_input()
 
-    def _take(self, stream: str, data: bytes) -> None:
+    def _add_output(self, stream: str, data: bytes) -> None:
         self._output.append((stream, data))
-        self._waiting += len(data)
+        self._output_bytes += len(data)
         self._on_news()
 
     @property
     def _is_full(self) -> bool:
-        return self._waiting >= OUTPUT_BYTES_MAX
+        return self._output_bytes >= OUTPUT_BYTES_MAX
 
     @abstractmethod
-    def _go_on(self) -> None:
-        """Read output again: there is room for it."""
+    def _resume_reading(self) -> None:
+        """Read output again, now that the buffer has space."""
 
     @abstractmethod
-    def _push(self) -> None:
+    def _flush_input(self) -> None:
         """Write as much of the backlog as the command takes now, and the rest later."""

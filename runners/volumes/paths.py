@@ -17,7 +17,7 @@ from pathlib import Path
 from fleet.volumes.usage import STATE_ROOT, check_name
 from kernel.ports import VolumeError
 
-from ..containers.engine import CHANGE_S_MAX, QUESTION_S_MAX, Engine, Missing
+from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing
 
 _PRIVATE = "private"
 
@@ -94,7 +94,7 @@ class VolumeLocator:
     def check_unused(self, volume: str) -> None:
         """Raises :class:`VolumeError` if a container has the volume mounted, even one that is not a unit."""
         if not volume.startswith("/"):
-            found = self._engine.call(QUESTION_S_MAX, lambda client: client.containers(filters={"volume": volume}))
+            found = self._engine.call(QUERY_S_MAX, lambda client: client.containers(filters={"volume": volume}))
             if found:
                 raise VolumeError(f"volume {volume} is used by the container {found[0]['Names'][0].lstrip('/')}")
 
@@ -120,7 +120,7 @@ class VolumeLocator:
     def _directory(self, volume: str) -> tuple[str, bool]:
         """Where the engine has a volume's data, and whether that is there while no container runs."""
         try:
-            info = self._engine.call(QUESTION_S_MAX, lambda client: client.inspect_volume(volume))
+            info = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_volume(volume))
         except Missing:
             raise NoVolume(f"the engine has no volume {volume}") from None
         options = info.get("Options") or {}

@@ -28,7 +28,7 @@ from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
 from kernel.ports import Room, VolumeError
 
-from ..containers.engine import Engine, EngineAway, Refused
+from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
@@ -318,7 +318,7 @@ def _reported(volume: str) -> Iterator[None]:
         yield
     except OSError as error:
         raise VolumeError(f"volume {volume}: {error.strerror or error}") from None
-    except (EngineAway, Refused, ValueError, subprocess.SubprocessError) as error:
+    except (EngineUnavailable, Refused, ValueError, subprocess.SubprocessError) as error:
         raise VolumeError(f"volume {volume}: {error}") from None
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from ..real.booted import is_booted
 from ..real.engine import missing, running_engine
-from .places import Place, Real, RealContainers, RealSystemd, Simulated, SimulatedContainers
+from .backends import Backend, Real, RealContainers, RealSystemd, Simulated, SimulatedContainers
 
 #: Runners of processes and of all kinds; on a machine that tests/real/systemd/test_systemd_units.py has booted, systemd.
 PROCESSES = ["systemd"] if is_booted() else ["processes", "simulated processes"]
@@ -24,8 +24,8 @@ def engine_url() -> Iterator[str]:
         yield engine.url
 
 
-def _made(kind: str, request: pytest.FixtureRequest, folder: Path) -> Place:
-    makers: dict[str, Callable[[], Place]] = {
+def _create(kind: str, request: pytest.FixtureRequest, folder: Path) -> Backend:
+    makers: dict[str, Callable[[], Backend]] = {
         "processes": lambda: Real(folder),
         "systemd": lambda: RealSystemd(folder),
         "containers": lambda: RealContainers(folder, request.getfixturevalue("engine_url")),
@@ -36,24 +36,24 @@ def _made(kind: str, request: pytest.FixtureRequest, folder: Path) -> Place:
 
 
 @pytest.fixture(params=RUNNERS)
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
+def backend(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Backend]:
     """A machine with one of the runners."""
-    made = _made(request.param, request, tmp_path)
-    yield made
-    made.close()
+    created = _create(request.param, request, tmp_path)
+    yield created
+    created.close()
 
 
 @pytest.fixture(params=PROCESSES)
-def machine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
-    """A machine with what only processes can tell."""
-    made = _made(request.param, request, tmp_path)
-    yield made
-    made.close()
+def process_backend(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Backend]:
+    """A machine with one of the runners of processes."""
+    created = _create(request.param, request, tmp_path)
+    yield created
+    created.close()
 
 
 @pytest.fixture(params=[runner for runner in RUNNERS if "containers" in runner])
-def harbour(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
-    """A machine with an engine."""
-    made = _made(request.param, request, tmp_path)
-    yield made
-    made.close()
+def engine_backend(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Backend]:
+    """A machine with one of the runners of containers."""
+    created = _create(request.param, request, tmp_path)
+    yield created
+    created.close()

@@ -1,4 +1,4 @@
-"""What every disk does, as ``kernel/ports.py`` says: files of a directory, and the simulator's."""
+"""Conformance of the real and the simulated disk to ``kernel/ports.py``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Host:
 
 @pytest.fixture(params=["real", "simulated"])
 def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Disk, Run]]:
-    """A disk, and what runs batches on it: the answers, in the order in which they came."""
+    """A disk, and a function that runs batches on it and returns their results in the order of completion."""
     if request.param == "simulated":
         world = World(1)
         machine = SimMachine(world, "m1", lambda _: Host())
@@ -69,13 +69,13 @@ def test_batches_are_done_in_order(disk: tuple[Disk, Run]) -> None:
     assert port.list() == ["a", "log"] and port.read("log") == b"\0\0otwo\0\0" and not port.full
 
 
-def test_a_file_takes_the_place_of_another(disk: tuple[Disk, Run]) -> None:
+def test_a_rename_replaces_the_target(disk: tuple[Disk, Run]) -> None:
     port, run = disk
     run([("create", "new", 0), ("write", "new", 0, b"new"), ("create", "old", 3), ("rename", "new", "old")])
     assert port.list() == ["old"] and port.read("old") == b"new"
 
 
-def test_what_is_removed_may_be_missing(disk: tuple[Disk, Run]) -> None:
+def test_removing_a_missing_file_succeeds(disk: tuple[Disk, Run]) -> None:
     port, run = disk
     assert run([("create", "a", 1), ("remove", "a"), ("remove", "a")]) == [(0, None)]
     with pytest.raises(DiskError, match="a"):

@@ -1,4 +1,4 @@
-"""What every net does, as ``kernel/ports.py`` says: TCP on loopback, and the simulator's."""
+"""Conformance of TCP on loopback and of the simulated network to ``kernel/ports.py``."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _simulated() -> tuple[Any, Any, Callable[[Callable[[], Any]], None]]:
 
 @pytest.fixture(params=["real", "simulated"])
 def nets(request: pytest.FixtureRequest) -> Iterator[tuple[Any, Any, Callable[[Callable[[], Any]], None]]]:
-    """Two machines that keep links to each other, and what waits for something."""
+    """Two machines that keep links to each other, and a function that waits for a condition."""
     if request.param == "simulated":
         one, two, wait = _simulated()
         for net in (one, two):

@@ -1,4 +1,4 @@
-"""What every runner of units does, as ``fleet/workloads.py`` says: real shims, a real engine, and the simulator."""
+"""Conformance of the runners of units to ``fleet/workloads.py``: real shims, a real engine, and the simulator."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from fleet.container.arguments import ImageSource
 from fleet.unitfile.secrets import Secret
 from fleet.workloads import Empty, Ended, Lost, Probe, Started
 
-from .places import Place
+from .backends import Backend
 
 
-def test_a_new_unit_is_empty(place: Place) -> None:
-    hello = place.unit().hello
+def test_a_new_unit_is_empty(backend: Backend) -> None:
+    hello = backend.unit().hello
     assert (hello.notes, hello.processes, hello.ends, hello.empty) == ({}, {}, {}, True)
 
 
-def test_a_main_process_runs_until_it_is_killed(place: Place) -> None:
-    unit = place.unit()
+def test_a_main_process_runs_until_it_is_killed(backend: Backend) -> None:
+    unit = backend.unit()
     started = unit.start()
     assert (started.step, started.main) == ("start.0", True) and started.pid
     unit.do("kill", signal.SIGKILL, True)
@@ -28,123 +28,122 @@ def test_a_main_process_runs_until_it_is_killed(place: Place) -> None:
     assert [type(event).__name__ for event in unit.events][:4] == ["Hello", "Started", "Ended", "Empty"]
 
 
-def test_the_next_host_process_finds_what_runs(place: Place) -> None:
-    """With the notes of the one before, whose handle reports nothing more."""
-    old = place.unit()
+def test_the_next_host_process_adopts_a_running_unit(backend: Backend) -> None:
+    """It gets the notes of the previous one, whose handle reports nothing more."""
+    old = backend.unit()
     pid = old.start().pid
     old.do("close")
-    new = place.unit()
+    new = backend.unit()
     assert new.hello.notes == {"invocation": "one", "fence": 1} and not new.hello.empty
-    assert {known: about.step for known, about in new.hello.processes.items()} == {pid: "start.0"}
+    assert {known: process.step for known, process in new.hello.processes.items()} == {pid: "start.0"}
     new.do("kill", signal.SIGKILL, True)
     new.await_(Empty)
     assert not old.seen(Ended)
 
 
-def test_ends_are_kept_until_the_next_run(place: Place) -> None:
-    unit = place.unit()
+def test_exit_statuses_are_kept_until_the_next_run(backend: Backend) -> None:
+    unit = backend.unit()
     unit.start()
     unit.do("kill", signal.SIGKILL, True)
     unit.await_(Empty)
     unit.do("close")
-    again = place.unit()
+    again = backend.unit()
     assert again.hello.ends["main"].exit.signal == signal.SIGKILL and again.hello.empty
     again.do("remember", {"invocation": "two", "fence": 1})
     again.do("kill", signal.SIGTERM, True)
-    again.await_(Empty)  # commands are obeyed in order
+    again.await_(Empty)  # commands are executed in order
     again.do("close")
-    assert place.unit().hello.ends == {}
+    assert backend.unit().hello.ends == {}
 
 
-def test_a_signal_to_nothing_is_answered(place: Place) -> None:
-    unit = place.unit()
+def test_a_signal_to_an_empty_unit_is_answered(backend: Backend) -> None:
+    unit = backend.unit()
     unit.do("kill", signal.SIGTERM, True)
     unit.await_(Empty)
 
 
-def test_a_step_ends_by_itself(place: Place) -> None:
-    unit = place.unit()
+def test_a_step_ends_by_itself(backend: Backend) -> None:
+    unit = backend.unit()
     unit.start()
-    unit.do("run", "reload.0", place.step("/bin/true"))
+    unit.do("run", "reload.0", backend.step("/bin/true"))
     assert unit.await_(Ended) == Ended("reload.0", left=unit.await_(Ended).left)
 
 
-def test_an_operators_command_is_heard(place: Place) -> None:
-    unit = place.unit()
+def test_a_session_returns_the_output_of_its_command(backend: Backend) -> None:
+    unit = backend.unit()
     unit.start()
-    session = unit.enter("exec.1", place.step("/bin/echo", "hello"))
-    place.until("it ended", lambda: session.code is not None)
-    assert (session.code, place.do(session.fetch)) == (0, [("stdout", b"hello\n")])
+    session = unit.enter("exec.1", backend.step("/bin/echo", "hello"))
+    backend.until("it ended", lambda: session.code is not None)
+    assert (session.code, backend.do(session.fetch)) == (0, [("stdout", b"hello\n")])
     unit.do("end_session", "exec.1")
-    place.do(session.close)
+    backend.do(session.close)
 
 
-def test_quit_ends_everything(place: Place) -> None:
-    unit = place.unit()
+def test_quit_ends_everything(backend: Backend) -> None:
+    unit = backend.unit()
     unit.start()
-    assert place.runner.existing() == ["u.service"]
+    assert backend.runner.existing() == ["u.service"]
     unit.do("quit")
     assert unit.await_(Lost).gone
-    place.do(lambda: place.runner.forget("u.service"))
-    assert place.runner.existing() == []
+    backend.do(lambda: backend.runner.forget("u.service"))
+    assert backend.runner.existing() == []
 
 
-def test_nothing_fenced_starts_without_a_lease(place: Place) -> None:
-    place.set_lease(-1)
-    unit = place.unit(fenced=True)
+def test_nothing_fenced_starts_without_a_lease(backend: Backend) -> None:
+    backend.set_lease(-1)
+    unit = backend.unit(fenced=True)
     unit.do("remember", {"invocation": "one", "fence": 1})
-    unit.do("run", "start.0", place.main())
+    unit.do("run", "start.0", backend.main())
     assert unit.await_(Ended).fenced and not unit.seen(Started)
 
 
-def test_what_is_fenced_ends_with_the_lease(place: Place) -> None:
-    """And what is not goes on."""
-    place.set_lease(1000)
-    fenced, free = place.unit("fenced.service", fenced=True), place.unit("free.service")
+def test_fenced_units_stop_when_the_lease_expires(backend: Backend) -> None:
+    """Other units keep running."""
+    backend.set_lease(1000)
+    fenced, free = backend.unit("fenced.service", fenced=True), backend.unit("free.service")
     fenced.start()
     free.start()
-    place.set_lease(0)
+    backend.set_lease(0)
     assert fenced.await_(Ended).fenced
     assert not free.seen(Ended)
 
 
-def test_the_process_tree_and_the_log_of_a_unit(machine: Place) -> None:
-    unit = machine.unit()
+def test_the_process_tree_and_the_log_of_a_unit(process_backend: Backend) -> None:
+    unit = process_backend.unit()
     pid = unit.start().pid
-    (row,) = machine.answer(machine.runner.running, "u.service", "", 0)
+    (row,) = process_backend.answer(process_backend.runner.running, "u.service", "", 0)
     assert (row.pid, row.depth) == (pid, 0)
-    assert machine.answer(machine.runner.read_log, "u.service", 10, "", 0.0).lines == []
+    assert process_backend.answer(process_backend.runner.read_log, "u.service", 10, "", 0.0).lines == []
 
 
-def test_checks(machine: Place) -> None:
-    """Passed or not, with a reason."""
+def test_a_probe_passes_or_fails_with_a_reason(process_backend: Backend) -> None:
     path = {"PATH": "/bin:/usr/bin"}
-    assert machine.answer(machine.runner.probe, Probe("exec", "true", path, 60.0))[0]
-    assert machine.answer(machine.runner.probe, Probe("exec", "test good = bad", path, 60.0)) == (
+    assert process_backend.answer(process_backend.runner.probe, Probe("exec", "true", path, 60.0))[0]
+    assert process_backend.answer(process_backend.runner.probe, Probe("exec", "test good = bad", path, 60.0)) == (
         False,
         "exit status 1",
     )
 
 
-def test_what_a_supervisor_asks_of_its_machine(machine: Place) -> None:
-    runner = machine.runner
+def test_boot_id_variables_ports_and_conditions(process_backend: Backend) -> None:
+    runner = process_backend.runner
     assert runner.boot_id and runner.variable("NO_SUCH_VARIABLE") is None
     assert runner.free_port() != runner.free_port()
-    assert machine.answer(runner.unmet, [], ("m1",)) is None
+    assert process_backend.answer(runner.unmet, [], ("m1",)) is None
     with pytest.raises(OSError):
         runner.read_environment("/no/such/file")
 
 
-def test_credentials_have_a_folder_for_each_unit(machine: Place) -> None:
-    credentials = machine.runner.credentials
+def test_credentials_have_a_folder_for_each_unit(process_backend: Backend) -> None:
+    credentials = process_backend.runner.credentials
     credentials.write("u.service", "", "", [(Secret("token", target="token"), b"s3cret")])
     assert credentials.folder("u.service") != credentials.folder("other.service")
     credentials.drop("u.service")
 
 
-def test_images_are_fetched_ahead(harbour: Place) -> None:
-    """Or the reason is given."""
+def test_images_are_fetched_ahead(engine_backend: Backend) -> None:
+    """A failed pull reports its reason."""
     source = ImageSource("127.0.0.1:1/box:missing", "missing", 0, 0.0, None)
-    assert "could not be pulled" in harbour.answer(harbour.runner.fetch, "u.service", source)
-    assert harbour.answer(harbour.runner.find_version)
-    harbour.do(lambda: harbour.runner.sweep_soon({"u.service"}))
+    assert "could not be pulled" in engine_backend.answer(engine_backend.runner.fetch, "u.service", source)
+    assert engine_backend.answer(engine_backend.runner.find_version)
+    engine_backend.do(lambda: engine_backend.runner.sweep_soon({"u.service"}))

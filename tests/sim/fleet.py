@@ -24,7 +24,8 @@ from brain.protocol import EXTERNAL
 from brain.raft import Settings
 from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, endpoint_key, key_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
-from runners.sim.processes import Books, SimContainers, SimProcesses, Workloads
+from runners.sim.ledger import ProcessLedger
+from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
 from transport.router import agent_sender
 
@@ -82,7 +83,9 @@ class MemoryFile:
 class FleetMachine(SimMachine):
     """A machine with workloads, and with a keyring if it may vote."""
 
-    def __init__(self, world: World, name: str, boot: Callable[[Any], Any], books: Books, is_agent: bool) -> None:
+    def __init__(
+        self, world: World, name: str, boot: Callable[[Any], Any], books: ProcessLedger, is_agent: bool
+    ) -> None:
         super().__init__(world, name, boot)
         self.sender = agent_sender(name) if is_agent else name
         self.place = Workloads(self, books)
@@ -116,7 +119,7 @@ class Fleet:
         )
         self.seed = seed
         self.world = world
-        self.books = Books(world)
+        self.books = ProcessLedger(world)
         self.members = {f"m{n}": (f"m{n}", f"m{n}", "") for n in range(1, size + 1)}
         self.founders = frozenset(list(self.members)[: size - standbys])
         self.agents = [f"a{n}" for n in range(1, agents + 1)]

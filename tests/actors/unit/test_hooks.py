@@ -19,6 +19,7 @@ from kernel.errors import CodedError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from runners.sim import processes as sim
+from runners.sim.ledger import ProcessLedger
 
 PROCESS = """
 [Service]
@@ -71,7 +72,7 @@ class Host:
         self.commands: list[Any] = []
         self.secrets: dict[str, bytes] | None = {"password": b"s3cret"}
         self.machine = SimMachine(world, "m1", self._boot)
-        self._workloads = sim.Workloads(self.machine, sim.Books(world))
+        self._workloads = sim.Workloads(self.machine, ProcessLedger(world))
 
     def _boot(self, machine: SimMachine) -> Any:
         dispatcher = SimDispatcher(machine)

@@ -355,7 +355,7 @@ def test_a_container_name_that_is_taken(host: Host, engine: EngineHere) -> None:
     stranger = client.create_container(IMAGE, ["/bin/true"], name="argosy-web")["Id"]
     unit = host.unit()
     unit.run(WAITING)
-    assert unit.await_(Failed).error == "the name argosy-web is taken by a container of nobody here"
+    assert unit.await_(Failed).error == "the name argosy-web is taken by a container that Argosy does not manage"
     assert [found["Id"] for found in all_containers(engine)] == [stranger]
     client.close()
 
@@ -498,7 +498,7 @@ def test_quit_removes_a_running_container(host: Host, engine: EngineHere) -> Non
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Deadlines short enough to pass within a test."""
-    monkeypatch.setattr("runners.containers.engine.QUESTION_S_MAX", 1.0)
+    monkeypatch.setattr("runners.containers.engine.QUERY_S_MAX", 1.0)
     monkeypatch.setattr("runners.containers.engine.CHANGE_S_MAX", 1.0)
     monkeypatch.setattr("runners.containers.engine.SIGNAL_S_MAX", 1.0)
 
@@ -709,13 +709,13 @@ def test_stop_signals_are_read_as_the_engine_reads_them(name: str, number: int) 
 
 def test_a_guard_that_died_is_replaced(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """There is never more than one guard."""
-    monkeypatch.setattr(containers, "GUARD_LOOK_S", 0.1)
+    monkeypatch.setattr(containers, "GUARD_CHECK_S", 0.1)
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
     unit.start(WAITING)
     first = guard_pid(tmp_path)
     host.on_loop(lambda: None)
-    host.containers._site.fence.ensure_guard()
+    host.containers._context.fence.ensure_guard()
     assert guard_pid(tmp_path) == first
     os.kill(first, signal.SIGKILL)
     second = wait_until("another guard", lambda: guard_pid(tmp_path) != first and guard_pid(tmp_path))

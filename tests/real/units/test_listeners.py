@@ -48,12 +48,12 @@ def test_the_owner_of_a_socket_is_found() -> None:
     """The owner is a process of the unit, a foreign process, or an engine that listens for containers."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         sockets = frozenset({inode(listener)})
-        assert listeners.stranger(sockets, [os.getpid()]) == ""
-        assert listeners.stranger(sockets, []).startswith(f"process {os.getpid()} (")
+        assert listeners.foreign_owner(sockets, [os.getpid()]) == ""
+        assert listeners.foreign_owner(sockets, []).startswith(f"process {os.getpid()} (")
     with subprocess.Popen([sys.executable, "-c", PROXY], stdout=subprocess.PIPE, text=True) as proxy:
         assert proxy.stdout is not None
         port = int(proxy.stdout.readline())
-        assert listeners.stranger(listeners.listening("127.0.0.1", port), []) == ""
+        assert listeners.foreign_owner(listeners.listening("127.0.0.1", port), []) == ""
         proxy.kill()
 
 

@@ -256,7 +256,7 @@ def test_a_directory_that_is_a_symlink_keeps_its_owner(cluster: Cluster, tmp_pat
         )
         begin(cluster, "tricked")
         reaches(cluster, "tricked", "failed/failed")
-        assert "is no directory of its own" in shown(cluster, "tricked")
+        assert "is a link or a file, or cannot be created" in shown(cluster, "tricked")
         after = tmp_path.stat()
         assert (after.st_uid, after.st_mode) == (before.st_uid, before.st_mode)
     finally:

@@ -382,7 +382,7 @@ def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     (secrets / "db").write_text("s3cret")
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
-    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.LONELY_S_MAX = 1.0; guard.main()"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 1.0; guard.main()"
     begin_shim(code, folder)
     unit = Unit(base)
     unit.say("remember", {"invocation": "one", "finished": "success", "credentials": str(secrets)})
@@ -413,7 +413,7 @@ def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> No
     """Otherwise a finished unit would be started again."""
     folder = base / "units" / "u.service"
     (folder / "left.json.new").mkdir(parents=True)
-    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.LONELY_S_MAX = 0.5; guard.main()"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 0.5; guard.main()"
     begin_shim(code, folder)
     unit = Unit(base)
     unit.say("remember", {"invocation": "one", "finished": "success"})

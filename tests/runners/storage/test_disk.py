@@ -1,4 +1,4 @@
-"""The disk port for real, on a disk that is full."""
+"""The real disk port on a full disk."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from runners.storage import disk
 from runners.storage.disk import RESERVE_BYTES, RealDisk
 
 
-class Room:
-    """So many bytes, of which only files that a test names take any."""
+class SmallDisk:
+    """Simulates a disk of ``size`` bytes that holds only the files in ``folder``."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path, size: int) -> None:
         self.folder, self.size = folder, size
@@ -47,25 +47,25 @@ class Room:
         return sum(path.stat().st_size for path in self.folder.iterdir())
 
 
-def run(room: Room, *batches: tuple[list[Any], bool], until: Callable[[], bool] | None = None) -> list[Any]:
-    """What each batch ended with; all are queued before the first of them begins.
+def run(small: SmallDisk, *batches: tuple[list[Any], bool], until: Callable[[], bool] | None = None) -> list[Any]:
+    """The result of each batch; all are queued before the first of them begins.
 
-    With ``until``, the last does not end before there is more room, which comes once it holds.
+    With ``until``, the disk grows once an operation waits for space and that condition holds.
     """
 
     async def work() -> list[Any]:
         loop = asyncio.get_running_loop()
-        port = RealDisk(loop, room.folder)
+        port = RealDisk(loop, small.folder)
         ends: list[asyncio.Future[DiskError | None]] = []
         for operations, if_room in batches:
             end = loop.create_future()
             ends.append(end)
             port.submit(operations, end.set_result, if_room)
-        room.begin.set()
+        small.begin.set()
         if until is not None:
             while not (port.full and until()):
                 await asyncio.sleep(0.01)
-            room.size *= 2
+            small.size *= 2
         found = [await asyncio.wait_for(end, 20) for end in ends]
         port.close()
         return found
@@ -74,29 +74,29 @@ def run(room: Room, *batches: tuple[list[Any], bool], until: Callable[[], bool] 
 
 
 def piece(name: str, offset: int, size: int, last: bool = False) -> list[Any]:
-    """A piece of something that can be done without."""
+    """The operations that write a piece of an optional file."""
     begun = [("create", name, 0)] if not offset else []
     return [*begun, ("write", name, offset, bytes(size)), ("sync", name), *([("keep", name)] if last else [])]
 
 
-def test_what_can_be_done_without_leaves_room_for_the_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is refused long before the last byte is gone, and the log goes on."""
-    room = Room(monkeypatch, tmp_path, RESERVE_BYTES + 5000)
+def test_optional_writes_leave_space_for_the_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They are refused well before the disk is full."""
+    small = SmallDisk(monkeypatch, tmp_path, RESERVE_BYTES + 5000)
     first, second, third = run(
-        room, (piece("a.part", 0, 3000), True), (piece("a.part", 3000, 3000), True), ([("create", "log", 8000)], False)
+        small, (piece("a.part", 0, 3000), True), (piece("a.part", 3000, 3000), True), ([("create", "log", 8000)], False)
     )
     assert first is None and third is None
     assert second.full and "for the log" in str(second)
 
 
-def test_what_waits_for_room_gets_it_from_what_can_be_done_without(
+def test_optional_files_are_removed_when_a_write_waits_for_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its later pieces are refused, until it is begun again; nothing of that is a fault of the disk."""
+    """Their later pieces are refused until they are created again; none of that is a disk fault."""
     monkeypatch.setattr(disk, "RESERVE_BYTES", 0)
-    room = Room(monkeypatch, tmp_path, 10_000)
+    small = SmallDisk(monkeypatch, tmp_path, 10_000)
     found = run(
-        room,
+        small,
         (piece("a.part", 0, 5000), True),
         ([("create", "log", 8000)], False),
         (piece("a.part", 5000, 100), True),
@@ -109,13 +109,13 @@ def test_what_waits_for_room_gets_it_from_what_can_be_done_without(
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "log"]
 
 
-def test_what_is_awaited_is_not_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A snapshot of which every piece is written is only to be given its name."""
+def test_a_completed_optional_file_is_not_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A snapshot whose pieces are all written only needs to be renamed."""
     monkeypatch.setattr(disk, "RESERVE_BYTES", 0)
     monkeypatch.setattr(disk, "FULL_RETRY_S", 0.01)
-    room = Room(monkeypatch, tmp_path, 10_000)
+    small = SmallDisk(monkeypatch, tmp_path, 10_000)
     found = run(
-        room,
+        small,
         (piece("a.part", 0, 5000, last=True), True),
         ([("create", "log", 8000)], False),
         ([("rename", "a.part", "a")], False),
@@ -136,6 +136,6 @@ def test_writes_do_not_wait_until_a_removed_file_is_freed(tmp_path: Path, monkey
     (tmp_path / "old").write_bytes(b"entries")
     monkeypatch.setattr(os, "close", close_slowly)
     operations = [("remove", "old"), ("remove", "missing"), ("create", "new", 10)]
-    assert run(Room(monkeypatch, tmp_path, 100), (operations, False)) == [None]
+    assert run(SmallDisk(monkeypatch, tmp_path, 100), (operations, False)) == [None]
     written.set()
     assert freed.wait(60) and os.listdir(tmp_path) == ["new"]

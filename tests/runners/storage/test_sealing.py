@@ -49,7 +49,7 @@ def test_a_sealed_file_is_read_after_a_restart(machine: Machine) -> None:
     assert machine.start().read() == CONTENT
 
 
-def test_a_new_file_is_read_before_its_key_is_there_and_written_after(machine: Machine) -> None:
+def test_only_writes_to_a_new_file_wait_for_its_key(machine: Machine) -> None:
     """A host that is new does not wait for the seal."""
     file = SealedFile(PrivateFile(machine.file), PrivateFile(machine.aside), True)
     assert file.read() == b""
@@ -68,7 +68,7 @@ def test_a_plain_file_of_an_earlier_version_is_sealed_at_the_next_start(machine:
 
 
 def test_another_machine_reads_nothing_and_keeps_the_file(machine: Machine, caplog: pytest.LogCaptureFixture) -> None:
-    """It gets the keys elsewhere; who moves the disk back finds the old file."""
+    """It gets the keys elsewhere; the old file is still there if the disk is moved back."""
     machine.start().write(CONTENT)
     sealed = machine.file.read_bytes()
     machine.host_key = b"second"

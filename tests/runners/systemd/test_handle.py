@@ -15,7 +15,7 @@ from fleet.workloads import Event, Hello, Lost, StartAsked
 from runners.systemd import paths
 from runners.systemd.bus import UnitState, Watcher
 from runners.systemd.handle import SystemdHandle
-from runners.systemd.record import Kept, Part
+from runners.systemd.record import CommandRecord, UnitRecord
 
 UNIT = "a.service"
 GATE = paths.gate_of(UNIT)
@@ -117,7 +117,7 @@ def test_a_new_connection_reports_only_a_missed_start_of_a_stopped_unit(
 
 
 def test_a_missed_start_of_a_failed_unit_is_reported_once(tmp_path: Path) -> None:
-    kept = Kept("boot", parts={UNIT: Part("start.0", True, 1, ended=True)})
+    kept = UnitRecord("boot", parts={UNIT: CommandRecord("start.0", True, 1, ended=True)})
     (tmp_path / "systemd.json").write_bytes(msgspec.json.encode(kept))
 
     async def scenario() -> None:

@@ -14,9 +14,9 @@ from fleet.workloads import Process
 from runners.processes import supervisor
 from runners.systemd import machine, paths, unit_file
 from runners.systemd.processes import supervisor_of
-from runners.systemd.record import Kept
+from runners.systemd.record import UnitRecord
 
-PLACE = unit_file.Place("u.service", "1" * 32, paths.SLICE, "/run/e", "/run/p")
+CONTEXT = unit_file.ServiceContext("u.service", "1" * 32, paths.SLICE, "/run/e", "/run/p")
 
 
 def written(text: str, *argv: str) -> list[str]:
@@ -25,10 +25,10 @@ def written(text: str, *argv: str) -> list[str]:
     command = spec.exec_start[0]
     setup = execution.arguments(spec, command, True, "g")
     process = Process(argv or command.expand({}), {}, True, setup, execution.native(spec, "start.0"))
-    return unit_file.text(process, PLACE).splitlines()
+    return unit_file.text(process, CONTEXT).splitlines()
 
 
-def test_words_are_passed_as_they_are() -> None:
+def test_arguments_are_passed_verbatim() -> None:
     """systemd replaces no variable and no specifier in them, and splits none."""
     lines = written("", "/bin/echo", 'a "b" \\', "$HOME 100% %i", "é\n;", "")
     assert 'ExecStart=:"/bin/echo" "a \\"b\\" \\\\" "$HOME 100%% %%i" "\\xc3\\xa9\\x0a;" ""' in lines
@@ -71,30 +71,33 @@ def test_the_name_of_an_instance_stays_within_its_key() -> None:
     command = spec.exec_start[0]
     setup = execution.arguments(spec, command, True, "g")
     process = Process(("/x",), {}, True, setup, execution.native(spec, "start.0"))
-    text = unit_file.text(process, PLACE)
+    text = unit_file.text(process, CONTEXT)
     assert "\r" not in text and "\\\n" not in text
     assert "DynamicUser=yes" in text.splitlines()
 
 
-def test_no_unit_takes_the_place_of_the_fence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files of earlier starts are replaced, that of the process which ends exclusive units is not."""
+def test_no_unit_replaces_the_fence_service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Files of earlier starts are replaced, but not that of the fence service."""
     monkeypatch.setattr(paths, "FILES", tmp_path)
     for name in ("api@1.service", paths.FENCE):
         (tmp_path / name).write_text("# Written by Argosy\n")
-    assert machine._find_stranger([str(tmp_path)], "api@1.service") == ""
-    assert machine._find_stranger([str(tmp_path)], paths.FENCE) == str(tmp_path / paths.FENCE)
+    assert machine._find_foreign_file([str(tmp_path)], "api@1.service") == ""
+    assert machine._find_foreign_file([str(tmp_path)], paths.FENCE) == str(tmp_path / paths.FENCE)
 
 
 @pytest.mark.parametrize(
     ("files", "supervisor"),
     [
         ({}, ""),
-        ({"systemd.json": Kept("now", notes={"run": 1})}, "systemd"),
-        ({"systemd.json": Kept("before", notes={"run": 1})}, ""),
+        ({"systemd.json": UnitRecord("now", notes={"run": 1})}, "systemd"),
+        ({"systemd.json": UnitRecord("before", notes={"run": 1})}, ""),
         ({"state.json": {"shim": {"boot_id": "n-o-w"}}}, "built-in"),
         ({"state.json": {"shim": {"boot_id": "before"}}}, ""),
         ({"state.json": {}}, "built-in"),
-        ({"systemd.json": Kept("now", notes={"run": 1}), "state.json": {"shim": {"boot_id": "before"}}}, "systemd"),
+        (
+            {"systemd.json": UnitRecord("now", notes={"run": 1}), "state.json": {"shim": {"boot_id": "before"}}},
+            "systemd",
+        ),
     ],
 )
 def test_a_unit_stays_with_its_supervisor_until_the_machine_boots(
@@ -110,8 +113,8 @@ def test_a_unit_stays_with_its_supervisor_until_the_machine_boots(
     [
         ("systemd", 0, "252", ""),
         ("systemd", 0, "256~rc3", ""),
-        ("systemd", 0, "241", "systemd 241 is too old: 247 or later can"),
-        ("systemd", 1000, "252", "only root may give systemd units"),
+        ("systemd", 0, "241", "systemd 241 is too old: 247 or later is required"),
+        ("systemd", 1000, "252", "only root may run units with systemd"),
         ("init", 0, "", "systemd is not the init system of this machine"),
     ],
 )
@@ -119,7 +122,7 @@ def test_systemd_runs_units_where_it_can(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str, user: int, version: str, problem: str
 ) -> None:
     (tmp_path / "comm").write_text(f"{first}\n")
-    monkeypatch.setattr(supervisor, "_FIRST", tmp_path / "comm")
+    monkeypatch.setattr(supervisor, "_INIT_NAME", tmp_path / "comm")
     monkeypatch.setattr(supervisor, "_BUS", tmp_path / "bus")
     monkeypatch.setattr(supervisor, "systemd_version", lambda: version)
     monkeypatch.setattr(os, "geteuid", lambda: user)

@@ -1,4 +1,4 @@
-"""A log says which lines it does not have: after a full disk, a rotation, and a unit's return to a machine."""
+"""A log reports missing lines: after a full disk, a rotation, and a unit's return to a machine."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def texts(page: LogPage) -> list[str]:
     return [line.text for line in page.lines]
 
 
-def test_a_marker_stands_for_the_lines_that_a_full_disk_dropped(tmp_path: Path) -> None:
+def test_a_marker_replaces_the_lines_that_a_full_disk_dropped(tmp_path: Path) -> None:
     with opened(tmp_path) as log:
         with room_for(log, 30):
             log.feed(b"fits\nis cut in two\nthird\n")
@@ -86,7 +86,7 @@ def test_readers_are_told_while_the_disk_is_full_and_followers_once(tmp_path: Pa
     assert logs.following(tmp_path, page.position) == LogPage(page.position, [])
 
 
-def test_the_count_of_dropped_lines_outlives_the_writer_and_the_units_stay(folder: Path, tmp_path: Path) -> None:
+def test_the_count_of_dropped_lines_outlives_the_writer_and_the_placement(folder: Path, tmp_path: Path) -> None:
     for _ in range(2):
         with opened(folder) as log, room_for(log, 0):
             log.feed(b"lost\n")
@@ -105,7 +105,7 @@ def test_only_a_log_that_has_lost_its_beginning_says_so(folder: Path) -> None:
     assert logs.last(folder, 5).notices == logs.following(folder, logs.START, page.lines[5].time).notices == ()
 
 
-def test_a_follower_whom_the_rotation_overtakes_is_told(folder: Path) -> None:
+def test_a_follower_is_notified_when_rotation_overtakes_it(folder: Path) -> None:
     write(folder, 0, 1)
     position = logs.last(folder, 1).position
     write(folder, 1, 60)
@@ -120,7 +120,7 @@ def test_an_empty_newest_file_does_not_make_a_follower_start_again(folder: Path)
     assert logs.following(folder, logs.last(folder, 1).position).lines == []
 
 
-def test_every_stay_of_a_unit_is_kept(folder: Path, tmp_path: Path) -> None:
+def test_the_log_of_every_placement_is_kept(folder: Path, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     for stay in range(6):
         write(folder, stay * 3, stay * 3 + 3)
@@ -131,7 +131,9 @@ def test_every_stay_of_a_unit_is_kept(folder: Path, tmp_path: Path) -> None:
         assert logs.following(folder, page.position, kept=kept) == LogPage(page.position, [])
 
 
-def test_the_oldest_stays_are_rotated_away(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_logs_of_the_oldest_placements_are_rotated_away(
+    folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(logs, "KEPT_FILES_MAX", 5)
     for stay in range(7):
         write(folder, stay, stay + 1)

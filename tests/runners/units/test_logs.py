@@ -35,7 +35,7 @@ def test_the_last_lines_come_from_older_files_too(log: Log, tmp_path: Path) -> N
     assert texts(logs.last(tmp_path, 0)) == []
 
 
-def test_who_follows_loses_nothing_and_sees_nothing_twice(log: Log, tmp_path: Path) -> None:
+def test_a_follower_gets_every_line_exactly_once(log: Log, tmp_path: Path) -> None:
     """Also across rotations, and a line that is not complete is left for later."""
     seen: list[str] = []
     position = logs.last(tmp_path, 0).position
@@ -52,8 +52,7 @@ def test_who_follows_loses_nothing_and_sees_nothing_twice(log: Log, tmp_path: Pa
     assert seen == [*(f"line {n}" for n in range(200)), "half and half"]
 
 
-def test_a_reader_who_was_away_for_too_long_gets_what_there_is(log: Log, tmp_path: Path) -> None:
-    """Its file is gone: it goes on with the oldest that is kept."""
+def test_a_reader_whose_file_was_rotated_away_continues_with_the_oldest(log: Log, tmp_path: Path) -> None:
     log.feed(b"first\n")
     position = logs.last(tmp_path, 1).position
     for number in range(1000):
@@ -79,7 +78,7 @@ def test_one_page_is_bounded(log: Log, tmp_path: Path, monkeypatch: pytest.Monke
     assert seen == [f"line {n}" for n in range(60)]
 
 
-def test_lines_know_their_time_and_their_run(log: Log, tmp_path: Path) -> None:
+def test_lines_have_their_time_and_invocation(log: Log, tmp_path: Path) -> None:
     """What was written before a moment can be left out."""
     record_run(".", "one")
     log.feed(b"a\n")
@@ -93,14 +92,14 @@ def test_lines_know_their_time_and_their_run(log: Log, tmp_path: Path) -> None:
     assert texts(logs.last(tmp_path, 10, since=between)) == ["b"]
 
 
-def test_damaged_lines_are_passed_over(tmp_path: Path) -> None:
-    """A file that something else wrote to does not end the reader."""
+def test_damaged_lines_are_skipped(tmp_path: Path) -> None:
+    """A file that something else wrote to does not break the reader."""
     (tmp_path / "log").write_bytes(b"no time\n5.0 good\n\n6.0 \xff\n")
     assert texts(logs.last(tmp_path, 10)) == ["good", "\ufffd"]
 
 
 def test_logs_of_units_that_are_gone_are_kept_within_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The newest stay; a unit's next log takes the place of its last."""
+    """The newest ones are kept."""
     monkeypatch.setattr(kept_logs, "KEPT_BYTES_MAX", 25_000)
     for number in range(5):
         folder = tmp_path / "units" / f"u{number}"
@@ -115,15 +114,15 @@ def test_logs_of_units_that_are_gone_are_kept_within_a_limit(tmp_path: Path, mon
     assert logs.last(tmp_path / "kept" / "u4", 5).lines[0].invocation == "run"
 
 
-def test_one_answer_has_so_many_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_size_of_an_answer_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The last ones, whatever number of lines was asked for."""
     monkeypatch.setattr(logs, "LAST_BYTES_MAX", 1000)
     (tmp_path / "log").write_bytes(b"".join(b"%d.0 %s\n" % (n, b"x" * 300) for n in range(1, 50)))
     assert [line.time for line in logs.last(tmp_path, 100).lines] == [47.0, 48.0, 49.0]
 
 
-def test_so_many_units_that_are_gone_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Units without output, too, are only so many."""
+def test_the_number_of_kept_logs_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Empty logs count, too."""
     monkeypatch.setattr(kept_logs, "KEPT_MAX", 2)
     for number in range(4):
         (tmp_path / f"u{number}").mkdir()

@@ -1,4 +1,4 @@
-"""Where the cases run: real shims, a real engine, and the simulator, behind the same few methods."""
+"""The backends of the conformance tests, behind one interface: real shims, systemd, a real engine, the simulator."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from fleet.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process
 from kernel.sim import SimMachine, World
 from runners.containers.port import Containers
 from runners.processes.port import Processes
-from runners.sim.processes import Books, SimContainers, SimProcesses, Workloads
+from runners.sim.ledger import ProcessLedger
+from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.systemd.claim import claim
 from runners.systemd.processes import SystemdProcesses
 from runners.units.labels import kill_marked
@@ -32,14 +33,14 @@ ENVIRONMENT = {"PATH": "/bin:/usr/bin", "ARGOSY_FENCE": "1"}
 class Unit:
     """A handle, and what it reported."""
 
-    def __init__(self, place: Place, name: str, fenced: bool) -> None:
-        self.place = place
+    def __init__(self, backend: Backend, name: str, fenced: bool) -> None:
+        self.backend = backend
         self.events: list[Event] = []
         self.sessions: dict[str, Session] = {}
-        self.handle: Handle = place.do(lambda: place.runner.open(name, fenced, self._hear))
+        self.handle: Handle = backend.do(lambda: backend.runner.open(name, fenced, self._on_event))
         self.hello = self.await_(Hello)
 
-    def _hear(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         """As a supervisor does: events of sessions are handed to them."""
         session = self.sessions.get(getattr(event, "step", ""))
         if session is None:
@@ -56,7 +57,7 @@ class Unit:
 
     def await_(self, kind: type[E], number: int = 1) -> E:
         """The n-th event of a kind."""
-        self.place.until(f"{kind.__name__} number {number}", lambda: len(self.seen(kind)) >= number)
+        self.backend.until(f"{kind.__name__} number {number}", lambda: len(self.seen(kind)) >= number)
         return self.seen(kind)[number - 1]
 
     def start(self, invocation: str = "one") -> Started:
@@ -65,13 +66,13 @@ class Unit:
 
         def run() -> None:
             self.handle.remember({"invocation": invocation, "fence": 1})
-            self.handle.run("start.0", self.place.main())
+            self.handle.run("start.0", self.backend.main())
 
-        self.place.do(run)
+        self.backend.do(run)
         return self.await_(Started, before + 1)
 
-    def do(self, verb: str, *words: Any) -> Any:
-        return self.place.do(lambda: getattr(self.handle, verb)(*words))
+    def do(self, verb: str, *arguments: Any) -> Any:
+        return self.backend.do(lambda: getattr(self.handle, verb)(*arguments))
 
     def enter(self, name: str, command: Process | Inside) -> Session:
         """Run an operator's command.  Its session is known before the first event can arrive."""
@@ -80,10 +81,10 @@ class Unit:
             self.sessions[name] = self.handle.enter(name, command, None, lambda: None)
             return self.sessions[name]
 
-        return self.place.do(begin)
+        return self.backend.do(begin)
 
 
-class Place(ABC):
+class Backend(ABC):
     """One machine, with what runs on it; it outlives a host process."""
 
     runner: Any
@@ -103,10 +104,10 @@ class Place(ABC):
     def until(self, what: str, condition: Callable[[], Any]) -> None:
         """Wait for a condition, in real or in simulated time."""
 
-    def answer(self, ask: Callable[..., None], *words: Any) -> Any:
-        """What a method gives that ends with a callback."""
+    def answer(self, ask: Callable[..., None], *arguments: Any) -> Any:
+        """The result of a method that takes a callback."""
         found: list[Any] = []
-        self.do(lambda: ask(*words, lambda *values: found.append(values)))
+        self.do(lambda: ask(*arguments, lambda *values: found.append(values)))
         self.until("an answer", lambda: found)
         return found[0] if len(found[0]) > 1 else found[0][0]
 
@@ -122,8 +123,8 @@ class Place(ABC):
         """A command beside the main process."""
         return Process(argv, ENVIRONMENT)
 
-    def close(self) -> None:  # noqa: B027 - not every place has something to end
-        """Everything ends."""
+    def close(self) -> None:  # noqa: B027 - not every backend has something to stop
+        """Stop everything."""
 
 
 def container() -> ContainerRun:
@@ -134,7 +135,7 @@ def container() -> ContainerRun:
     return run_arguments(spec, "u.service", ENVIRONMENT, {"argosy.generation": "1"}, {}, {})
 
 
-class Real(Place):
+class Real(Backend):
     """An event loop in a thread, as the host process has one."""
 
     def __init__(self, folder: Path) -> None:
@@ -167,9 +168,9 @@ class Real(Place):
                 unit.handle.close()
             if isinstance(self.runner, (Containers, SystemdProcesses)):
                 self.runner.close()
-            mine = {task for task in asyncio.all_tasks() if task is not asyncio.current_task()}
-            if mine:
-                await asyncio.wait(mine, timeout=30)
+            pending = {task for task in asyncio.all_tasks() if task is not asyncio.current_task()}
+            if pending:
+                await asyncio.wait(pending, timeout=30)
 
         asyncio.run_coroutine_threadsafe(rest(), self.loop).result(40)
         self.loop.call_soon_threadsafe(self.loop.stop)
@@ -199,7 +200,7 @@ class RealContainers(Real):
         return Inside(argv, ENVIRONMENT)
 
 
-class Simulated(Place):
+class Simulated(Backend):
     """The simulator, in virtual time."""
 
     class Host:
@@ -210,8 +211,8 @@ class Simulated(Place):
         self.world = World(1)
         self.machine = SimMachine(self.world, "m1", lambda machine: self.Host())
         self.machine.start()
-        place = Workloads(self.machine, Books(self.world))
-        self.processes = self.runner = SimProcesses(self.machine, place)
+        workloads = Workloads(self.machine, ProcessLedger(self.world))
+        self.processes = self.runner = SimProcesses(self.machine, workloads)
         self.set_lease(1000)
 
     def do(self, work: Callable[[], T]) -> T:
@@ -230,7 +231,7 @@ class SimulatedContainers(Simulated):
 
     def __init__(self) -> None:
         super().__init__()
-        self.runner = SimContainers(self.machine, self.processes.place)
+        self.runner = SimContainers(self.machine, self.processes.workloads)
 
     def main(self) -> ContainerRun:
         return container()

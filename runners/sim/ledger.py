@@ -1,0 +1,39 @@
+"""Records which units run where in a simulated cluster, and each violation of their exclusivity."""
+
+from __future__ import annotations
+
+from kernel.sim import World
+
+
+class ProcessLedger:
+    """Every main process of the simulated world."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.running: dict[str, dict[str, int]] = {}  # unit -> machine -> fence
+        self.violations: list[str] = []
+        self.starts = 0
+        self.highest_fence: dict[str, int] = {}
+        self.everywhere: set[str] = set()  # units that run on every machine
+        self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
+
+    def started(self, unit: str, machine: str, fence: int) -> None:
+        """A main process begins; a second one elsewhere is a violation."""
+        self.starts += 1
+        where = self.running.setdefault(unit, {})
+        is_exclusive = unit not in self.everywhere | self.kept
+        others = sorted(m for m in where if m != machine) if is_exclusive else []
+        self.world.note(f"{unit} starts on {machine} (fence {fence})")
+        if others:
+            self.violations.append(
+                f"{self.world.now:.4f}: {unit} starts on {machine} while it runs on {', '.join(others)}"
+            )
+        if fence < self.highest_fence.get(unit, 0) and is_exclusive:
+            self.violations.append(f"{self.world.now:.4f}: the fence of {unit} went back to {fence}")
+        self.highest_fence[unit] = max(fence, self.highest_fence.get(unit, 0))
+        where[machine] = fence
+
+    def ended(self, unit: str, machine: str) -> None:
+        """A main process is gone."""
+        self.world.note(f"{unit} ends on {machine}")
+        self.running.get(unit, {}).pop(machine, None)
