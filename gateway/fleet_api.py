@@ -108,7 +108,7 @@ class FleetRequest:
         body = b"" if answer is None else json.dumps(answer, separators=(",", ":")).encode()
         request.answer(status, body, "application/json" if body else "")
 
-    async def _ask(self, verb: str, **args: Any) -> Any:
+    async def _ask(self, verb: str, **args: object) -> Any:
         """The answer to an operator's command."""
         command = Command(verb, args)
         message = command if self._is_public else signed(self.request, command)

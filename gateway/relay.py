@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Any
 
 from kernel.actor import Actor, Timer, handles
 from kernel.errors import ArgosyError
@@ -85,17 +85,16 @@ class RelayClose:
 class _Far:
     """Stands in for a connection: buffers the answer until the agent fetches it."""
 
-    caller: ClassVar[Caller] = Caller()
-
     def __init__(self, relay: Relay, held: Bytes, agent: str, number: int) -> None:
         """``held``: the bytes that the door keeps for its clients."""
         self._relay = relay
+        self.caller = Caller()
         self.bytes = held
         self.counted = 0
         self.agent = agent
         self.client = f"agent {agent}"
         self.number = number
-        self.request: Request
+        self.request = Request(self)
         self.waiting = bytearray()
         self.is_over = False
         self.asker: Promise | None = None
@@ -177,12 +176,12 @@ class Relay(Actor):
         for far in list(self._open.values()):
             self.drop(far)
 
-    def on_failure(self, *_: Any) -> None:
+    def on_failure(self, *_: object) -> None:
         """The next life knows nothing of them."""
         self.on_stop()
 
     @handles(FromAgent)
-    def _from_agent(self, envelope: FromAgent) -> Any:
+    def _from_agent(self, envelope: FromAgent) -> Promise | None:
         message, agent = envelope.message, envelope.agent
         if not self._is_agent(agent):
             raise RelayError(f"machine {agent} is no agent of this cluster")
@@ -219,7 +218,7 @@ class Relay(Actor):
         self._number += 1
         far = self._open[self._number] = _Far(self, self._server().bytes, agent, self._number)
         far.used = self.now()
-        request = far.request = Request(far)  # type: ignore[arg-type]
+        request = far.request
         request.take_over(*texts, headers, message.body, bool(message.is_open), bool(message.keep_alive))
         request.head_bytes = head_bytes
         if not self.count(far):

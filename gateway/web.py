@@ -223,7 +223,7 @@ class PageRequest:
     def _argument(self, name: str) -> str:
         return parse_qs(self.request.query).get(name, [""])[0]
 
-    def _ask(self, verb: str, **args: Any) -> None:
+    def _ask(self, verb: str, **args: object) -> None:
         def done(value: Any, error: BaseException | None) -> None:
             if error is not None:
                 self._failed(error)
@@ -235,7 +235,7 @@ class PageRequest:
     def _failed(self, error: BaseException) -> None:
         self._text(outcome_of(error).http, str(error) or code_of(error))
 
-    def _json(self, value: Any) -> None:
+    def _json(self, value: object) -> None:
         self.request.answer(200, json.dumps(value, separators=(",", ":")).encode(), headers=_HEADERS)
 
     def _text(self, status: int, text: str, headers: dict[str, str] | None = None) -> None:

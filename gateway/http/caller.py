@@ -7,6 +7,7 @@ host's Unix socket.  A browser lets any web site send requests to any address, a
 
 from __future__ import annotations
 
+import asyncio
 import os
 import pwd
 import socket
@@ -14,7 +15,7 @@ import struct
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from ipaddress import IPv6Address, ip_address
-from typing import Any, Final
+from typing import Final
 
 from kernel.host_port import host_of
 
@@ -34,7 +35,7 @@ class Caller:
     user: str = ""
 
 
-def caller_of(transport: Any) -> Caller:
+def caller_of(transport: asyncio.BaseTransport) -> Caller:
     """The user of a Unix socket (``SO_PEERCRED``, unix(7)); None for other connections."""
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
@@ -85,7 +86,7 @@ def _is_name_here(host: str, names: frozenset[str]) -> bool:
     return True
 
 
-def client_of(transport: Any) -> str:
+def client_of(transport: asyncio.BaseTransport) -> str:
     """The client that limits apply to: an IPv4 address, an IPv6 /64 network, or all users of a Unix socket."""
     peer = transport.get_extra_info("peername")
     try:

@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from . import frames
 from .budget import Bytes, Deadlines
 from .caller import Caller, client_of
+from .clients import Client
 from .frames import Code, Http2Error, frame
 from .headers import HEADERS_BYTES_MAX, HeaderDecoder, Headers, encode
 from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream
@@ -52,13 +53,13 @@ class Http2(Link):
 
     def __init__(
         self,
-        transport: Any,
+        transport: asyncio.Transport,
         caller: Caller,
         serve: Callable[[Stream], None],
         left: Callable[[Http2], None],
         held: Bytes,
         unfinished: Deadlines[Stream],
-        idle: Deadlines[Any],
+        idle: Deadlines[Client],
     ) -> None:
         """``serve`` gives a new stream its handler, before anything else; ``left`` is called at the end.
 

@@ -16,6 +16,8 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
+from brain import commands
+from brain.commands import Command
 from brain.records import Change, Event, Node, Outcome
 from brain.tree import MESSAGES, clean, hidden
 
@@ -164,43 +166,43 @@ def check(method: str, form: Form) -> None:
             raise FormError(212, "No TTL value set")
 
 
-def command_of(method: str, path: str, form: Form) -> list[Any]:
+def command_of(method: str, path: str, form: Form) -> Command:
     """The store's command for a valid PUT, POST or DELETE."""
     if method == "PUT" and form.is_only("value"):
-        return ["v2_set", path, form.text("value").encode("utf-8", "surrogateescape"), None, False]
+        return commands.v2_set(path, form.text("value").encode("utf-8", "surrogateescape"), None, directory=False)
     prev_index = form.number("prevIndex", 203)
     ttl = form.ttl_ms()
     prev_value = form.text("prevValue").encode("utf-8", "surrogateescape") or None
     directory = form.flag("dir")
     if method == "DELETE":
         if prev_value or prev_index:
-            return ["v2_cad", path, prev_value, prev_index]
-        return ["v2_delete", path, directory, form.flag("recursive")]
+            return commands.v2_compare_and_delete(path, prev_value, prev_index)
+        return commands.v2_delete(path, directory, form.flag("recursive"))
     value = form.text("value").encode("utf-8", "surrogateescape")
     if method == "POST":
-        return ["v2_create", path, value, ttl, directory, True]
+        return commands.v2_create(path, value, ttl, directory, in_order=True)
     return _put(path, form, value, ttl, directory, prev_value, prev_index)
 
 
 def _put(
     path: str, form: Form, value: bytes, ttl: int | None, directory: bool, prev_value: bytes | None, prev_index: int
-) -> list[Any]:
+) -> Command:
     refresh = form.flag("refresh", quoted=False)
     if form.has("prevExist"):
         exists = form.flag("prevExist", quoted=False)
         if not exists:
-            return ["v2_create", path, value, ttl, directory, False]
+            return commands.v2_create(path, value, ttl, directory, in_order=False)
         if not (prev_value or prev_index):
-            return ["v2_update", path, value, ttl, refresh]
+            return commands.v2_update(path, value, ttl, refresh)
     if prev_value or prev_index:
-        return ["v2_cas", path, value, ttl, prev_value, prev_index, refresh]
-    return ["v2_set", path, value, ttl, directory, refresh]
+        return commands.v2_compare_and_swap(path, value, ttl, prev_value, prev_index, refresh)
+    return commands.v2_set(path, value, ttl, directory, refresh)
 
 
 # -- answers -----------------------------------------------------------------------------------
 
 
-def dumps(value: Any) -> bytes:
+def dumps(value: object) -> bytes:
     """JSON as Go writes it: one line, ``<>&`` escaped."""
     return _escaped(json.dumps(value, separators=(",", ":"), ensure_ascii=False))
 

@@ -9,8 +9,9 @@ from typing import Any, Final
 
 from actors.replica.messages import Propose, Query, ReplicaError
 from actors.replica.state import Replica
-from brain import tree
+from brain import commands, tree
 from brain.auth import READ, WRITE
+from brain.commands import Command
 from brain.keyspace import TREE_DEPTH_MAX, TREE_KEY_BYTES_MAX, in_tree
 from brain.locks import SEMAPHORES
 from brain.records import Node
@@ -40,13 +41,14 @@ TOO_MANY_PASSWORDS: Final = (
 #: v2's counters of operations, in etcd's order.
 COUNTERS: Final = ("gets", "sets", "delete", "update", "create", "compareAndSwap", "compareAndDelete")
 _COUNTED: Final = {
-    "v2_set": "sets",
-    "v2_create": "create",
-    "v2_update": "update",
-    "v2_cas": "compareAndSwap",
-    "v2_delete": "delete",
-    "v2_cad": "compareAndDelete",
+    commands.V2_SET: "sets",
+    commands.V2_CREATE: "create",
+    commands.V2_UPDATE: "update",
+    commands.V2_CAS: "compareAndSwap",
+    commands.V2_DELETE: "delete",
+    commands.V2_CAD: "compareAndDelete",
 }
+_NO_FORM: Final = Form("", b"", "")
 
 
 def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
@@ -97,7 +99,8 @@ class Keys:
 
     def replica(self) -> Replica:
         """The state of this host's replica: read only."""
-        return self.peer.view  # type: ignore[no-any-return]
+        replica: Replica = self.peer.view
+        return replica
 
     def count(self, name: str, error: BaseException | None) -> None:
         """Count an operation."""
@@ -120,7 +123,7 @@ class KeysRequest:
         self._is_open = is_open
         self.request = request
         self.path = ""
-        self.form: Form = None  # type: ignore[assignment]
+        self.form = _NO_FORM
 
     def run(self, known: bool, user: str | None) -> None:
         """Answer the request; the arguments are the result of :func:`identify`."""
@@ -188,9 +191,10 @@ class KeysRequest:
 
     # -- writing -------------------------------------------------------------------------
 
-    def _write(self, key: bytes, command: list[Any]) -> None:
+    def _write(self, key: bytes, command: Command) -> None:
         no_value = self.form.flag("noValueOnSuccess") and self.request.method != "DELETE"
-        counted = _COUNTED[command[0]]
+        name = commands.name_of(command)
+        counted = _COUNTED[name]
 
         def done(outcome: Any, error: BaseException | None) -> None:
             self.keys.count(counted, error)
@@ -200,9 +204,9 @@ class KeysRequest:
             body = convert.outcome_body(outcome, self.backend.log_time_ms, no_value)
             self.request.answer_with(convert.outcome_status(outcome), self.keys.head(outcome.index), body)
 
-        grows = command[0] not in ("v2_delete", "v2_cad")
+        grows = name not in (commands.V2_DELETE, commands.V2_CAD)
         if key.startswith(SEMAPHORES) and self.backend.decides_lock(key):
-            command = ["locksmith", command]
+            command = commands.locksmith(command)
         self.keys.peer.ask_back(Propose(command, REQUEST_S_MAX, bounded=grows), done)
 
     # -- reading -------------------------------------------------------------------------

@@ -7,8 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 from actors.replica.messages import Propose
-from brain import auth
+from brain import auth, commands
 from brain.auth import READ, ROOT, WRITE
+from brain.commands import AuthChange, Command
 
 from ..http.request import HttpError
 from .call import AdminCall, PlainError
@@ -53,7 +54,7 @@ def auth_put(call: AdminCall, rest: list[str]) -> None:
         state = call.backend.access.state()
         if state.enabled:
             raise HttpError(409, "auth: already enabled")
-        _commit(call, "enable", {"secret": secrets.token_hex(32), "guest": True})
+        _commit(call, commands.auth(commands.auth_enable(secrets.token_hex(32), guest=True)))
     elif len(rest) == 2 and rest[0] == "users":
         _put_user(call, rest[1], call.json_body("auth"))
     elif len(rest) == 2 and rest[0] == "roles":
@@ -62,14 +63,14 @@ def auth_put(call: AdminCall, rest: list[str]) -> None:
         raise PlainError(405, "Method Not Allowed")
 
 
-def _commit(call: AdminCall, verb: str, arguments: dict[str, Any], then: Callable[[], None] | None = None) -> None:
-    def done(_: Any) -> None:
+def _commit(call: AdminCall, command: Command, then: Callable[[], None] | None = None) -> None:
+    def done(_: object) -> None:
         if then is not None:
             then()
         else:
             call.request.answer(200, b"", "application/json", call.headers())
 
-    call.ask(Propose(["auth", verb, arguments], REQUEST_S_MAX), done)
+    call.ask(Propose(command, REQUEST_S_MAX), done)
 
 
 def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
@@ -100,18 +101,17 @@ def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
         if digest is None:
             call.message(429, TOO_MANY_PASSWORDS)
             return
-        changes: list[Any] = []
+        changes: list[AuthChange] = []
         if not exists:
-            changes.append(["user_add", {"name": name, "hash": digest, "roles": result}])
+            changes.append(commands.user_add(name, digest, result))
         elif password:
-            changes.append(["user_password", {"name": name, "hash": digest}])
+            changes.append(commands.user_set_password(name, digest))
         if exists and (grant or revoke):  # v2 looks whether a role exists only when it is used
-            changes.append(["user_roles", {"name": name, "roles": result}])
+            changes.append(commands.user_set_roles(name, result))
         created = not exists and not roles  # etcd says 200 for one that is created with roles
         _commit(
             call,
-            "all",
-            {"changes": changes},
+            commands.auth_batch(changes),
             lambda: call.reply({"user": name, "roles": result or ([] if exists else None)}, 201 if created else 200),
         )
 
@@ -128,11 +128,11 @@ def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
     if name == ROOT:
         raise HttpError(403, f"auth: Cannot modify role {name}: is root role.")
     exists = name in state.roles
-    changes: list[Any] = []
+    changes: list[AuthChange] = []
     if not (given.get("grant") or given.get("revoke")):
         if exists:
             raise HttpError(409, f"auth: Role {name} already exists.")
-        changes.append(["role_add", {"name": name}])
+        changes.append(commands.role_add(name))
         wanted = _rights(given.get("permissions"))
     else:
         if not exists:
@@ -146,21 +146,21 @@ def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
                 raise HttpError(409, f"auth: Granting duplicate {kind} permission {shown}")
     for where, right in wanted.items():
         both = "".join(r for r in READ + WRITE if r in right + held.get(where, ""))
-        changes.append(["role_grant", {"name": name, "right": both, "key": where[0], "end": where[1]}])
+        changes.append(commands.role_grant(name, both, *where))
     for where, right in _rights(given.get("revoke")).items():
         if not set(right) & set(held.get(where, "")):
             continue
-        changes.append(["role_revoke", {"name": name, "right": right, "key": where[0], "end": where[1]}])
+        changes.append(commands.role_revoke(name, *where, right))
 
     if exists and changes:
-        changes.append(["role_sort", {"name": name}])
+        changes.append(commands.role_sort(name))
     if exists and not changes:
         raise HttpError(400, "auth: Role not updated. Use grant/revoke to update the role.")
 
     def done() -> None:
         call.reply(_role_json(call.backend.access.state(), name), 200 if exists else 201)
 
-    _commit(call, "all", {"changes": changes}, done)
+    _commit(call, commands.auth_batch(changes), done)
 
 
 def auth_delete(call: AdminCall, rest: list[str]) -> None:
@@ -169,19 +169,19 @@ def auth_delete(call: AdminCall, rest: list[str]) -> None:
     if rest == ["enable"]:
         if not state.enabled:
             raise HttpError(409, "auth: already disabled")
-        _commit(call, "disable", {})
+        _commit(call, commands.auth(commands.auth_disable()))
     elif len(rest) == 2 and rest[0] == "users":
         if state.enabled and rest[1] == ROOT:
             raise HttpError(403, "auth: Cannot delete root user while auth is enabled.")
         if rest[1] not in state.users:
             raise HttpError(404, f"auth: User {rest[1]} does not exist")
-        _commit(call, "user_delete", {"name": rest[1]})
+        _commit(call, commands.auth(commands.user_delete(rest[1])))
     elif len(rest) == 2 and rest[0] == "roles":
         if rest[1] == ROOT:
             raise HttpError(403, f"auth: Cannot modify role {rest[1]}: is root role.")
         if rest[1] not in state.roles:
             raise HttpError(404, f"auth: Role {rest[1]} doesn't exist.")
-        _commit(call, "role_drop", {"name": rest[1]})
+        _commit(call, commands.auth(commands.role_drop(rest[1])))
     else:
         raise PlainError(405, "Method Not Allowed")
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from actors.replica.messages import Propose, Query
 from brain import auth
+from brain.commands import Command
 from brain.store import Store
 from kernel.errors import ArgosyError, Grpc
 
@@ -112,7 +113,7 @@ class Call:
 
         self.backend.peer.ask_back(message, done)
 
-    def propose(self, command: list[Any], then: Then, grows: bool = False) -> None:
+    def propose(self, command: Command, then: Then, grows: bool = False) -> None:
         """Commit a command; one that ``grows`` the store is refused beyond the quota."""
         self.ask(Propose(command, REQUEST_S_MAX, bounded=grows), then)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from brain import auth
+from brain import auth, commands
+from brain.commands import Compare, Operation, Operator, Target
 from brain.kv import Found, Options, Pair
 from brain.store import OWN_PREFIX, Event, Item, StoreError
 from kernel.errors import OUTCOMES, ArgosyError, Grpc, code_of
@@ -66,6 +67,15 @@ _AUTH_CODES: Final = {
     "permission denied": Grpc.PERMISSION_DENIED,
     "invalid auth token": Grpc.UNAUTHENTICATED,
 }
+#: For each target of a comparison: the store's name of it, and the field that has the operand.
+_TARGETS: Final[dict[str, tuple[Target, str]]] = {
+    "VERSION": ("version", "version"),
+    "CREATE": ("create", "create_revision"),
+    "MOD": ("mod", "mod_revision"),
+    "VALUE": ("value", "value"),
+    "LEASE": ("lease", "lease"),
+}
+_OPERATORS: Final[dict[str, Operator]] = {"EQUAL": "=", "GREATER": ">", "LESS": "<", "NOT_EQUAL": "!="}
 _CODE_NAMES: dict[int, str] = {
     Grpc.INVALID_ARGUMENT: "InvalidArgument",
     Grpc.PERMISSION_DENIED: "PermissionDenied",
@@ -148,7 +158,7 @@ def options_of(m: dict[str, Any]) -> Options:
     )
 
 
-def put_of(m: dict[str, Any]) -> list[Any]:
+def put_of(m: dict[str, Any]) -> Operation:
     """A put, as a command or an operation of a transaction."""
     key = need_key(m["key"])
     if key.startswith(OWN_PREFIX):
@@ -160,50 +170,44 @@ def put_of(m: dict[str, Any]) -> list[Any]:
     if m["lease"] < 0:
         raise refusal("lease_not_found")
     value = None if m["ignore_value"] else m["value"]
-    return ["put", key, value, None if m["ignore_lease"] else m["lease"]]
+    return commands.put_leased(key, value, None if m["ignore_lease"] else m["lease"])
 
 
-def delete_of(m: dict[str, Any]) -> list[Any]:
-    """A deletion as an operation of a transaction; a command adds the user."""
-    return ["delete", need_key(m["key"]), end_of(m["range_end"])]
+def delete_of(m: dict[str, Any]) -> Operation:
+    """A deletion as an operation of a transaction."""
+    return commands.delete_range(need_key(m["key"]), end_of(m["range_end"]))
 
 
-def txn_of(m: dict[str, Any]) -> list[Any]:
-    """``["txn", compares, success, failure]``."""
+def txn_of(m: dict[str, Any]) -> Operation:
+    """A transaction as an operation of another one."""
     compares = [_compare_of(c) for c in m["compare"]]
-    return ["txn", compares, [_op_of(op) for op in m["success"]], [_op_of(op) for op in m["failure"]]]
+    return commands.txn(compares, [_op_of(op) for op in m["success"]], [_op_of(op) for op in m["failure"]])
 
 
-def _compare_of(m: dict[str, Any]) -> list[Any]:
-    target, result = COMPARED.name(m["target"]).lower(), RESULT.name(m["result"])
-    if not target or not result:
-        return _compare_unknown(m, target, result)
-    operand = {
-        "version": m["version"],
-        "create": m["create_revision"],
-        "mod": m["mod_revision"],
-        "value": m["value"],
-        "lease": m["lease"],
-    }[target]
-    operator = {"EQUAL": "=", "GREATER": ">", "LESS": "<", "NOT_EQUAL": "!="}[result]
-    return [need_key(m["key"]), target, operator, operand, end_of(m["range_end"])]
+def _compare_of(m: dict[str, Any]) -> Compare:
+    key, end = need_key(m["key"]), end_of(m["range_end"])
+    compared, result = COMPARED.name(m["target"]), RESULT.name(m["result"])
+    if not compared or not result:
+        return _compare_unknown(key, end, compared, result)
+    target, field = _TARGETS[compared]
+    return commands.compare_range(key, end, target, _OPERATORS[result], m[field])
 
 
-def _compare_unknown(m: dict[str, Any], target: str, result: str) -> list[Any]:
-    """A comparison with an unknown number, as etcd prints it.
+def _compare_unknown(key: bytes, end: bytes | None, compared: str, result: str) -> Compare:
+    """A comparison with an unknown target or result, as etcd evaluates it.
 
-    An unknown target is equal, an unknown result holds; but no value can be compared where
-    there is no key.  In the store's words: a version beside -1 or 0.
+    An unknown target compares as equal, and an unknown result holds, except that the value of a missing key cannot be
+    compared.  A comparison of the version with -1 or 0 has the same outcome.
     """
-    holds = result in ("", "EQUAL")
-    least = 0 if target == "value" else -1
-    return [need_key(m["key"]), "version", ">" if holds else "<", least if holds else 0, end_of(m["range_end"])]
+    if result not in ("", "EQUAL"):
+        return commands.compare_range(key, end, "version", "<", 0)
+    return commands.compare_range(key, end, "version", ">", 0 if compared == "VALUE" else -1)
 
 
-def _op_of(m: dict[str, Any]) -> list[Any]:
+def _op_of(m: dict[str, Any]) -> Operation:
     if m["request_range"] is not None:
         asked = m["request_range"]
-        return ["range", need_key(asked["key"]), end_of(asked["range_end"]), [*options_of(asked)]]
+        return commands.get(need_key(asked["key"]), end_of(asked["range_end"]), options_of(asked))
     if m["request_put"] is not None:
         return put_of(m["request_put"])
     if m["request_delete_range"] is not None:

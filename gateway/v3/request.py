@@ -10,7 +10,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from actors.replica.messages import TimeToLive
-from brain import auth, kv
+from brain import auth, commands, kv
+from brain.commands import TxnView
 from brain.kv import Found
 from brain.store import OWN_PREFIX, Store, prefix_end
 from kernel.errors import Grpc
@@ -80,38 +81,37 @@ class V3Request(Call):
     def put(self, m: Message) -> None:
         """``/kv/put``."""
         command = convert.put_of(m)
-        self.need(auth.WRITE, command[1])
+        key = commands.key_of(command)
+        self.need(auth.WRITE, key)
         if m["prev_kv"]:
-            self.need(auth.READ, command[1])
+            self.need(auth.READ, key)
 
         def done(result: Any) -> None:
-            self.respond(
-                result["revision"], convert.prev_answer(command[1], result["prev"], m["prev_kv"], self.exchange.form)
-            )
+            self.respond(result["revision"], convert.prev_answer(key, result["prev"], m["prev_kv"], self.exchange.form))
 
         self.propose(command, done, grows=True)
 
     def delete(self, m: Message) -> None:
         """``/kv/deleterange``."""
-        command = convert.delete_of(m)
+        key, end = convert.need_key(m["key"]), convert.end_of(m["range_end"])
         if m["prev_kv"]:
-            self.need(auth.READ, command[1], command[2])
+            self.need(auth.READ, key, end)
 
         def done(result: Any) -> None:
             self.respond(result["revision"], convert.delete_answer(result["prevs"], m["prev_kv"], self.exchange.form))
 
-        self._delete(command, done)
+        self._delete(key, end, done)
 
-    def _delete(self, command: list[Any], done: Then) -> None:
+    def _delete(self, key: bytes, end: bytes | None, done: Then) -> None:
         """Delete keys that this user may write."""
-        self.need(auth.WRITE, command[1], command[2])
-        if command[2] is None and command[1].startswith(OWN_PREFIX):
+        self.need(auth.WRITE, key, end)
+        if end is None and key.startswith(OWN_PREFIX):
             raise auth_error("permission denied")
-        self.propose([*command, True], done)
+        self.propose(commands.client_delete(key, end), done)
 
     def txn(self, m: Message) -> None:
         """``/kv/txn``; a transaction that only reads does not write to the log."""
-        command = convert.txn_of(m)
+        txn = TxnView(convert.txn_of(m))
         for need in convert.needs_of_txn(m):
             self.need(*need)
 
@@ -119,11 +119,11 @@ class V3Request(Call):
             revision = result["revision"]
             self.respond(revision, convert.txn_answer(m, result, revision, self.exchange.form))
 
-        _, compares, success, failure = command
+        compares, success, failure = txn.compares, txn.success, txn.failure
         if kv.is_read(success) and kv.is_read(failure):
             self.query(lambda store: kv.read_txn(store, compares, success, failure, True), done)
         else:
-            self.propose([*command, True], done, grows=_puts(success) or _puts(failure))
+            self.propose(commands.client_txn(compares, success, failure), done, grows=_has_put(txn))
 
     def compaction(self, m: Message) -> None:
         """``/kv/compaction``; to revision 0 it does nothing, and may, where nothing was compacted yet."""
@@ -136,7 +136,7 @@ class V3Request(Call):
         if self.backend.policy.needs_token(self.exchange, self.user):
             self.need(auth.WRITE, b"\0", b"")  # the history of all keys
         if m["revision"]:
-            self.propose(["compact", m["revision"]], lambda _: self.reply())
+            self.propose(commands.compact(m["revision"]), lambda _: self.reply())
         else:
             self.query(lambda store: max(store.compacted, store.compact_revision), looked)
 
@@ -153,7 +153,7 @@ class V3Request(Call):
         def done(_: Any) -> None:
             self.reply(**lean(ID=lease, TTL=ttl))
 
-        self.propose(["lease_grant", lease, ttl * 1000], done, grows=True)
+        self.propose(commands.lease_grant(lease, ttl * 1000), done, grows=True)
 
     def lease_revoke(self, m: Message) -> None:
         """``/lease/revoke``."""
@@ -169,7 +169,7 @@ class V3Request(Call):
         def looked(keys: list[bytes]) -> None:
             for key in keys:
                 self.need(auth.WRITE, key)
-            self.propose(["lease_revoke", [lease], True], done)
+            self.propose(commands.client_lease_revoke([lease]), done)
 
         self.query(lambda store: _lease_keys(store, lease), looked)
 
@@ -232,7 +232,7 @@ class V3Request(Call):
 
     def unlock(self, m: Message) -> None:
         """``/lock/unlock``."""
-        self._delete(["delete", convert.need_key(m["key"]), None], lambda result: self.reply(result["revision"]))
+        self._delete(convert.need_key(m["key"]), None, lambda result: self.reply(result["revision"]))
 
     def campaign(self, m: Message) -> None:
         """``/election/campaign``: answered when elected."""
@@ -249,15 +249,15 @@ class V3Request(Call):
         put = convert.put_of(
             {**read("PutRequest", {}), "key": leader["key"], "value": m["value"], "lease": leader["lease"]}
         )
-        self.need(auth.WRITE, put[1])
+        self.need(auth.WRITE, leader["key"])
 
         def done(result: Any) -> None:
             if not result["succeeded"]:
                 raise V3Error(Grpc.UNKNOWN, "election: not leader")
             self.reply(result["revision"])
 
-        held = [[put[1], "create", "=", leader["rev"]]]
-        self.propose(["txn", held, [put], [], True], done, grows=True)
+        held = [commands.created_at(leader["key"], leader["rev"])]
+        self.propose(commands.client_txn(held, [put]), done, grows=True)
 
     def leader(self, m: Message) -> None:
         """``/election/leader``."""
@@ -281,8 +281,8 @@ class V3Request(Call):
         leader = m["leader"] or read("LeaderKey", {})
         key = convert.need_key(leader["key"])
         self.need(auth.WRITE, key)
-        held = [[key, "create", "=", leader["rev"]]]
-        self.propose(["txn", held, [["delete", key]], [], True], lambda result: self.reply(result["revision"]))
+        held = [commands.created_at(key, leader["rev"])]
+        self.propose(commands.client_txn(held, [commands.delete(key)]), lambda result: self.reply(result["revision"]))
 
 
 def _lease_keys(store: Store, lease: int) -> list[bytes]:
@@ -290,8 +290,13 @@ def _lease_keys(store: Store, lease: int) -> list[bytes]:
     return sorted(held.keys) if held is not None else []
 
 
-def _puts(steps: list[Any]) -> bool:
-    return any(step[0] == "put" or (step[0] == "txn" and (_puts(step[2]) or _puts(step[3]))) for step in steps)
+def _has_put(txn: TxnView) -> bool:
+    """Whether a branch of a transaction, or of one nested in it, writes a key."""
+    for operation in txn.success + txn.failure:
+        name = commands.name_of(operation)
+        if name == commands.PUT or (name == commands.TXN and _has_put(TxnView(operation))):
+            return True
+    return False
 
 
 #: The handler of each path below ``/v3``; it gets the call and its message, or its :class:`Messages`.

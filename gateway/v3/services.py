@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from actors.replica.messages import Propose
-from brain import auth
+from brain import auth, commands
 from brain.kv import Pair
 from brain.store import OWN_PREFIX, Store, prefix_end
 
@@ -50,7 +50,7 @@ class Campaign:
             self._claim()
             return
         self.lease = secrets.randbits(62) + 1
-        call.propose(["lease_grant", self.lease, OWN_LEASE_S * 1000], lambda _: self._claim(), grows=True)
+        call.propose(commands.lease_grant(self.lease, OWN_LEASE_S * 1000), lambda _: self._claim(), grows=True)
 
     def _claim(self) -> None:
         if self._hung_up:
@@ -59,12 +59,9 @@ class Campaign:
         self.key = b"%b/%x" % (self._name, self.lease)
         if self.key.startswith(OWN_PREFIX):
             raise convert.auth_error("permission denied")
-        mine = ["range", self.key, None]
-        self._call.propose(
-            ["txn", [[self.key, "create", "=", 0]], [["put", self.key, self._value, self.lease], mine], [mine], True],
-            self._claimed,
-            grows=True,
-        )
+        put, get = commands.put_leased(self.key, self._value, self.lease), commands.get(self.key)
+        claim = commands.client_txn([commands.created_at(self.key, 0)], [put, get], [get])
+        self._call.propose(claim, self._claimed, grows=True)
 
     def _claimed(self, result: Any) -> None:
         if self._hung_up:
@@ -73,9 +70,9 @@ class Campaign:
         _, item = result["responses"][-1].items[0]
         self.created = item.create
         if item.value != self._value:  # an earlier claim under this lease: it goes on with the new value
-            held = [[self.key, "create", "=", self.created]]
-            put = [["put", self.key, self._value, self.lease]]
-            self._call.propose(["txn", held, put, [], True], lambda _: self.check(), grows=True)
+            held = [commands.created_at(self.key, self.created)]
+            put = commands.put_leased(self.key, self._value, self.lease)
+            self._call.propose(commands.client_txn(held, [put]), lambda _: self.check(), grows=True)
         else:
             self.check()
 
@@ -117,9 +114,9 @@ class Campaign:
 
     def _give_up(self) -> None:
         if self._own_lease:
-            self._call.backend.tell(Propose(["lease_revoke", [self.lease], True]))
+            self._call.backend.tell(Propose(commands.client_lease_revoke([self.lease])))
         elif self.key:
-            self._call.backend.tell(Propose(["delete", self.key, None, True]))
+            self._call.backend.tell(Propose(commands.client_delete(self.key, None)))
 
 
 class Observe:

@@ -4,31 +4,32 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from typing import Any
 
+from brain import commands
+from brain.commands import AuthChange
 from kernel.errors import Grpc
 
 from ..policy import Right
 from . import convert
-from .call import Call, Then
+from .call import Call
 from .convert import V3Error, auth_error
 from .encoding import lean
 from .exchange import Message
 from .messages import PERMISSION
 
 
-def _auth(call: Call, verb: str, arguments: dict[str, Any], then: Then | None = None) -> None:
-    call.propose(["auth", verb, arguments], then or (lambda _: call.reply()))
+def _commit(call: Call, change: AuthChange) -> None:
+    call.propose(commands.auth(change), lambda _: call.reply())
 
 
 def auth_enable(call: Call, _: Message) -> None:
     """``/auth/enable``."""
-    _auth(call, "enable", {"secret": secrets.token_hex(32), "guest": False})
+    _commit(call, commands.auth_enable(secrets.token_hex(32), guest=False))
 
 
 def auth_disable(call: Call, _: Message) -> None:
     """``/auth/disable``."""
-    _auth(call, "disable", {})
+    _commit(call, commands.auth_disable())
 
 
 def auth_status(call: Call, _: Message) -> None:
@@ -72,17 +73,17 @@ def user_add(call: Call, m: Message) -> None:
     """``/auth/user/add``."""
     if not m["name"]:
         raise auth_error("user name is empty")
-    _hashed(call, m, lambda digest: _auth(call, "user_add", {"name": m["name"], "hash": digest}))
+    _hashed(call, m, lambda digest: _commit(call, commands.user_add(m["name"], digest)))
 
 
 def user_password(call: Call, m: Message) -> None:
     """``/auth/user/changepw``."""
-    _hashed(call, m, lambda digest: _auth(call, "user_password", {"name": m["name"], "hash": digest}))
+    _hashed(call, m, lambda digest: _commit(call, commands.user_set_password(m["name"], digest)))
 
 
 def user_delete(call: Call, m: Message) -> None:
     """``/auth/user/delete``."""
-    _auth(call, "user_delete", {"name": m["name"]})
+    _commit(call, commands.user_delete(m["name"]))
 
 
 def user_get(call: Call, m: Message) -> None:
@@ -102,22 +103,22 @@ def user_list(call: Call, _: Message) -> None:
 
 def user_grant(call: Call, m: Message) -> None:
     """``/auth/user/grant``."""
-    _auth(call, "user_grant", {"name": m["user"], "role": m["role"]})
+    _commit(call, commands.user_grant(m["user"], m["role"]))
 
 
 def user_revoke(call: Call, m: Message) -> None:
     """``/auth/user/revoke``."""
-    _auth(call, "user_revoke", {"name": m["name"], "role": m["role"]})
+    _commit(call, commands.user_revoke(m["name"], m["role"]))
 
 
 def role_add(call: Call, m: Message) -> None:
     """``/auth/role/add``."""
-    _auth(call, "role_add", {"name": m["name"]})
+    _commit(call, commands.role_add(m["name"]))
 
 
 def role_delete(call: Call, m: Message) -> None:
     """``/auth/role/delete``."""
-    _auth(call, "role_delete", {"name": m["role"]})
+    _commit(call, commands.role_delete(m["role"]))
 
 
 def role_get(call: Call, m: Message) -> None:
@@ -143,11 +144,9 @@ def role_grant(call: Call, m: Message) -> None:
     right = {"READ": "r", "WRITE": "w", "READWRITE": "rw"}.get(PERMISSION.name(perm["permType"]))
     if right is None:
         raise V3Error(Grpc.INVALID_ARGUMENT, f"permType is one of {', '.join(PERMISSION.names)}")
-    where = {"key": perm["key"], "end": convert.end_of(perm["range_end"])}
-    _auth(call, "role_grant", {"name": m["name"], "right": right, **where})
+    _commit(call, commands.role_grant(m["name"], right, perm["key"], convert.end_of(perm["range_end"])))
 
 
 def role_revoke(call: Call, m: Message) -> None:
     """``/auth/role/revoke``."""
-    where = {"key": m["key"], "end": convert.end_of(m["range_end"])}
-    _auth(call, "role_revoke", {"name": m["role"], **where})
+    _commit(call, commands.role_revoke(m["role"], m["key"], convert.end_of(m["range_end"])))
