@@ -17,7 +17,7 @@ from kernel.mailbox import Promise
 from transport.codec import wire
 from transport.router import FromAgent
 
-from .http.budget import DOOR_BYTES_MAX, Bytes
+from .http.budget import GATEWAY_BYTES_MAX, Bytes
 from .http.caller import Caller
 from .http.connection import BODY_BYTES_MAX, HEAD_BYTES_MAX, STREAM_BYTES_FULL, STREAM_BYTES_MAX, UNREAD_BYTES_MAX
 from .http.http2 import HEADERS_MAX
@@ -222,7 +222,7 @@ class Relay(Actor):
         request.take_over(*texts, headers, message.body, bool(message.is_open), bool(message.keep_alive))
         request.head_bytes = head_bytes
         if not self.count(far):
-            raise RelayError(f"door_bytes_max: {DOOR_BYTES_MAX} bytes are kept for the clients of this door")
+            raise RelayError(f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients")
         # an open body says nothing before its first piece, which comes only when the agent knows the number
         promise = self._ask(far, 0.0 if message.is_open else WAIT_S_MAX)
         self._server().take(request)

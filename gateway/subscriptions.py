@@ -30,7 +30,7 @@ EVENTS_BYTES_MAX = 16 * 1024 * 1024
 #: Events that wait for readers, counted once per range; beyond that, no further events are matched.
 EVENTS_WAITING_MAX = 100_000
 #: Watches, long polls and locks that wait, of all clients of a door.
-DOOR_WATCHES_MAX = 20_000
+GATEWAY_WATCHES_MAX = 20_000
 #: Seconds to wait for a leader before a watch "from now" is refused.
 NOW_S_MAX = 5.0
 
@@ -199,7 +199,7 @@ class WatchSubscriptions:
 
     def add(self, feed: WatchSubscription) -> bool:
         """Count a feed; False if there are too many."""
-        if len(self._all) >= DOOR_WATCHES_MAX and feed not in self._all:
+        if len(self._all) >= GATEWAY_WATCHES_MAX and feed not in self._all:
             return False
         self._all.add(feed)
         return True
@@ -328,7 +328,7 @@ class WatchSubscription:
     def open(self) -> None:
         """Start the watch; it ends at once if the gateway has too many."""
         if not self._source.subscriptions.add(self):
-            text = f"door_watches_max: this member serves {DOOR_WATCHES_MAX} watches already; ask another one"
+            text = f"gateway_watches_max: this member serves {GATEWAY_WATCHES_MAX} watches already; ask another one"
             self._end_with(StoreError("watches_max", text))
         elif self.next:
             self._source.turns.add(self)

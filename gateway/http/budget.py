@@ -12,7 +12,7 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 
 #: Bytes of requests and unread answers that one door keeps for all of its clients.
-DOOR_BYTES_MAX = 256 * 1024 * 1024
+GATEWAY_BYTES_MAX = 256 * 1024 * 1024
 #: Bytes that a client may always have here, whatever the others keep.
 SMALL_BYTES: Final = 16 * 1024
 #: How many times what is left the clients of one address may have: alone they get 94 % of everything, and one that
@@ -46,7 +46,7 @@ class Bytes(Shares):
 
     def is_spent(self, client: str, own: int) -> bool:
         """Whether a client of this address that has ``own`` bytes here may not have more."""
-        return own > SMALL_BYTES and self.has_share(client, DOOR_BYTES_MAX)
+        return own > SMALL_BYTES and self.has_share(client, GATEWAY_BYTES_MAX)
 
 
 class Deadlines(Generic[T]):

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import httptools
 
-from .budget import DOOR_BYTES_MAX, SMALL_BYTES, Deadlines
+from .budget import GATEWAY_BYTES_MAX, SMALL_BYTES, Deadlines
 from .caller import Caller, caller_of, client_of
 from .clients import BODY_BYTES_LEAST, BODY_S_MAX, HEAD_S_MAX, Clients
 from .frames import PREFACE
@@ -176,7 +176,7 @@ class Connection(asyncio.Protocol):
         if not (self._held or self._silent or self._unread or self._counted):
             return
         if self._clients.bytes.is_spent(self.client, self._count()):
-            self._refuse(503, f"door_bytes_max: {DOOR_BYTES_MAX} bytes are kept for the clients of this door")
+            self._refuse(503, f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients")
 
     def _await_client(self) -> None:
         clients, request = self._clients, self._request

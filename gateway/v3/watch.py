@@ -8,7 +8,7 @@ from typing import Any
 from brain import auth
 from kernel.errors import code_of
 
-from ..subscriptions import DOOR_WATCHES_MAX, Batch, WatchSubscription
+from ..subscriptions import GATEWAY_WATCHES_MAX, Batch, WatchSubscription
 from . import convert
 from .call import Call
 from .convert import V3Error
@@ -18,7 +18,7 @@ from .stream import Messages
 
 #: Seconds between two words to a watch that asked for progress and has nothing to hear.
 PROGRESS_S = 600.0
-#: Watches on one connection; the door's limit is ``feed.DOOR_WATCHES_MAX``.
+#: Watches on one connection; the door's limit is ``feed.GATEWAY_WATCHES_MAX``.
 CONNECTION_WATCHES_MAX = 5_000
 #: Bytes of events in one message of a watch that takes fragments.
 FRAGMENT_BYTES = 1_500_000
@@ -236,8 +236,8 @@ class WatchStream:
         """Why there may not be another watch; empty if there may."""
         if self.backend.watches[self._link] >= CONNECTION_WATCHES_MAX:
             return f"connection_watches_max: this connection has {CONNECTION_WATCHES_MAX} watches already"
-        if len(self.backend.subscriptions) >= DOOR_WATCHES_MAX:
-            return f"door_watches_max: this member serves {DOOR_WATCHES_MAX} watches already; ask another one"
+        if len(self.backend.subscriptions) >= GATEWAY_WATCHES_MAX:
+            return f"gateway_watches_max: this member serves {GATEWAY_WATCHES_MAX} watches already; ask another one"
         return ""
 
     def _left(self, count: int) -> None:

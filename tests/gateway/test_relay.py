@@ -17,7 +17,7 @@ from ..kernel.world import Simulated, simulated
 
 
 class Voter:
-    """A relay beside a door that answers when the test says so."""
+    """A relay beside a server that answers when the test says so."""
 
     def __init__(self, sim: Simulated) -> None:
         self.requests: list[Request] = []
@@ -63,9 +63,9 @@ def test_pieces_of_an_open_body_are_counted_until_they_are_taken(voter: Voter) -
 
 
 def test_requests_of_agents_have_a_budget(voter: Voter, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(budget, "DOOR_BYTES_MAX", 250_000)
+    monkeypatch.setattr(budget, "GATEWAY_BYTES_MAX", 250_000)
     voter.open(bytes(100_000))
     voter.open(bytes(100_000))
-    with pytest.raises(RelayError, match="door_bytes_max"):
+    with pytest.raises(RelayError, match="gateway_bytes_max"):
         voter.open(bytes(100_000)).get()
     assert len(voter.requests) == 2 and voter.server.bytes.kept == 200_004

@@ -25,7 +25,7 @@ from gateway.v3.json_gateway import JsonExchange
 from gateway.v3.large_range import LargeRange
 from gateway.v3.messages import BY_PATH
 
-from .test_feed import Door
+from .test_subscriptions import FakeBackend
 
 
 class Call:
@@ -33,8 +33,8 @@ class Call:
 
     caller, client, link = Caller(), "", None
 
-    def __init__(self, door: Any) -> None:
-        self.backend = door
+    def __init__(self, backend: Any) -> None:
+        self.backend = backend
         self.answers: list[bytes] = []
         self.request = Request(self)  # type: ignore[arg-type]
         self.exchange = JsonExchange(self.request, BY_PATH["/kv/range"], {}, {})
@@ -48,12 +48,12 @@ class Call:
 
 
 def filled(keys: int) -> Any:
-    door: Any = Door()
+    backend: Any = FakeBackend()
     for number in range(keys):
         key = b"/_argosy/x" if number == 5 else b"/%d" % (number * 7 % keys)
-        door.store().apply(0, ["put", key, b"%d" % (number % 3)])
-    door.large_reads = LargeReads(door.turns)
-    return door
+        backend.store().apply(0, ["put", key, b"%d" % (number % 3)])
+    backend.large_reads = LargeReads(backend.turns)
+    return backend
 
 
 @given(
@@ -76,31 +76,31 @@ def test_a_range_in_steps_has_the_same_answer(options: Options, keys_only: bool)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(large_range, "KEYS_PER_STEP", 7)
         patch.setattr("gateway.subscriptions.STEPS_PER_TURN", 1)
-        door = filled(40)
-        found = kv.find(door.store(), b"/", b"0", options)
-        header = {"header": lean(revision=door.store().revision)}
+        backend = filled(40)
+        found = kv.find(backend.store(), b"/", b"0", options)
+        header = {"header": lean(revision=backend.store().revision)}
         wanted = body({**header, **range_answer(found, keys_only)})
-        call = Call(door)
-        door.large_reads.add(LargeRange(call, b"/", b"0", options, keys_only))
-        while door.actions:
-            door.turn()
-            door.store().apply(0, ["put", b"/9", b"new"])
-            door.store().apply(0, ["delete", b"/8", b"/9"])
+        call = Call(backend)
+        backend.large_reads.add(LargeRange(call, b"/", b"0", options, keys_only))
+        while backend.actions:
+            backend.turn()
+            backend.store().apply(0, ["put", b"/9", b"new"])
+            backend.store().apply(0, ["delete", b"/8", b"/9"])
         assert call.answers == [wanted], (json.loads(call.answers[0]), json.loads(wanted))
 
 
-def test_who_hangs_up_or_asks_for_what_is_gone_holds_up_nobody() -> None:
+def test_canceled_and_compacted_ranges_do_not_block_the_next() -> None:
     """The next one is served, and the store keeps nothing for them."""
-    door = filled(1000)
-    door.store().apply(0, ["compact", 900])
-    gone, late, last = (Call(door) for _ in range(3))
+    backend = filled(1000)
+    backend.store().apply(0, ["compact", 900])
+    gone, late, last = (Call(backend) for _ in range(3))
     for call, revision in ((gone, 0), (late, 5), (last, 0)):
-        door.large_reads.add(LargeRange(call, b"/", b"0", Options(revision), False))
+        backend.large_reads.add(LargeRange(call, b"/", b"0", Options(revision), False))
     gone.request.on_close()
-    door.settle()
+    backend.settle()
     assert (gone.answers, len(last.answers)) == ([], 1)
     assert [json.loads(answer)["error"] for answer in late.answers] == [SENTENCES["compacted"]]
-    assert not door.store().images
+    assert not backend.store().images
 
 
 def test_only_ranges_of_many_keys_are_large(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -127,30 +127,30 @@ def test_only_ranges_of_many_keys_are_large(monkeypatch: pytest.MonkeyPatch) -> 
 @settings(max_examples=100, deadline=None)
 def test_a_large_listing_has_the_same_answer(writes: list[tuple[str, list[str]]], path: str) -> None:
     """Byte for byte, though keys are written meanwhile."""
-    door = filled(3)
+    backend = filled(3)
     for kind, parts in writes:
         name = "/" + "/".join(parts)
         if kind == "put":
-            door.store().apply(0, ["put", name.encode(), b"<v>"])
+            backend.store().apply(0, ["put", name.encode(), b"<v>"])
         else:
-            door.store().apply(0, ["v2_set", name, b"", 5000 if kind == "ttl" else None, kind == "dir"])
-    store = door.store()
+            backend.store().apply(0, ["v2_set", name, b"", 5000 if kind == "ttl" else None, kind == "dir"])
+    store = backend.store()
     if path != "/" and (path.encode() in store.live or not tree.is_dir(store, path)):
         return
     wanted = get_body(tree.get(store, path, True, True), lambda: 100)
-    door.log_time_ms = lambda: 100
-    door.run_listing = lambda work, then: then(work())
+    backend.log_time_ms = lambda: 100
+    backend.run_listing = lambda work, then: then(work())
     answers: list[Any] = []
     request = SimpleNamespace(on_close=None, answer_with=lambda *answer: answers.append(answer))
     revision = store.revision
-    door.large_reads.add(
-        LargeListing(SimpleNamespace(backend=door, request=request, head=lambda revision: revision), path)
+    backend.large_reads.add(
+        LargeListing(SimpleNamespace(backend=backend, request=request, head=lambda revision: revision), path)
     )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(large_listing, "KEYS_PER_STEP", 1)
         patch.setattr("gateway.subscriptions.STEPS_PER_TURN", 1)
-        while door.actions:
-            door.turn()
+        while backend.actions:
+            backend.turn()
             if not answers:
                 store.apply(0, ["v2_set", "/a/new", b"", None, False])
                 store.apply(0, ["delete", b"/a/a"])

@@ -1,4 +1,4 @@
-"""A door of its own for each test: real sockets, and answers that the test gives."""
+"""An HTTP server for each test: real sockets, and answers that the test gives."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from gateway.http.stream import Stream
 PATIENCE_S = 60.0
 
 
-class Door:
-    """A door that keeps requests to ``/wait`` without an answer, and answers others with what it read."""
+class Server:
+    """A server that keeps requests to ``/wait`` without an answer, and answers others with what it read."""
 
     def __init__(self) -> None:
-        self.server = HttpServer(self._dispatch, frozenset({"/open"}))
+        self.http = HttpServer(self._dispatch, frozenset({"/open"}))
         self.requests: list[Request] = []
         self.bodies: list[bytes] = []
         self.streams: list[Stream] = []
-        self.server.streams_of_http2 = self._serve
+        self.http.streams_of_http2 = self._serve
         self._writers: list[asyncio.StreamWriter] = []
 
     def _dispatch(self, request: Request) -> None:
@@ -45,25 +45,25 @@ class Door:
 
     def connection(self) -> asyncio.Protocol:
         """What serves a new connection."""
-        return Connection(self.server)
+        return Connection(self.http)
 
     async def open(self) -> int:
         """Listen; the port."""
-        await self.server.listen("127.0.0.1", 0)
-        return int(self.server._servers[-1].sockets[0].getsockname()[1])  # type: ignore[attr-defined]
+        await self.http.listen("127.0.0.1", 0)
+        return int(self.http._servers[-1].sockets[0].getsockname()[1])  # type: ignore[attr-defined]
 
     async def connect(
         self, data: bytes = b"", address: str = "127.0.0.1"
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """A client at an address that has sent these bytes."""
-        port = self.server._servers[-1].sockets[0].getsockname()[1]  # type: ignore[attr-defined]
+        port = self.http._servers[-1].sockets[0].getsockname()[1]  # type: ignore[attr-defined]
         reader, writer = await asyncio.open_connection("127.0.0.1", port, local_addr=(address, 0))
         self._writers.append(writer)
         writer.write(data)
         return reader, writer
 
     async def answer(self, data: bytes, address: str = "127.0.0.1") -> bytes:
-        """All that is answered to these bytes until the door hangs up."""
+        """All that is answered to these bytes until the server hangs up."""
         reader, _ = await self.connect(data, address)
         return await asyncio.wait_for(reader.read(), PATIENCE_S)
 
@@ -71,14 +71,14 @@ class Door:
         """Close everything."""
         for writer in self._writers:
             writer.transport.abort()
-        self.server.close()
+        self.http.close()
         await asyncio.sleep(0)
 
 
-def read_nothing(door: Door, writer: asyncio.StreamWriter) -> None:
-    """The client of the door's only connection reads nothing more, and the kernel keeps little for it."""
+def read_nothing(server: Server, writer: asyncio.StreamWriter) -> None:
+    """The client of the server's only connection reads nothing more, and the kernel keeps little for it."""
     writer.transport.pause_reading()  # type: ignore[attr-defined]
-    (connection,) = door.server.connections
+    (connection,) = server.http.connections
     connection._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
 
 
@@ -98,12 +98,12 @@ async def until(condition: Callable[[], object], what: str) -> None:
     """Let the loop turn until the condition holds."""
     deadline = asyncio.get_running_loop().time() + PATIENCE_S
     while not condition():
-        assert asyncio.get_running_loop().time() < deadline, f"waited in vain: {what}"
+        assert asyncio.get_running_loop().time() < deadline, f"timed out waiting for {what}"
         await asyncio.sleep(0.002)
 
 
-def with_door(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Run a test with a door on a loop as hosts have it; a problem on the loop is a failure."""
+def with_server(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Run a test with a server on a loop as hosts have it; a problem on the loop is a failure."""
 
     @functools.wraps(test)
     def run(**fixtures: Any) -> None:
@@ -111,18 +111,18 @@ def with_door(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
 
         async def main() -> None:
             asyncio.get_running_loop().set_exception_handler(lambda loop, context: problems.append(context))
-            door = Door()
-            await door.open()
+            server = Server()
+            await server.open()
             try:
-                await test(door=door, **fixtures)
+                await test(server=server, **fixtures)
             finally:
-                await door.close()
+                await server.close()
 
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(main())
         assert problems == []
 
-    signature = inspect.signature(test)  # what pytest sees: all but the door
-    others = [fixture for name, fixture in signature.parameters.items() if name != "door"]
+    signature = inspect.signature(test)  # what pytest sees: all but the server
+    others = [fixture for name, fixture in signature.parameters.items() if name != "server"]
     run.__signature__ = signature.replace(parameters=others)  # type: ignore[attr-defined]
     return run

@@ -93,7 +93,7 @@ def test_checks_that_wait_are_limited_for_each_client() -> None:
 
 
 def test_clients_that_wait_are_limited() -> None:
-    """Whoever waits goes on waiting."""
+    """Clients that already wait are not refused."""
     world = World()
     for number in range(CLIENTS_MAX + 3):
         world.add(str(number), "root", str(number))
@@ -101,7 +101,7 @@ def test_clients_that_wait_are_limited() -> None:
 
 
 def test_a_client_is_an_address_or_a_network() -> None:
-    """Whoever has an IPv6 network has 2^64 addresses."""
+    """The owner of an IPv6 network has 2^64 addresses."""
 
     def client(peer: Any) -> str:
         return client_of(SimpleNamespace(get_extra_info=lambda _: peer))
@@ -136,15 +136,15 @@ def test_a_verified_password_is_answered_at_once(passwords: list[bytes]) -> None
     """Also while others wait; requests with the same password share one check."""
     thread, answers = Thread(), list[bool | None]()
     store = store_with(al=users.hash_password("right"))
-    door = Access(lambda: store, thread.run, lambda: 0.0)
+    access = Access(lambda: store, thread.run, lambda: 0.0)
     passwords.clear()
     for _ in range(100):
-        door.verify("a", "al", "right", answers.append)
+        access.verify("a", "al", "right", answers.append)
     thread.finish()
     assert answers == [True] * 100
     assert passwords == [b"right"]
-    door.verify("a", "al", "wrong", answers.append)
-    door.verify("a", "al", "right", answers.append)
+    access.verify("a", "al", "wrong", answers.append)
+    access.verify("a", "al", "right", answers.append)
     assert answers == [True] * 101
     thread.finish()
     assert answers == [True] * 101 + [False]
@@ -155,30 +155,30 @@ def test_a_password_that_is_changed_while_it_waits_is_wrong(passwords: list[byte
     """Otherwise whoever knows the old one gets a token of the new one."""
     thread, answers = Thread(), list[bool | None]()
     store = store_with(al=users.hash_password("right"))
-    door = Access(lambda: store, thread.run, lambda: 0.0)
-    door.verify("a", "al", "right", answers.append)
+    access = Access(lambda: store, thread.run, lambda: 0.0)
+    access.verify("a", "al", "right", answers.append)
     store.apply(0, ["auth", *change])
     thread.finish()
     assert answers == [False]
 
 
-def test_one_password_too_many_is_refused_at_both_doors(passwords: list[bytes]) -> None:
+def test_one_password_too_many_is_refused_by_v2_and_v3(passwords: list[bytes]) -> None:
     """With 429, which is ResourceExhausted to gRPC; others are answered."""
     thread, refused = Thread(), list[Any]()
     store = store_with(root="none")
     store.apply(0, ["auth", "user_roles", {"name": "root", "roles": ["root"]}])
     store.apply(0, ["auth", "enable", {"secret": "", "guest": False}])
-    door = SimpleNamespace(
+    backend = SimpleNamespace(
         access=Access(lambda: store, thread.run, lambda: 0.0), plain=lambda _, status, text: refused.append(status)
     )
     for number in range(CHECKS_PER_CLIENT_MAX + 2):  # one is being checked, and the oldest is refused
         header = "Basic " + b64encode(f"root:wrong {number}".encode()).decode()
         request = Request(SimpleNamespace(client="a", caller=Caller()))  # type: ignore[arg-type]
         request._headers[b"authorization"] = header.encode()
-        identify(door, request, lambda known, _: None)
+        identify(backend, request, lambda known, _: None)
     assert refused == [429]
 
-    call = SimpleNamespace(backend=door, exchange=SimpleNamespace(client="b", refuse=refused.append))
+    call = SimpleNamespace(backend=backend, exchange=SimpleNamespace(client="b", refuse=refused.append))
     for number in range(CHECKS_PER_CLIENT_MAX + 1):
         authenticate(call, {"name": "root", "password": f"wrong {number}"})  # type: ignore[arg-type]
     assert [(error.grpc, STATUS[error.grpc]) for error in refused[1:]] == [(8, 429)]
@@ -189,24 +189,24 @@ def test_every_user_costs_the_same(passwords: list[bytes], user: str) -> None:
     """The time of an answer does not tell who exists."""
     thread, answers = Thread(), list[bool | None]()
     store = store_with(al=users.hash_password("right"), without="none")
-    door = Access(lambda: store, thread.run, lambda: 0.0)
+    access = Access(lambda: store, thread.run, lambda: 0.0)
     passwords.clear()
-    door.verify("a", user, "wrong", answers.append)
+    access.verify("a", user, "wrong", answers.append)
     thread.finish()
     assert answers == [False]
     assert passwords == [b"wrong"]
 
 
-def test_names_that_nobody_has_push_no_user_out(passwords: list[bytes]) -> None:
-    """They wait as one: there is no end of them."""
+def test_unknown_user_names_do_not_displace_known_users(passwords: list[bytes]) -> None:
+    """They share one queue, because there can be any number of them."""
     thread, answers = Thread(), list[bool | None]()
     store = store_with(al=users.hash_password("right"))
-    door = Access(lambda: store, thread.run, lambda: 0.0)
+    access = Access(lambda: store, thread.run, lambda: 0.0)
     for number in range(CHECKS_PER_CLIENT_MAX):
-        door.verify("a", f"nobody-{number}", "wrong", lambda _: None)
-    door.verify("a", "al", "right", answers.append)
+        access.verify("a", f"nobody-{number}", "wrong", lambda _: None)
+    access.verify("a", "al", "right", answers.append)
     for number in range(3 * CHECKS_PER_CLIENT_MAX):
-        door.verify("a", f"none-{number}", "wrong", lambda _: None)
+        access.verify("a", f"none-{number}", "wrong", lambda _: None)
     for _ in range(3):
         thread.step()
     assert answers == [True]

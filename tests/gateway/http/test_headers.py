@@ -31,8 +31,8 @@ def test_headers_are_those_that_were_sent(requests: list[tuple[Headers, bool, in
         assert decoder.fields(block) == sent
 
 
-def test_the_same_headers_are_known_again() -> None:
-    """Until another header moves them to other places of the table."""
+def test_a_repeated_header_block_is_cached() -> None:
+    """Until another header moves them to other indexes of the table."""
     encoder, decoder = Encoder(), HeaderDecoder()
     decoder.request(encoder.encode(REQUEST))
     block = encoder.encode(REQUEST)
@@ -69,7 +69,7 @@ def test_answers_are_read_by_hpack(fields: Headers) -> None:
         [(b":method", b"CONNECT"), *REQUEST[1:]],
     ],
 )
-def test_headers_that_no_request_has_are_refused(headers: Headers) -> None:
+def test_malformed_request_headers_are_refused(headers: Headers) -> None:
     """RFC 9113, sections 8.2 and 8.3."""
     with pytest.raises(Http2Error) as refused:
         HeaderDecoder().request(encode(headers))
@@ -85,7 +85,7 @@ def test_headers_that_no_request_has_are_refused(headers: Headers) -> None:
         (b"\x82\x20", Code.COMPRESSION_ERROR),  # the table's size after a header
         (b"\x3f\xe2\x1f", Code.COMPRESSION_ERROR),  # a table of 4097 bytes
         (b"\xff" * 9, Code.COMPRESSION_ERROR),  # a number without an end
-        (b"\x00\x05ab", Code.COMPRESSION_ERROR),  # half a text
+        (b"\x00\x05ab", Code.COMPRESSION_ERROR),  # half a string
         (b"\x40\x01a\x7f\xa1\x1e" + b"b" * 4000 + b"\xbe" * 20, Code.ENHANCE_YOUR_CALM),  # 80 KB in 4 KB
     ],
 )

@@ -19,15 +19,15 @@ from gateway import subscriptions
 from gateway.subscriptions import Batch, Turns, WatchSubscription, WatchSubscriptions
 
 
-class Door:
-    """A door beside a brain, both of which act when the test says so."""
+class FakeBackend:
+    """A gateway and a Raft peer, both of which act only when the test says so."""
 
     def __init__(self) -> None:
         self.actions: deque[Callable[[], None]] = deque()
         self.turns = Turns(lambda seconds, action: self.actions.append(action), lambda: 0.0)
         ports: Any = SimpleNamespace(disk=None)
         self.replica = Replica("m1", PeerSettings(), ports, lambda: 0.0)
-        self.brain = Watches(self.replica, 0)
+        self.watches = Watches(self.replica, 0)
         self.mailbox: deque[tuple[Any, Callable[[Any, BaseException | None], None]]] = deque()
         self.asked = 0
         self.subscriptions = WatchSubscriptions(self)
@@ -50,12 +50,12 @@ class Door:
         """The store handles its next message."""
         message, then = self.mailbox.popleft()
         if isinstance(message, Unwatch):
-            self.brain.remove(message.watch)
+            self.watches.remove(message.watch)
         elif isinstance(message, Query):
             then(message.function(self.store()), None)
         else:
             try:
-                answer = self.brain.add(message)
+                answer = self.watches.add(message)
             except StoreError as error:
                 then(None, error)
             else:
@@ -64,13 +64,13 @@ class Door:
     def write(self, *keys: bytes) -> None:
         """One revision."""
         _, events = self.store().apply(0, ["txn", [], [["put", key, b""] for key in keys], []])
-        self.brain.notify(events)
+        self.watches.notify(events)
 
     def turn(self) -> None:
         self.actions.popleft()()
 
     def settle(self) -> None:
-        """Until nobody has anything to do."""
+        """Run until nothing is left to do."""
         while self.actions or self.mailbox:
             if self.mailbox:
                 self.answer()
@@ -79,10 +79,10 @@ class Door:
 
 
 class Reader:
-    """Notes what it hears, and may stop reading."""
+    """Records what it receives, and may stop reading."""
 
     def __init__(self) -> None:
-        self.heard: list[int] = []
+        self.received: list[int] = []
         self.reads = True
         self.made = 0
         self.error: BaseException | None = None
@@ -90,7 +90,7 @@ class Reader:
     def watching(self, revision: int) -> None: ...
 
     def take(self, batch: Batch) -> bool:
-        self.heard += [event.revision for event in batch.events]
+        self.received += [event.revision for event in batch.events]
         batch.once("text", self._make)
         return self.reads
 
@@ -102,99 +102,101 @@ class Reader:
         self.error = error
 
 
-def opened(door: Door, key: bytes = b"a", end: bytes | None = None, start: int = 0) -> tuple[WatchSubscription, Reader]:
+def opened(
+    backend: FakeBackend, key: bytes = b"a", end: bytes | None = None, start: int = 0
+) -> tuple[WatchSubscription, Reader]:
     reader = Reader()
-    made = WatchSubscription(door, key, end, start, reader)
+    made = WatchSubscription(backend, key, end, start, reader)
     made.open()
     return made, reader
 
 
 def test_a_write_does_not_wait_for_its_watchers() -> None:
-    """Finding 9: the store tells the door once, which tells so many readers in a turn, the first one first."""
-    door = Door()
-    readers = [opened(door)[1] for _ in range(3 * subscriptions.STEPS_PER_TURN)]
-    door.settle()
-    assert len(door.brain) == 1
-    door.write(b"a")
-    assert not any(reader.heard for reader in readers)
+    """The store notifies the gateway once, which serves a limited number of readers in each turn, in order."""
+    backend = FakeBackend()
+    readers = [opened(backend)[1] for _ in range(3 * subscriptions.STEPS_PER_TURN)]
+    backend.settle()
+    assert len(backend.watches) == 1
+    backend.write(b"a")
+    assert not any(reader.received for reader in readers)
     told = 0
-    while door.actions:
-        door.turn()
-        heard = [bool(reader.heard) for reader in readers]
-        assert heard == sorted(heard, reverse=True)
-        assert sum(heard) - told <= subscriptions.STEPS_PER_TURN
-        told = sum(heard)
+    while backend.actions:
+        backend.turn()
+        received = [bool(reader.received) for reader in readers]
+        assert received == sorted(received, reverse=True)
+        assert sum(received) - told <= subscriptions.STEPS_PER_TURN
+        told = sum(received)
     assert told == len(readers)
 
 
 def test_an_event_is_encoded_once_for_all_readers() -> None:
     """However many events have come meanwhile."""
-    door = Door()
-    readers = [opened(door)[1] for _ in range(100)]
-    door.settle()
+    backend = FakeBackend()
+    readers = [opened(backend)[1] for _ in range(100)]
+    backend.settle()
     for _ in range(10):
-        door.write(b"a")
-    door.settle()
-    assert all(reader.heard == list(range(2, 12)) for reader in readers)
+        backend.write(b"a")
+    backend.settle()
+    assert all(reader.received == list(range(2, 12)) for reader in readers)
     assert sum(reader.made for reader in readers) <= 2
 
 
 def test_many_readers_of_one_range_do_not_delay_another() -> None:
     """Ranges take turns: whoever watches another one waits for one step, not for all readers."""
-    door = Door()
-    crowd = [opened(door, b"a")[1] for _ in range(1000)]
-    _, reader = opened(door, b"b")
-    door.settle()
-    door.write(b"a")
-    door.write(b"b")
-    door.turn()
-    assert reader.heard == [3]
-    assert sum(bool(one.heard) for one in crowd) < subscriptions.STEPS_PER_TURN
+    backend = FakeBackend()
+    crowd = [opened(backend, b"a")[1] for _ in range(1000)]
+    _, reader = opened(backend, b"b")
+    backend.settle()
+    backend.write(b"a")
+    backend.write(b"b")
+    backend.turn()
+    assert reader.received == [3]
+    assert sum(bool(one.received) for one in crowd) < subscriptions.STEPS_PER_TURN
 
 
 def test_a_restart_of_the_replica_costs_one_watch() -> None:
-    """Readers that hear nothing are not looked at."""
-    door = Door()
-    readers = [opened(door, b"%d" % n)[1] for n in range(100)]
-    door.settle()
-    door.brain.clear()
-    asked = door.asked
-    door.subscriptions.renew()
-    door.write(b"7")
-    door.settle()
-    assert door.asked == asked + 1
-    assert [reader.heard for reader in readers] == [[2] if n == 7 else [] for n in range(100)]
+    """Readers without new events are not visited."""
+    backend = FakeBackend()
+    readers = [opened(backend, b"%d" % n)[1] for n in range(100)]
+    backend.settle()
+    backend.watches.clear()
+    asked = backend.asked
+    backend.subscriptions.renew()
+    backend.write(b"7")
+    backend.settle()
+    assert backend.asked == asked + 1
+    assert [reader.received for reader in readers] == [[2] if n == 7 else [] for n in range(100)]
 
 
-def test_whoever_comes_too_late_for_history_is_told() -> None:
+def test_a_reader_behind_the_compacted_revision_gets_an_error() -> None:
     """A reader that stayed away, and one that asks for what is gone; others go on."""
-    door = Door()
-    slow, behind = opened(door)
-    _, other = opened(door)
-    door.settle()
+    backend = FakeBackend()
+    slow, behind = opened(backend)
+    _, other = opened(backend)
+    backend.settle()
     behind.reads = False
     for _ in range(3):
-        door.write(b"a")
-        door.settle()
-    door.store().apply(0, ["compact", 4, True])
+        backend.write(b"a")
+        backend.settle()
+    backend.store().apply(0, ["compact", 4, True])
     slow.resume()
-    _, late = opened(door, start=2)
-    door.settle()
+    _, late = opened(backend, start=2)
+    backend.settle()
     assert [getattr(reader.error, "code", "") for reader in (behind, late, other)] == ["compacted", "compacted", ""]
-    assert other.heard == [2, 3, 4]
-    assert len(door.subscriptions) == 1
+    assert other.received == [2, 3, 4]
+    assert len(backend.subscriptions) == 1
 
 
-def test_the_watches_of_a_door_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_watches_of_a_gateway_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever opens them; one that ends makes room."""
-    monkeypatch.setattr(subscriptions, "DOOR_WATCHES_MAX", 2)
-    door = Door()
-    first, _ = opened(door)
-    opened(door)
-    _, refused = opened(door)
+    monkeypatch.setattr(subscriptions, "GATEWAY_WATCHES_MAX", 2)
+    backend = FakeBackend()
+    first, _ = opened(backend)
+    opened(backend)
+    _, refused = opened(backend)
     assert getattr(refused.error, "code", "") == "watches_max"
     first.close()
-    _, taken = opened(door)
+    _, taken = opened(backend)
     assert taken.error is None
 
 
@@ -204,7 +206,7 @@ RANGES: list[tuple[bytes, bytes | None]] = [(b"a", None), (b"b", None), (b"a", b
 
 @given(st.data())
 @settings(max_examples=150, deadline=None)
-def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
+def test_every_reader_receives_every_event_once(data: st.DataObject) -> None:
     """In order, whatever happens in between: pauses, a full queue, restarts of the store."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(subscriptions, "EVENTS_BYTES_MAX", data.draw(st.sampled_from([0, 500, 10**9])))
@@ -212,25 +214,28 @@ def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
         patch.setattr(subscriptions, "EVENTS_WAITING_MAX", data.draw(st.sampled_from([1, 10**9])))
         patch.setattr(subscriptions, "STEPS_PER_TURN", data.draw(st.integers(1, 5)))
         patch.setattr(subscriptions, "LOOKED_THROUGH_MAX", data.draw(st.integers(1, 5)))
-        door = Door()
+        backend = FakeBackend()
         readers: list[tuple[WatchSubscription, Reader, int, tuple[bytes, bytes | None]]] = []
         changed: dict[int, list[bytes]] = {}
         steps = st.sampled_from(["write", "write", "open", "pause", "resume", "close", "turn", "answer", "renew"])
         for step in data.draw(st.lists(steps, max_size=40)):
             if step == "write":
                 keys = data.draw(st.lists(st.sampled_from(KEYS), min_size=1, max_size=2, unique=True))
-                door.write(*keys)
-                changed[door.store().revision] = keys
+                backend.write(*keys)
+                changed[backend.store().revision] = keys
             elif step == "open":
-                start, where = data.draw(st.integers(1, door.store().revision + 2)), data.draw(st.sampled_from(RANGES))
-                readers.append((*opened(door, *where, start), start, where))
-            elif step == "turn" and door.actions:
-                door.turn()
-            elif step == "answer" and door.mailbox:
-                door.answer()
+                start, where = (
+                    data.draw(st.integers(1, backend.store().revision + 2)),
+                    data.draw(st.sampled_from(RANGES)),
+                )
+                readers.append((*opened(backend, *where, start), start, where))
+            elif step == "turn" and backend.actions:
+                backend.turn()
+            elif step == "answer" and backend.mailbox:
+                backend.answer()
             elif step == "renew":
-                door.brain.clear()
-                door.subscriptions.renew()
+                backend.watches.clear()
+                backend.subscriptions.renew()
             elif readers and step in ("pause", "resume", "close"):
                 one, reader, *_ = data.draw(st.sampled_from(readers))
                 reader.reads = step != "pause"
@@ -241,7 +246,7 @@ def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
         for one, reader, *_ in readers:
             reader.reads = True
             one.resume()
-        door.settle()
+        backend.settle()
         for one, reader, start, (key, end) in readers:
             wanted = [
                 revision
@@ -250,6 +255,6 @@ def test_every_reader_hears_everything_once(data: st.DataObject) -> None:
                 and any(k == key if end is None else key <= k and (not end or k < end) for k in keys)
             ]
             assert reader.error is None
-            assert reader.heard == (wanted[: len(reader.heard)] if one.closed else wanted)
+            assert reader.received == (wanted[: len(reader.received)] if one.closed else wanted)
             assert one.closed or one.told_up_to >= max(changed, default=1)
-        assert door.subscriptions.waiting == 0
+        assert backend.subscriptions.waiting == 0

@@ -23,7 +23,7 @@ NAMES = frozenset({"node1", "node1.example"})
         "Node1:80",
     ],
 )
-def test_hosts_that_are_this_one(host: str) -> None:
+def test_names_and_addresses_of_this_host_are_accepted(host: str) -> None:
     """Addresses, ``localhost``, configured names, and none at all (HTTP/1.0)."""
     assert not foreign("PUT", host, "", NAMES)
 
@@ -37,7 +37,7 @@ def test_other_hosts_are_refused(host: str) -> None:
 
 
 @pytest.mark.parametrize("origin", ["http://evil.example", "null", "http://127.0.0.1:8080", "http://127.0.0.1"])
-def test_other_origins_change_nothing(origin: str) -> None:
+def test_writes_from_other_origins_are_refused(origin: str) -> None:
     """A form or a script of another site can send ``POST`` without asking first."""
     assert "cannot change anything" in foreign("POST", "127.0.0.1:4001", origin, NAMES)
     assert not foreign("GET", "127.0.0.1:4001", origin, NAMES)

@@ -23,7 +23,7 @@ def write(store: Store, key: bytes, record: dict[str, object]) -> None:
 
 @pytest.fixture
 def store() -> Store:
-    """A unit runs on the machine ``m``, which is called ``h1``."""
+    """A unit runs on the machine ``m``, whose name is ``h1``."""
     made = Store()
     write(made, ALIVE + b"m", {"name": "h1", "boot_id": "b"})
     write(made, PLACES + WHERE, {"content": CONTENT})
@@ -53,8 +53,8 @@ def test_a_unit_touches_nothing_else(store: Store) -> None:
     assert not allows(store, "r", b"/_argosy/units/a.service")
 
 
-def test_a_star_in_a_key_is_no_pattern(store: Store) -> None:
-    """``Keys=/*`` opened everything."""
+def test_a_star_in_a_key_is_literal(store: Store) -> None:
+    """``Keys=/*`` does not open every key."""
     write(store, PLACES + WHERE, {"content": CONTENT.replace("/config/", "/*")})
     assert allows(store, "r", b"/*/a") and not allows(store, "r", b"/config/a")
 

@@ -1,4 +1,4 @@
-"""gRPC's way without JSON gives the same messages as the one through it."""
+"""Converting protobuf directly gives the same messages as converting it through JSON."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ REQUESTS: list[tuple[str, dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("name", "given"), REQUESTS)
-def test_requests_have_the_fields_that_json_gives(name: str, given: dict[str, Any]) -> None:
+def test_protobuf_requests_have_the_same_fields_as_json(name: str, given: dict[str, Any]) -> None:
     """Also those that were not sent."""
     message = CLASSES[name](**given)
     assert to_fields(name, message) == read(name, to_document(message))

@@ -1,4 +1,4 @@
-"""What the JSON gateway takes as a message."""
+"""Which messages the JSON gateway accepts."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ OPERATIONS = {
 
 
 @pytest.mark.parametrize("pair", [*combinations(OPERATIONS, 2)])
-def test_an_operation_of_a_transaction_is_one_thing(pair: tuple[str, str]) -> None:
-    """With a second one beside it, rights were checked for the one and the other was carried out."""
+def test_an_operation_with_two_requests_is_refused(pair: tuple[str, str]) -> None:
+    """Otherwise rights could be checked for one request, and the other be carried out."""
     with pytest.raises(BadMessage, match="not several"):
         encoding.read("TxnRequest", {"success": [{name: OPERATIONS[name] for name in pair}]})
 
 
-def test_null_is_no_operation() -> None:
+def test_a_null_request_counts_as_absent() -> None:
     [operation] = encoding.read("TxnRequest", {"failure": [{**dict.fromkeys(OPERATIONS), "request_txn": {}}]})[
         "failure"
     ]

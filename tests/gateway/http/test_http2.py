@@ -1,11 +1,9 @@
-"""The door for HTTP/2: the cost of a frame does not depend on what is open, and floods end."""
+"""HTTP/2 connections: the cost of a frame does not depend on what is open, and floods end."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from itertools import pairwise
-from typing import Any
 
 import h2.config
 import h2.connection
@@ -29,60 +27,21 @@ from gateway.http.headers import encode
 from gateway.http.http2 import Http2
 from gateway.http.stream import STREAM_BYTES, Stream
 
-from .door import PATIENCE_S, Door, read_nothing, until, with_door
-
-HEAD = [(":method", "POST"), (":path", "/x"), (":scheme", "http"), (":authority", "a")]
-
-
-class Client:
-    """A client that h2 keeps honest, unless it sends frames by hand."""
-
-    def __init__(self, door: Door, window: int = 65_535) -> None:
-        self._door = door
-        self._events: deque[Any] = deque()
-        self.h2 = h2.connection.H2Connection(h2.config.H2Configuration(client_side=True))
-        self.h2.local_settings[h2.settings.SettingCodes.INITIAL_WINDOW_SIZE] = window
-        self.h2.initiate_connection()
-
-    async def connect(self) -> None:
-        self.reader, self.writer = await self._door.connect()
-        self.flush()
-
-    def flush(self) -> None:
-        if not self.writer.transport.is_closing():
-            self.writer.write(self.h2.data_to_send())
-
-    def request(self, path: str = "/x", end: bool = True) -> int:
-        number: int = self.h2.get_next_available_stream_id()
-        self.h2.send_headers(number, [*HEAD[:1], (":path", path), *HEAD[2:]], end_stream=end)
-        self.flush()
-        return number
-
-    def send(self, frame: Frame, times: int = 1) -> None:
-        self.writer.write(frame.serialize() * times)
-
-    async def until(self, *kinds: type) -> Any:
-        """The next event of one of these kinds."""
-        while True:
-            while self._events:
-                event = self._events.popleft()
-                if isinstance(event, kinds):
-                    return event
-            data = await asyncio.wait_for(self.reader.read(65536), PATIENCE_S)
-            assert data, f"the door hung up without {kinds}"
-            self._events += self.h2.receive_data(data)
-            self.flush()
+from ..http2_client import HEAD, Client
+from ..server import PATIENCE_S, Server, read_nothing, until, with_server
 
 
-@with_door
-async def test_a_window_update_costs_what_it_lets_through(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Finding 3: each one walked all open streams, and 39 KB stopped a host for seconds."""
-    client = Client(door)
+@with_server
+async def test_a_window_update_visits_only_the_streams_that_it_unblocks(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If each one visited all open streams, 39 KB of them would stall a host for seconds."""
+    client = Client(server)
     await client.connect()
     for _ in range(500):
         client.request("/watch", end=False)
-    await until(lambda: len(door.streams) == 500, "all streams")
-    for stream in door.streams:
+    await until(lambda: len(server.streams) == 500, "all streams")
+    for stream in server.streams:
         stream.begin([(b":status", b"200")])
         stream.write(bytes(1000))  # the connection's window ends after 65 of them
     pumped: list[int] = []
@@ -90,18 +49,18 @@ async def test_a_window_update_costs_what_it_lets_through(door: Door, monkeypatc
     monkeypatch.setattr(Http2, "pump", lambda self, stream: (pumped.append(stream.number), pump(self, stream)))
     client.send(WindowUpdateFrame(0, window_increment=1), 1000)
     left = 500_000 - 65_535 - 1000
-    await until(lambda: sum(stream.waiting for stream in door.streams) == left, "what the updates let through")
+    await until(lambda: sum(stream.waiting for stream in server.streams) == left, "what the updates let through")
     assert len(pumped) <= 1100
 
 
-@with_door
-async def test_streams_that_waited_for_the_connection_go_on_in_turn(door: Door) -> None:
+@with_server
+async def test_streams_blocked_by_the_connection_window_resume_in_order(server: Server) -> None:
     """Nothing is lost in the queue, and the end comes after the last byte."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     numbers = [client.request("/watch", end=False) for _ in range(50)]
-    await until(lambda: len(door.streams) == 50, "all streams")
-    for stream in door.streams:
+    await until(lambda: len(server.streams) == 50, "all streams")
+    for stream in server.streams:
         stream.begin([(b":status", b"200")])
         stream.write(bytes(30_000))
         stream.end([(b"grpc-status", b"0")])
@@ -116,32 +75,32 @@ async def test_streams_that_waited_for_the_connection_go_on_in_turn(door: Door) 
                 ended.add(event.stream_id)
         client.flush()
     assert set(got.values()) == {30_000}
-    assert door.server.bytes.kept == 0
+    assert server.http.bytes.kept == 0
 
 
-@with_door
-async def test_windows_that_open_byte_by_byte_have_a_budget(door: Door) -> None:
-    """Each update makes the door send a frame, which gives no credit for the next."""
-    client = Client(door)
+@with_server
+async def test_windows_that_open_byte_by_byte_have_a_budget(server: Server) -> None:
+    """Each update makes the server send a frame, which gives no credit for the next."""
+    client = Client(server)
     await client.connect()
     client.request("/watch", end=False)
-    await until(lambda: door.streams, "a stream")
-    door.streams[0].begin([(b":status", b"200")])
-    door.streams[0].write(bytes(200_000))
-    await until(lambda: door.streams[0].waiting < 200_000 - 65_000, "the window to be used up")
+    await until(lambda: server.streams, "a stream")
+    server.streams[0].begin([(b":status", b"200")])
+    server.streams[0].write(bytes(200_000))
+    await until(lambda: server.streams[0].waiting < 200_000 - 65_000, "the window to be used up")
     client.writer.write(
         (WindowUpdateFrame(0, window_increment=1).serialize() + WindowUpdateFrame(1, window_increment=1).serialize())
         * 20_000
     )
-    told = await asyncio.wait_for(client.reader.read(), PATIENCE_S)
-    assert told.endswith(int(h2.errors.ErrorCodes.ENHANCE_YOUR_CALM).to_bytes(4))  # of GOAWAY, the last frame
+    answer = await asyncio.wait_for(client.reader.read(), PATIENCE_S)
+    assert answer.endswith(int(h2.errors.ErrorCodes.ENHANCE_YOUR_CALM).to_bytes(4))  # of GOAWAY, the last frame
 
 
-@with_door
-async def test_all_streams_of_a_door_have_a_budget(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
+@with_server
+async def test_all_streams_of_a_server_have_a_budget(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond it a client may have two."""
-    monkeypatch.setattr(budget, "DOOR_BYTES_MAX", 50 * STREAM_BYTES)
-    greedy, modest = Client(door), Client(door)
+    monkeypatch.setattr(budget, "GATEWAY_BYTES_MAX", 50 * STREAM_BYTES)
+    greedy, modest = Client(server), Client(server)
     await greedy.connect()
     for _ in range(60):
         greedy.request("/watch", end=False)
@@ -149,7 +108,7 @@ async def test_all_streams_of_a_door_have_a_budget(door: Door, monkeypatch: pyte
     assert (await greedy.until(h2.events.StreamReset)).error_code == h2.errors.ErrorCodes.REFUSED_STREAM
     await modest.connect()
     modest.request("/watch", end=False)
-    await until(lambda: len(door.streams) == share + 1, "a stream of the other client")
+    await until(lambda: len(server.streams) == share + 1, "a stream of the other client")
 
 
 FLOODS: dict[str, list[Frame]] = {
@@ -162,79 +121,79 @@ FLOODS: dict[str, list[Frame]] = {
 
 
 @pytest.mark.parametrize("kind", FLOODS)
-@with_door
-async def test_frames_that_ask_for_nothing_have_a_budget(door: Door, kind: str) -> None:
+@with_server
+async def test_control_frames_have_a_budget(server: Server, kind: str) -> None:
     """Beyond it the client is told to calm down, and disconnected."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     client.request("/watch", end=False)
-    await until(lambda: door.streams, "a stream")
+    await until(lambda: server.streams, "a stream")
     client.writer.write(b"".join(frame.serialize() for frame in FLOODS[kind]) * 20_000)
     ended = await client.until(h2.events.ConnectionTerminated)
     assert ended.error_code == h2.errors.ErrorCodes.ENHANCE_YOUR_CALM
-    await until(lambda: not door.server.connections, "the end of the connection")
+    await until(lambda: not server.http.connections, "the end of the connection")
 
 
-@with_door
-async def test_streams_that_are_taken_back_at_once_have_a_budget(door: Door) -> None:
+@with_server
+async def test_rapid_resets_have_a_budget(server: Server) -> None:
     """CVE-2023-44487."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     for _ in range(3000):
         client.h2.reset_stream(client.request(end=False))
         client.flush()
     ended = await client.until(h2.events.ConnectionTerminated)
     assert ended.error_code == h2.errors.ErrorCodes.ENHANCE_YOUR_CALM
-    assert len(door.streams) < 2000
+    assert len(server.streams) < 2000
 
 
-@with_door
-async def test_headers_without_an_end_are_refused(door: Door) -> None:
+@with_server
+async def test_headers_without_an_end_are_refused(server: Server) -> None:
     """CVE-2024-27316: CONTINUATION frames for ever."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     client.send(HeadersFrame(1, b"\x82"))
     client.send(ContinuationFrame(1, b""), 10_000)
     await client.until(h2.events.ConnectionTerminated)
-    assert door.streams == []
+    assert server.streams == []
 
 
-@with_door
-async def test_headers_that_go_on_in_other_frames_are_counted_and_end(door: Door) -> None:
+@with_server
+async def test_continuation_frames_are_counted_and_time_out(server: Server) -> None:
     """h2 keeps 64 frames of them, which may be 1 MB."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     client.send(HeadersFrame(1, bytes(16_000)))
     client.send(ContinuationFrame(1, bytes(16_000)), 2)
-    await until(lambda: door.server.bytes.kept >= 48_000, "three frames")
+    await until(lambda: server.http.bytes.kept >= 48_000, "three frames")
     client.send(ContinuationFrame(1, bytes(16_000)), 2)
     ended = await client.until(h2.events.ConnectionTerminated)
     assert ended.error_code == h2.errors.ErrorCodes.ENHANCE_YOUR_CALM
-    await until(lambda: not door.server.connections, "the end of the connection")
-    assert door.server.bytes.kept == 0
+    await until(lambda: not server.http.connections, "the end of the connection")
+    assert server.http.bytes.kept == 0
 
 
-@with_door
-async def test_headers_of_requests_that_wait_are_counted(door: Door) -> None:
+@with_server
+async def test_headers_of_requests_that_wait_are_counted(server: Server) -> None:
     """10,000 streams with 60 KB each would be 600 MB on one connection."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     number = client.h2.get_next_available_stream_id()
     client.h2.send_headers(number, [*HEAD, ("a", "a" * 60_000)])
     client.flush()
-    await until(lambda: door.streams, "the request")
-    assert door.server.bytes.kept >= 60_000 + STREAM_BYTES
+    await until(lambda: server.streams, "the request")
+    assert server.http.bytes.kept >= 60_000 + STREAM_BYTES
     many = client.h2.get_next_available_stream_id()
     client.h2.send_headers(many, [*HEAD, *((f"a{n}", "") for n in range(http2.HEADERS_MAX))])
     client.flush()
     assert (await client.until(h2.events.StreamReset)).stream_id == many
 
 
-@with_door
-async def test_messages_that_nobody_takes_are_counted(door: Door) -> None:
+@with_server
+async def test_messages_that_nobody_takes_are_counted(server: Server) -> None:
     """Of a gRPC stream of the client: whole ones, and one that has begun."""
-    door.server.streams_of_http2 = GrpcServer(lambda call: None)
-    client = Client(door)
+    server.http.streams_of_http2 = GrpcServer(lambda call: None)
+    client = Client(server)
     await client.connect()
     number = client.h2.get_next_available_stream_id()
     path = (":path", "/etcdserverpb.Watch/Watch")
@@ -243,31 +202,31 @@ async def test_messages_that_nobody_takes_are_counted(door: Door) -> None:
     client.h2.send_data(number, b"\0" + len(message).to_bytes(4) + message)
     client.h2.send_data(number, b"\0" + len(message).to_bytes(4) + message[:10_000])
     client.flush()
-    await until(lambda: door.server.bytes.kept >= 15_000 + 10_000, "both messages")
+    await until(lambda: server.http.bytes.kept >= 15_000 + 10_000, "both messages")
     client.writer.close()
-    await until(lambda: not door.server.connections, "the end of the connection")
-    assert door.server.bytes.kept == 0
+    await until(lambda: not server.http.connections, "the end of the connection")
+    assert server.http.bytes.kept == 0
 
 
-@with_door
-async def test_answers_in_the_socket_are_counted(door: Door) -> None:
+@with_server
+async def test_answers_in_the_socket_are_counted(server: Server) -> None:
     """A window of the client's choice lets them leave the stream."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     number = client.request("/watch", end=False)
     client.h2.increment_flow_control_window(2**30)
     client.h2.increment_flow_control_window(2**30, number)
     client.flush()
-    await until(lambda: door.streams, "a stream")
-    read_nothing(door, client.writer)
-    door.streams[0].begin([(b":status", b"200")])
-    door.streams[0].write(bytes(900_000))
-    await until(lambda: not door.streams[0].waiting, "all of it to leave the stream")
-    await until(lambda: door.server.bytes.kept > 100_000, "what the socket does not take")
+    await until(lambda: server.streams, "a stream")
+    read_nothing(server, client.writer)
+    server.streams[0].begin([(b":status", b"200")])
+    server.streams[0].write(bytes(900_000))
+    await until(lambda: not server.streams[0].waiting, "all of it to leave the stream")
+    await until(lambda: server.http.bytes.kept > 100_000, "what the socket does not take")
 
 
-@with_door
-async def test_a_busy_client_never_runs_out_of_credit(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
+@with_server
+async def test_a_busy_client_never_runs_out_of_credit(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is sent gives credit for the window updates that it causes."""
     monkeypatch.setattr(http2, "CREDIT_MAX", 50.0)
     monkeypatch.setattr(http2, "CREDIT_PER_S", 0.0)
@@ -278,9 +237,9 @@ async def test_a_busy_client_never_runs_out_of_credit(door: Door, monkeypatch: p
         asyncio.get_running_loop().call_soon(stream.write, bytes(100))
         asyncio.get_running_loop().call_soon(stream.end, [(b"grpc-status", b"0")])
 
-    serve = door._serve
-    door.server.streams_of_http2 = answer
-    client = Client(door)
+    serve = server._serve
+    server.http.streams_of_http2 = answer
+    client = Client(server)
     await client.connect()
     for _ in range(200):
         number = client.request()
@@ -289,17 +248,17 @@ async def test_a_busy_client_never_runs_out_of_credit(door: Door, monkeypatch: p
         client.h2.ping(bytes(8))
 
 
-@with_door
-async def test_a_chunk_of_requests_is_read_in_several_turns(door: Door) -> None:
+@with_server
+async def test_a_chunk_of_requests_is_read_in_several_turns(server: Server) -> None:
     """Others have their turn between them."""
     loop, seen = asyncio.get_running_loop(), [0]
 
     def turn() -> None:
-        seen.append(len(door.streams))
+        seen.append(len(server.streams))
         if seen[-1] < 1000:
             loop.call_soon(turn)
 
-    client = Client(door)
+    client = Client(server)
     for _ in range(1000):
         client.h2.send_headers(client.h2.get_next_available_stream_id(), HEAD)
     turn()
@@ -308,18 +267,18 @@ async def test_a_chunk_of_requests_is_read_in_several_turns(door: Door) -> None:
     assert max(after - before for before, after in pairwise(seen)) <= http2.FRAMES_PER_TURN
 
 
-@with_door
-async def test_half_sent_requests_and_idle_connections_end(door: Door) -> None:
+@with_server
+async def test_incomplete_requests_and_idle_connections_time_out(server: Server) -> None:
     """A watch stays; a call whose message does not come is given up, and so is a connection without any."""
-    client = Client(door)
+    client = Client(server)
     await client.connect()
     client.request("/watch", end=False)
     half = client.request("/call", end=False)
-    await until(lambda: len(door.streams) == 2, "both streams")
-    door.server.unfinished.seconds = door.server.idle.seconds = 0.0
+    await until(lambda: len(server.streams) == 2, "both streams")
+    server.http.unfinished.seconds = server.http.idle.seconds = 0.0
     assert (await client.until(h2.events.StreamReset)).stream_id == half
-    assert not door.streams[0].closed
-    door.streams[0].cancel(h2.errors.ErrorCodes.CANCEL)
+    assert not server.streams[0].closed
+    server.streams[0].cancel(h2.errors.ErrorCodes.CANCEL)
     assert (await client.until(h2.events.ConnectionTerminated)).error_code == h2.errors.ErrorCodes.NO_ERROR
 
 
@@ -348,35 +307,35 @@ WRONG: dict[str, tuple[Code, list[bytes]]] = {
 
 
 @pytest.mark.parametrize("kind", WRONG)
-@with_door
-async def test_wrong_frames_end_the_connection(door: Door, kind: str) -> None:
-    """The client is told which rule it broke, and the door keeps nothing."""
+@with_server
+async def test_invalid_frames_end_the_connection(server: Server, kind: str) -> None:
+    """The client is told which rule it broke, and the server keeps nothing."""
     code, sent = WRONG[kind]
-    told = await door.answer(PREFACE + frame(4, 0, 0, b"") + b"".join(sent))
-    assert told[-17:-8] == bytes([0, 0, 8, 7, 0, 0, 0, 0, 0])  # GOAWAY
-    assert int.from_bytes(told[-4:]) == code
-    await until(lambda: not door.server.connections, "the end of the connection")
-    assert door.server.bytes.kept == 0
+    answer = await server.answer(PREFACE + frame(4, 0, 0, b"") + b"".join(sent))
+    assert answer[-17:-8] == bytes([0, 0, 8, 7, 0, 0, 0, 0, 0])  # GOAWAY
+    assert int.from_bytes(answer[-4:]) == code
+    await until(lambda: not server.http.connections, "the end of the connection")
+    assert server.http.bytes.kept == 0
 
 
-@with_door
-async def test_a_request_that_is_answered_early_need_not_be_sent(door: Door) -> None:
-    """The rest of it is passed over, and the connection goes on."""
-    client = Client(door)
+@with_server
+async def test_a_request_that_is_answered_early_need_not_be_sent(server: Server) -> None:
+    """The rest of it is discarded, and the connection goes on."""
+    client = Client(server)
     await client.connect()
     number = client.request(end=False)
-    await until(lambda: door.streams, "a stream")
-    door.streams[0].begin([(b":status", b"415"), (b"long", b"a" * 40_000)], True)  # in three frames
+    await until(lambda: server.streams, "a stream")
+    server.streams[0].begin([(b":status", b"415"), (b"long", b"a" * 40_000)], True)  # in three frames
     assert (await client.until(h2.events.ResponseReceived)).headers[1][1] == b"a" * 40_000
     client.send(DataFrame(number, bytes(16_000)), 10)
     client.request()
-    await until(lambda: len(door.streams) == 2, "another stream")
+    await until(lambda: len(server.streams) == 2, "another stream")
 
 
-@with_door
-async def test_bytes_that_nobody_took_do_not_narrow_the_connection(door: Door) -> None:
-    """Streams that are taken back in the middle of a message, with 19 MB together."""
-    client = Client(door)
+@with_server
+async def test_unread_bytes_of_reset_streams_return_to_the_connection_window(server: Server) -> None:
+    """Streams that are reset in the middle of a message, with 19 MB together."""
+    client = Client(server)
     await client.connect()
     for _ in range(20):
         number = client.request("/watch", end=False)
@@ -384,4 +343,4 @@ async def test_bytes_that_nobody_took_do_not_narrow_the_connection(door: Door) -
         client.h2.reset_stream(number)
         client.flush()
     client.request("/last")
-    await until(lambda: door.streams and door.streams[-1].headers[b":path"] == b"/last", "the last request")
+    await until(lambda: server.streams and server.streams[-1].headers[b":path"] == b"/last", "the last request")

@@ -16,12 +16,12 @@ def _check(name: str, value: bytes) -> None:
         assert convert.outcome_body(outcome, int, False) == convert.dumps(convert.outcome_json(outcome, 0, False))
 
 
-def test_every_byte() -> None:
+def test_every_byte_is_escaped_like_the_encoder() -> None:
     for byte in range(256):
         _check(chr(byte), bytes([byte]))
     _check("\u2028", "\u2029".encode())
 
 
 @given(st.text(), st.binary())
-def test_any_key_and_value(name: str, value: bytes) -> None:
+def test_any_key_and_value_is_rendered_like_the_encoder(name: str, value: bytes) -> None:
     _check(name, value)
