@@ -199,7 +199,7 @@ class Scheduler(LeaderActor):
         silent: set[int] = set()
         was_ready = self._is_ready()
         if was_ready:
-            self._losses.note(self._look(), self.now())
+            self._losses.note(self._current_view(), self.now())
             if self._losses.are_recent:
                 try:
                     silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
@@ -230,7 +230,7 @@ class Scheduler(LeaderActor):
         return len(unconfirmed) >= UNCONFIRMED_MAX
 
     def _decide(self, silent: set[int]) -> Pass:
-        view = self._look()
+        view = self._current_view()
         units = self._next_units(view)
         self._losses.note(view, self.now())
         self._losses.brake(view, silent)
@@ -251,7 +251,7 @@ class Scheduler(LeaderActor):
         self._keep_results(turn)
         return turn
 
-    def _look(self) -> View:
+    def _current_view(self) -> View:
         """The view of what is stored now."""
         now = self._ports.clock.wall()
         assert self._view is not None

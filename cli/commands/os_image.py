@@ -11,6 +11,7 @@ from typing import BinaryIO
 
 import click
 
+from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from host.config import name_problems
 from runners.os_image import build as image
@@ -20,7 +21,6 @@ from runners.os_image.disk import Sizes
 from runners.os_image.tools import ImageError
 from runners.slots import verity
 
-from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, USAGE, die
 from .options import answers
@@ -74,7 +74,7 @@ def os_build(
     return Answer(
         {"image": str(out), "system": str(system), "system_bytes": tree.end, "hash": tree.root},
         f"{out}: boots with UEFI",
-        f"{system}: its system, {show.size(tree.end)}, hash {tree.root}",
+        f"{system}: its system, {format_size(tree.end)}, hash {tree.root}",
         hint=f"Next: argosy release build {system} OUT",
     )
 

@@ -14,6 +14,7 @@ import msgspec
 
 from actors.operator.command import Command
 from actors.operator.verbs import release as release_verbs
+from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.updates import release
 from fleet.updates.release import ReleaseError
@@ -31,7 +32,7 @@ _RELEASE_COLUMNS: show.Columns = [
     ("VERSION", "version"),
     ("SEQUENCE", "sequence"),
     ("FLOOR", "floor"),
-    ("SIZE", lambda row: show.size(row["bytes"])),
+    ("SIZE", lambda row: format_size(row["bytes"])),
     ("IMAGE", show.short("manifest")),
     ("UNTIL", lambda row: show.day(row["expires"])),
     ("ROLLOUT", "rollout"),
@@ -152,7 +153,7 @@ def build(tree: str, out: str, version: str, sequence: int, floor: int, product:
         die(f"{tree}: {error}", USAGE)
     return Answer(
         {**msgspec.to_builtins(built), "file": out},
-        f"{out}: version {version}, sequence {sequence}, {show.size(built.size)}, image {built.manifest[:12]}",
+        f"{out}: version {version}, sequence {sequence}, {format_size(built.size)}, image {built.manifest[:12]}",
         hint=f"Next: argosy release sign {out} --key FILE",
     )
 
@@ -181,7 +182,7 @@ def publish(session: ClientSession, file: str, channel: str) -> Answer:
     row = session.call(release_verbs.PUBLISH(channel=channel, envelope=built.envelope))
     return Answer(
         {**row, "sent_bytes": sent},
-        f"version {row['version']} is offered in channel {row['channel']}; {show.size(sent)} were sent",
+        f"version {row['version']} is offered in channel {row['channel']}; {format_size(sent)} were sent",
         hint=f"Next: argosy release rollout {row['version']}",
     )
 

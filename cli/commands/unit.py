@@ -10,6 +10,7 @@ import click
 
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
+from fleet.sizes import format_size
 from fleet.unitfile import names
 
 from ..output import show
@@ -29,7 +30,7 @@ _FILE_COLUMNS: show.Columns = [
 _PROCESS_COLUMNS: show.Columns = [
     ("MACHINE", "machine"),
     ("PID", "pid"),
-    ("MEMORY", lambda row: show.size(row["memory_bytes"])),
+    ("MEMORY", lambda row: format_size(row["memory_bytes"])),
     ("CPU", lambda row: f"{row['cpu_s']:.1f}s"),
     ("PROCESS", lambda row: ("  " * (row["depth"] - 1) + "└ " if row["depth"] else "") + row["command"]),
 ]

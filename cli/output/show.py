@@ -139,16 +139,6 @@ def stamp(moment: float) -> str:
     return time.strftime("%b %d %H:%M:%S", time.localtime(moment))
 
 
-def size(count: int) -> str:
-    """512 B, 3.2 MiB."""
-    value = float(count)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if value < 1024 or unit == "GiB":
-            break
-        value /= 1024
-    return f"{value:.0f} {unit}" if unit == "B" else f"{value:.1f} {unit}"
-
-
 def short(key: str) -> Callable[[Mapping[str, Any]], str]:
     """For a column: the first eight digits of an id or hash."""
     return lambda row: str(row.get(key, ""))[:8]

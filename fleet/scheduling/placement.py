@@ -16,6 +16,7 @@ from typing import NamedTuple
 from sortedcontainers import SortedList
 
 from ..records import PlannedMove
+from ..sizes import format_size
 from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Links, Volumes
@@ -313,7 +314,8 @@ def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without:
     if machine.cpus and cpus + spec.cpu > machine.cpus + 1e-9:
         return f"Cpu={spec.cpu:g}: {max(0.0, machine.cpus - cpus):g} of {machine.cpus:g} are free"
     if machine.memory and memory + spec.memory > machine.memory:
-        return f"Memory={size(spec.memory)}: {size(max(0, machine.memory - memory))} of {size(machine.memory)} are free"
+        free = format_size(max(0, machine.memory - memory))
+        return f"Memory={format_size(spec.memory)}: {free} of {format_size(machine.memory)} are free"
     return ""
 
 
@@ -329,14 +331,6 @@ def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> st
         if taken is not None:
             return f"port {taken} is used by {other}"
     return ""
-
-
-def size(count: int) -> str:
-    """Bytes for people: 512B, 1.5G."""
-    value, units = float(count), "BKMGT"
-    while value >= 1024 and len(units) > 1:
-        value, units = value / 1024, units[1:]
-    return f"{value:.4g}{units[0]}"
 
 
 def siblings(spec: UnitSpec, state: Placements, machine: str) -> list[str]:

@@ -17,7 +17,7 @@ from enum import Enum
 from msgspec.structs import replace
 
 from ..records import VolumeCopy, VolumeOperation, VolumePhase
-from ..scheduling.placement import size
+from ..sizes import format_size
 from .usage import contains
 
 #: The maximum number of concurrent operations, and of volumes in one operation.
@@ -233,4 +233,5 @@ def activity(operation: VolumeOperation) -> str:
 def _progress(operation: VolumeOperation) -> str:
     if operation.phase is not COPYING:
         return ""
-    return f", {size(min(operation.done_bytes, operation.total_bytes))} of {size(operation.total_bytes)}"
+    done = min(operation.done_bytes, operation.total_bytes)
+    return f", {format_size(done)} of {format_size(operation.total_bytes)}"

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import IO, TypeVar
 from uuid import uuid4
 
-from fleet.scheduling.placement import size as readable
+from fleet.sizes import format_size
 from fleet.volumes import backups
 from fleet.volumes.backups import STAGING_PREFIX
 from fleet.volumes.usage import STATE_ROOT
@@ -264,7 +264,7 @@ class MachineVolumes:
             with Staging.open(directory, operation, create=True) as staging:
                 free = shutil.disk_usage(path_of(staging.folder)).free
             if free < room.size:
-                raise VolumeError(f"volume {volume} needs {readable(room.size)}, and {readable(free)} are free")
+                raise VolumeError(f"volume {volume} needs {format_size(room.size)}, and {format_size(free)} are free")
         return True
 
     def switch(self, volume: str, operation: str, replaces: bool) -> None:

@@ -68,7 +68,7 @@ class Compared:
 @pytest.fixture
 def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
     """Compare at each pass."""
-    original = Scheduler._look
+    original = Scheduler._current_view
     seen = Compared()
 
     def look(self: Scheduler) -> View:
@@ -82,7 +82,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
             ]
         return view
 
-    monkeypatch.setattr(Scheduler, "_look", look)
+    monkeypatch.setattr(Scheduler, "_current_view", look)
     return seen
 
 
