@@ -255,6 +255,27 @@ def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: Mi
 
 
 @pytest.mark.thorough
+def test_an_agent_announces_through_older_voters_and_adds_its_endpoints_later(mixed: MixedCluster) -> None:
+    """Voters of 0.2.0 refuse endpoint records; once there are some, hosts that roll back ignore them."""
+    mixed.upgrade(AGENT)
+    text = UNIT % AGENT + "Port=http\nAnnounce=/services/web\n"
+    mixed.ok("unit", "start", str(mixed.write_unit("web.service", text)))
+    pids = mixed.pids()
+
+    def announced() -> str:
+        return str(mixed.http(1, "GET", "/v2/keys/services/web/web").json().get("node", {}).get("value", ""))
+
+    address = wait_until("the announcement", announced)
+    for machine in VOTERS:
+        mixed.upgrade(machine)
+    wait_until("the record", lambda: mixed.ask("unit.status", unit="web")["rows"][0]["endpoints"] == {"http": address})
+    for machine in ("m1", AGENT):
+        mixed.roll_back(machine)
+    wait_until("the same announcement", lambda: announced() == address)
+    assert mixed.pids() == pids
+
+
+@pytest.mark.thorough
 def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCluster) -> None:
     """Operators upgrade their own machines before or after the hosts."""
     fill(mixed)
