@@ -54,7 +54,7 @@ class Acquire:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Ask: give a slot back.  The holder's token is needed unless ``force``."""
+    """Ask: release a slot.  The holder's token is needed unless ``force``."""
 
     group: str
     machine: str
@@ -136,14 +136,14 @@ class Claim:
     by: str  # who asked for it
     reason: str
     token: int = 0  # 0 while it waits
-    place: str = ""  # in the queue, in words
+    place: str = ""  # its position in the queue, as a phrase for messages
 
 
 class LockManager(StoreClient):
-    """See the module docstring."""
+    """Proposes commands of the reboot lock, and tells waiting machines when they are granted a slot."""
 
     def __init__(self, name: str, ports: Ports, raft_ref: Any) -> None:
-        """``name``: this machine's."""
+        """``name`` is the name of this machine."""
         super().__init__(raft_ref)
         self._name = name
         self._ports = ports
@@ -152,7 +152,7 @@ class LockManager(StoreClient):
         self._groups: Any = None
         self._semaphores: Any = None
         self._leading = False
-        self._looking = False
+        self._is_reconciling = False
         self.grants = 0
         self.refusals = dict.fromkeys(REFUSALS, 0)
 
@@ -175,7 +175,7 @@ class LockManager(StoreClient):
         self._semaphores = self.mirror(locks.SEMAPHORES)
         self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._check(name_in(LOCKS, key)))
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
-        self.every(LOOK_S, self._look)
+        self.every(LOOK_S, self._reconcile)
 
     @handles(LeaderChanged)
     def _on_leader(self, message: LeaderChanged) -> None:
@@ -325,14 +325,14 @@ class LockManager(StoreClient):
 
     # -- on the leader's host --------------------------------------------------------------------
 
-    async def _look(self) -> None:
+    async def _reconcile(self) -> None:
         """Update groups when machines have come or gone, without a request."""
-        if not self._leading or self._looking or not (self._groups.ready and self._semaphores.ready):
+        if not self._leading or self._is_reconciling or not (self._groups.ready and self._semaphores.ready):
             return
         due = [name for name in self._names() if self._is_due(name)]
         if not due:
             return
-        self._looking = True
+        self._is_reconciling = True
         try:
             voters = await self._voters()
             checks = [commands.lock_reconcile(name, by="cluster", voters=voters) for name in due]
@@ -342,7 +342,7 @@ class LockManager(StoreClient):
         except Exception as error:  # tried again soon
             logger.info("the locks could not be checked: %s", error)
         finally:
-            self._looking = False
+            self._is_reconciling = False
 
     def _names(self) -> list[str]:
         """All groups, including those that only locksmith uses."""

@@ -99,7 +99,7 @@ _PUMP = _Pump()
 
 
 class RaftPeer(Actor):
-    """See the module docstring."""
+    """Drives the Raft core with this host's disk, network and clock, and applies committed entries to the store."""
 
     mailbox_messages_max = 200_000
 
@@ -178,7 +178,7 @@ class RaftPeer(Actor):
         self.start_task(self.reads.catch_up())
         self.kick()
 
-    # -- what the parts use -------------------------------------------------------------------
+    # -- services for the parts -------------------------------------------------------------------
 
     def peer(self, machine: str, lane: int = CONTROL) -> Any:
         """The Raft peer of another machine."""

@@ -31,7 +31,7 @@ logger = logging.getLogger("argosy.secrets")
 ANSWER_S = 3.0
 #: Seconds between two attempts to get the current key from the others.
 AGAIN_S = 5.0
-#: What voters ask of each other here: to keep keys, and for the keys they have.
+#: The requests between voters: to store keys, and to send the keys that they have.
 _KEEP, _SHARE = "keys.keep", "keys.share"
 
 
@@ -77,7 +77,7 @@ class Import:
 
 
 class SecretKeys(StoreClient):
-    """See the module docstring."""
+    """Encrypts and decrypts secrets with this voter's keyring, which it keeps in sync with the other voters'."""
 
     def __init__(self, machine: str, rng: Rng, file: PrivateFile, raft_ref: Any, router: Router) -> None:
         super().__init__(raft_ref)
@@ -100,13 +100,13 @@ class SecretKeys(StoreClient):
         self.mirror(
             CURRENT_KEY, lambda items: self._follow(items.get(CURRENT_KEY)), lambda _, item, __: self._follow(item)
         )
-        self.every(AGAIN_S, self._look)
+        self.every(AGAIN_S, self._fetch_current_key)
 
     def _follow(self, item: Item | None) -> None:
         self._current = CurrentKey.load(item.value).key if item is not None else ""
-        self.start_task(self._look())
+        self.start_task(self._fetch_current_key())
 
-    async def _look(self) -> None:
+    async def _fetch_current_key(self) -> None:
         """Get the current key: a voter that has just joined, or was away during a rotation, lacks it."""
         if self._current and self._current not in self._keyring.keys and not self._asking:
             self._asking = True
@@ -218,7 +218,7 @@ class SecretKeys(StoreClient):
             return True
         if command.verb == _SHARE:
             return self._keyring.text()
-        raise Failed(f"{command.verb!r} is not asked of the keys of secrets")
+        raise Failed(f"unknown request {command.verb!r} for the secret keys")
 
     def _learn(self, keys: Keyring) -> None:
         if self._keyring.add(keys):
@@ -231,7 +231,7 @@ class SecretKeys(StoreClient):
             self._learn(Keyring(text))
 
     async def _ask_others(self, message: Command) -> tuple[list[str], dict[str, Any]]:
-        """Ask all other members: the voters, and the answers of those that gave one."""
+        """Ask all other members; returns the voters, and the answers that arrived."""
         try:
             status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 6.0)
         except Exception as error:  # as if no other member answered

@@ -31,7 +31,7 @@ def to_json(value: Any) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class _Behind:
-    """Sent to itself: comes behind the events that are already here."""
+    """Sent to itself: it is handled after the events that are already queued."""
 
     resume: Resume
 
@@ -70,7 +70,7 @@ class Mirror:
         self._owner.start_task(self._begin(self._attempt))
 
     def stop(self) -> None:
-        """Follow the range no longer."""
+        """Stop following the range."""
         self._attempt += 1
         if self._watch:
             self._owner.unwatch(self._watch)
@@ -104,7 +104,7 @@ class Mirror:
         key, revision = self.prefix, 0
         while attempt == self._attempt:
             # linearizable: a peer that has just restarted holds an old store until it has heard from the
-            # leader, and an old copy would take units for not placed here, or placed here still
+            # leader, and a stale copy would miss placements on this machine, or show removed ones
             request = Range(key, self._end, revision, page, linearizable=True)
             current, found = await self._owner.ask(self._owner.raft_ref, request, 6.0)
             revision = revision or current
@@ -185,7 +185,7 @@ class StoreClient(Actor):
                 self._early = {}
 
     def events_taken(self) -> Wait[None]:
-        """Wait until the mirrors have the events that are already here: the answer to a question overtakes them."""
+        """Wait until the mirrors have the events that are already queued: a reply can overtake them."""
         return Wait(lambda resume: self.actor_ref.tell(_Behind(resume)))
 
     @handles(_Behind)

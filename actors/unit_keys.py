@@ -1,4 +1,4 @@
-"""The keys of places or states by unit, for actors that hold many of them and ask about one unit at a time."""
+"""The keys of placements or states by unit, for actors that hold many of them and ask about one unit at a time."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 
 class UnitKeys:
-    """See the module docstring.  Nearly every unit has one key, which is kept without a collection of its own."""
+    """A multimap from units to keys.  Nearly every unit has one key, which is kept without a collection of its own."""
 
     def __init__(self) -> None:
         self._keys: dict[str, bytes | dict[bytes, None]] = {}

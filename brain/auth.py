@@ -22,7 +22,7 @@ ROOT, GUEST = "root", "guest"
 READ, WRITE = "r", "w"
 #: Users, and roles, that one cluster may have.
 NAMES_MAX = 10_000
-#: Bytes of the whole book, above which no change that makes it larger is proposed.
+#: Size of the stored auth state, in bytes, above which no change that enlarges it is proposed.
 BYTES_MAX = 4 * 1024 * 1024
 #: Ranges that one role may hold.
 RANGES_MAX = 1_000
@@ -32,7 +32,7 @@ class AuthError(StoreError):
     """A change of users or roles that is refused; ``code`` selects etcd's message."""
 
 
-#: [what (r, w or rw), first key, end]: end None is one key, empty is everything above.
+#: (right, first key, end); the right is r, w or rw.  An end of None is one key, an empty one is no bound.
 Grant = tuple[str, bytes, bytes | None]
 
 
@@ -45,9 +45,9 @@ class User(NamedTuple):
 
     @classmethod
     def of(cls, name: str, hash: str, roles: Iterable[str]) -> User:
-        """The user of this name."""
+        """A user with its stored form."""
         if type(name) is not str:
-            raise TypeError("a name is text")
+            raise TypeError("a name must be a string")
         entry = {"hash": hash, "roles": list(roles)}
         return cls(hash, tuple(entry["roles"]), f"{json.dumps(name)}: {json.dumps(entry)}")
 
@@ -103,25 +103,25 @@ def load(value: bytes | None) -> AuthState:
     return AuthState(raw["enabled"], raw["revision"], raw["secret"], users, roles)
 
 
-def dump(book: AuthState) -> bytes:
+def dump(state: AuthState) -> bytes:
     """The reverse of :func:`load`."""
     roles = {
         name: [[right, low.hex(), None if high is None else high.hex()] for right, low, high in grants]
-        for name, grants in book.roles.items()
+        for name, grants in state.roles.items()
     }
-    raw = {"enabled": book.enabled, "revision": book.revision, "roles": roles, "secret": book.secret}
-    users = ", ".join([book.users[name].text for name in sorted(book.users)])
+    raw = {"enabled": state.enabled, "revision": state.revision, "roles": roles, "secret": state.secret}
+    users = ", ".join([state.users[name].text for name in sorted(state.users)])
     return f'{json.dumps(raw, sort_keys=True)[:-1]}, "users": {{{users}}}}}'.encode()
 
 
-def book_of(store: Keyspace) -> AuthState:
+def state_of(store: Keyspace) -> AuthState:
     """Users and roles of a store; raises ``ValueError`` if they are damaged."""
     item = store.live.get(KEY)
     if item is None:
         return AuthState()
-    if store.book is None or store.book[0] is not item.value:
-        store.book = item.value, load(item.value)
-    return store.book[1]  # type: ignore[no-any-return]
+    if store.auth_cache is None or store.auth_cache[0] is not item.value:
+        store.auth_cache = item.value, load(item.value)
+    return store.auth_cache[1]  # type: ignore[no-any-return]
 
 
 def pattern_range(pattern: str) -> tuple[bytes, bytes | None]:
@@ -147,7 +147,7 @@ def range_pattern(key: bytes, end: bytes | None) -> str | None:
 def check_size(store: Keyspace, command: list[Any], size: int) -> None:
     """Raise :class:`AuthError` if a command of ``size`` bytes would exceed the limit for users and roles.
 
-    Asked before a command is proposed.  What is in the log is applied whatever its size: peers of a version
+    Called before a command is proposed.  A logged command is applied whatever its size: peers of a version
     with another limit, or none, must come to the same state.
     """
     item = store.live.get(KEY)
@@ -160,43 +160,43 @@ def check_size(store: Keyspace, command: list[Any], size: int) -> None:
     except StoreError:
         return  # this copy may be older than the leader's, which decides
     if larger > max(BYTES_MAX, length):
-        raise AuthError("invalid auth management", f"bytes_max: the book of users has at most {BYTES_MAX} bytes")
+        raise AuthError("invalid auth management", f"bytes_max: users and roles may take at most {BYTES_MAX} bytes")
 
 
 def _changed(store: Keyspace, verb: str, arguments: dict[str, Any]) -> AuthState:
     """Users and roles after a change; raises :class:`AuthError`."""
-    known = book_of(store)
-    book = replace(known, revision=known.revision + 1, users=dict(known.users), roles=dict(known.roles))
+    known = state_of(store)
+    state = replace(known, revision=known.revision + 1, users=dict(known.users), roles=dict(known.roles))
     for name, given in arguments.get("changes", ()) if verb == "all" else [(verb, arguments)]:
         change = _VERBS.get(name)
         if change is None:
-            raise AuthError("invalid auth management", f"no change is called {name!r}")
+            raise AuthError("invalid auth management", f"unknown change {name!r}")
         try:
-            change(book, **given)
+            change(state, **given)
         except (TypeError, ValueError, AttributeError):
             raise AuthError("invalid auth management", f"{name}: an argument is missing or wrong") from None
-    return book
+    return state
 
 
 def change(store: Keyspace, verb: str, arguments: dict[str, Any]) -> dict[str, Any]:
     """Apply one change (see ``_VERBS``), or a list of changes completely or not at all."""
-    book = _changed(store, verb, arguments)
-    value = dump(book)
+    state = _changed(store, verb, arguments)
+    value = dump(state)
     store.write(KEY, value)
-    store.book = value, book
+    store.auth_cache = value, state
     return {"revision": store.commit()}
 
 
-def _user(book: AuthState, name: str) -> User:
-    if name not in book.users:
+def _user(state: AuthState, name: str) -> User:
+    if name not in state.users:
         raise AuthError("user name not found", f"there is no user {name!r}")
-    return book.users[name]
+    return state.users[name]
 
 
-def _role(book: AuthState, name: str) -> list[Grant]:
-    if name not in book.roles:
+def _role(state: AuthState, name: str) -> list[Grant]:
+    if name not in state.roles:
         raise AuthError("role name not found", f"there is no role {name!r}")
-    return book.roles[name]
+    return state.roles[name]
 
 
 def _refuse_full(names: dict[str, Any]) -> None:
@@ -204,117 +204,117 @@ def _refuse_full(names: dict[str, Any]) -> None:
         raise AuthError("invalid auth management", f"names_max: {NAMES_MAX} exist already")
 
 
-def _user_add(book: AuthState, name: str, hash: str, roles: list[str] | None = None) -> None:
+def _user_add(state: AuthState, name: str, hash: str, roles: list[str] | None = None) -> None:
     if not name:
         raise AuthError("user name is empty", "a user has a name")
-    if name in book.users:
+    if name in state.users:
         raise AuthError("user name already exists", f"there is a user {name!r} already")
-    _refuse_full(book.users)
-    book.users[name] = User.of(name, str(hash), dict.fromkeys(map(str, roles or ())))
+    _refuse_full(state.users)
+    state.users[name] = User.of(name, str(hash), dict.fromkeys(map(str, roles or ())))
 
 
-def _user_delete(book: AuthState, name: str) -> None:
-    _user(book, name)
-    if book.enabled and name == ROOT:
+def _user_delete(state: AuthState, name: str) -> None:
+    _user(state, name)
+    if state.enabled and name == ROOT:
         raise AuthError("invalid auth management", "root cannot be deleted while authentication is on")
-    del book.users[name]
+    del state.users[name]
 
 
-def _user_password(book: AuthState, name: str, hash: str) -> None:
-    book.users[name] = User.of(name, str(hash), _user(book, name).roles)
+def _user_password(state: AuthState, name: str, hash: str) -> None:
+    state.users[name] = User.of(name, str(hash), _user(state, name).roles)
 
 
-def _user_roles(book: AuthState, name: str, roles: list[str]) -> None:
-    """Exactly these, whether they exist (yet) or not; v2 allows that."""
-    if book.enabled and name == ROOT and ROOT not in roles:
+def _user_roles(state: AuthState, name: str, roles: list[str]) -> None:
+    """Replace a user's roles; as in v2, they need not exist."""
+    if state.enabled and name == ROOT and ROOT not in roles:
         raise AuthError("invalid auth management", "root keeps its role while authentication is on")
-    book.users[name] = User.of(name, _user(book, name).hash, sorted({str(role) for role in roles}))
+    state.users[name] = User.of(name, _user(state, name).hash, sorted({str(role) for role in roles}))
 
 
-def _user_grant(book: AuthState, name: str, role: str) -> None:
-    user = _user(book, name)
+def _user_grant(state: AuthState, name: str, role: str) -> None:
+    user = _user(state, name)
     if role != ROOT:
-        _role(book, role)
-    book.users[name] = User.of(name, user.hash, sorted({*user.roles, role}))
+        _role(state, role)
+    state.users[name] = User.of(name, user.hash, sorted({*user.roles, role}))
 
 
-def _user_revoke(book: AuthState, name: str, role: str) -> None:
-    user = _user(book, name)
+def _user_revoke(state: AuthState, name: str, role: str) -> None:
+    user = _user(state, name)
     if role not in user.roles:
         raise AuthError("role is not granted to the user", f"{name!r} does not have {role!r}")
-    if book.enabled and (name, role) == (ROOT, ROOT):
+    if state.enabled and (name, role) == (ROOT, ROOT):
         raise AuthError("invalid auth management", "root keeps its role while authentication is on")
-    _take_role(book, name, role)
+    _remove_role(state, name, role)
 
 
-def _take_role(book: AuthState, name: str, role: str) -> None:
-    user = book.users[name]
-    book.users[name] = User.of(name, user.hash, [other for other in user.roles if other != role])
+def _remove_role(state: AuthState, name: str, role: str) -> None:
+    user = state.users[name]
+    state.users[name] = User.of(name, user.hash, [other for other in user.roles if other != role])
 
 
-def _role_add(book: AuthState, name: str) -> None:
+def _role_add(state: AuthState, name: str) -> None:
     if not name:
         raise AuthError("role name is empty", "a role has a name")
-    if name in book.roles:
+    if name in state.roles:
         raise AuthError("role name already exists", f"there is a role {name!r} already")
-    _refuse_full(book.roles)
-    book.roles[name] = []
+    _refuse_full(state.roles)
+    state.roles[name] = []
 
 
-def _role_delete(book: AuthState, name: str) -> None:
-    if book.enabled and name == ROOT:
+def _role_delete(state: AuthState, name: str) -> None:
+    if state.enabled and name == ROOT:
         raise AuthError("invalid auth management", "the role root stays while authentication is on")
-    _role(book, name)
-    del book.roles[name]
-    for user in [user for user, entry in book.users.items() if name in entry.roles]:
-        _take_role(book, user, name)
+    _role(state, name)
+    del state.roles[name]
+    for user in [user for user, entry in state.users.items() if name in entry.roles]:
+        _remove_role(state, user, name)
 
 
-def _role_drop(book: AuthState, name: str) -> None:
-    """v2 leaves the name with its users, where a new role of that name would find them."""
-    _role(book, name)
-    del book.roles[name]
+def _role_drop(state: AuthState, name: str) -> None:
+    """Delete a role as v2 does: its users keep the name, so a new role of that name applies to them."""
+    _role(state, name)
+    del state.roles[name]
 
 
-def _role_sort(book: AuthState, name: str) -> None:
+def _role_sort(state: AuthState, name: str) -> None:
     """v2 orders a role's patterns when it is changed."""
-    book.roles[name] = sorted(_role(book, name), key=lambda grant: (grant[1], grant[2] or b""))
+    state.roles[name] = sorted(_role(state, name), key=lambda grant: (grant[1], grant[2] or b""))
 
 
-def _role_grant(book: AuthState, name: str, right: str, key: bytes, end: bytes | None) -> None:
-    grants = _role(book, name)
+def _role_grant(state: AuthState, name: str, right: str, key: bytes, end: bytes | None) -> None:
+    grants = _role(state, name)
     if right not in (READ, WRITE, READ + WRITE) or type(key) is not bytes:
         raise ValueError(right)
     kept = [grant for grant in grants if grant[1:] != (key, end)]
     if len(kept) >= RANGES_MAX:
         raise AuthError("invalid auth management", f"ranges_max: {RANGES_MAX} in one role")
-    book.roles[name] = [*kept, (right, key, end)]
+    state.roles[name] = [*kept, (right, key, end)]
 
 
-def _role_revoke(book: AuthState, name: str, key: bytes, end: bytes | None, right: str = READ + WRITE) -> None:
-    """Take the range away, or one of its two rights (v2)."""
-    grants = _role(book, name)
+def _role_revoke(state: AuthState, name: str, key: bytes, end: bytes | None, right: str = READ + WRITE) -> None:
+    """Revoke a range, or one of its two rights (v2)."""
+    grants = _role(state, name)
     found = [grant for grant in grants if grant[1:] == (key, end)]
     if not found:
         raise AuthError("permission is not granted to the role", f"{name!r} does not have that range")
     kept = [grant for grant in grants if grant[1:] != (key, end)]
     left = "".join(letter for letter in found[0][0] if letter not in right)
-    book.roles[name] = kept + ([(left, key, end)] if left else [])
+    state.roles[name] = kept + ([(left, key, end)] if left else [])
 
 
-def _enable(book: AuthState, secret: str, guest: bool) -> None:
-    if ROOT not in book.users:
+def _enable(state: AuthState, secret: str, guest: bool) -> None:
+    if ROOT not in state.users:
         raise AuthError("root user does not exist", "a user named root comes first")
-    if ROOT not in book.users[ROOT].roles:
+    if ROOT not in state.users[ROOT].roles:
         raise AuthError("root user does not have root role", "grant root to root first")
-    if guest and GUEST not in book.roles:
+    if guest and GUEST not in state.roles:
         everything, end = pattern_range("/*")
-        book.roles[GUEST] = [(READ + WRITE, everything, end)]
-    book.enabled, book.secret = True, str(secret)
+        state.roles[GUEST] = [(READ + WRITE, everything, end)]
+    state.enabled, state.secret = True, str(secret)
 
 
-def _disable(book: AuthState) -> None:
-    book.enabled = False
+def _disable(state: AuthState) -> None:
+    state.enabled = False
 
 
 _VERBS: dict[str, Any] = {

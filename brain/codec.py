@@ -1,4 +1,4 @@
-"""CBOR for commands and snapshots: the strict rules of ``kernel.cbor``, with a depth of their own."""
+"""CBOR for commands and snapshots: the strict rules of ``kernel.cbor``, with a separate depth limit."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ __all__ = ["DEPTH_MAX", "DecodeError", "decode", "decode_own", "encode", "encode
 
 #: How deep a value may nest.
 DEPTH_MAX: Final = 16
-#: For values whose every part comes from a decoded entry: they are known to be plain.
+#: Encodes without checks: for values that come entirely from decoded entries, which are plain data.
 encode_own = cbor.encode
-#: For bytes that :func:`encode` of this cluster made and whose checksum was right: no checks, a
-#: tenth of the time.  Raises any exception on bytes that are not CBOR.
+#: Decodes without checks, in a tenth of the time: for bytes that this cluster encoded and whose checksum is
+#: correct.  May raise any exception on invalid CBOR.
 decode_own = cbor.decode_trusted
 
 

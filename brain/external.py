@@ -1,4 +1,4 @@
-"""The rules of a voter that is no host, but a store outside the cluster.
+"""The rules of a voter that is not a host but a store outside the cluster.
 
 Such a cluster has one voter: its log and its vote are keys of that store, for example etcd.  Every host keeps a
 replica and may ask for the vote.  Raft sends this voter the same messages as any other, and
@@ -79,14 +79,14 @@ class LogRecord(Struct, frozen=True):
         return self.snapshot <= index <= self.last and self.term_at(index) == term
 
     def hint(self, index: int, term: int) -> int:
-        """The highest index at or below ``index`` whose term is at most ``term``: there a leader looks next."""
+        """The highest index at or below ``index`` whose term is at most ``term``: the leader probes there next."""
         index = min(index, self.last)
         while index > self.snapshot and self.term_at(index) > term:
             index -= 1
         return index
 
     def in_term(self, term: int) -> LogRecord:
-        """The record once a message of this term was heard."""
+        """The record after a message of this term has been received."""
         return replace(self, term=term, vote="") if term > self.term else self
 
     def with_snapshot(self, index: int, term: int, pieces: int) -> LogRecord:
@@ -107,7 +107,7 @@ class Merged(NamedTuple):
 
 
 class HostLog(NamedTuple):
-    """What a host says about its log."""
+    """A host's report on its log."""
 
     term: int
     end: tuple[int, int]  # term and index of the last entry

@@ -22,10 +22,10 @@ from .keyspace import Event, Item, Keyspace
 #: Rows, and bytes of keys and values, after which a record is closed.
 ROWS_PER_RECORD = 256
 RECORD_BYTES = 256 * 1024
-#: What a row or a change is counted with beside its key and value.
+#: The overhead of a row or a change, in addition to its key and value.
 ROW_BYTES = 64
 
-#: Bytes that a row is counted with, and the row.
+#: The estimated size of a row, and the row.
 Row = tuple[int, list[object]]
 
 
@@ -74,7 +74,7 @@ class Image:
             self.close()
 
     def _keys(self) -> Iterator[Row]:
-        """Every key with its version of then; the store may change whenever a row was given."""
+        """Every key with its version at the image's revision; the store may change after each row."""
         live = self._store.live
         while True:
             ahead = list(islice(live.irange(self._cursor, None, inclusive=(False, True)), ROWS_PER_RECORD))
@@ -93,7 +93,7 @@ class Image:
 
 
 class View:
-    """The keys of [key, end) at one revision, in order; they may be read at leisure while the store changes."""
+    """The keys of [key, end) at one revision, in order; they may be read in pieces while the store changes."""
 
     def __init__(self, store: Keyspace, key: bytes, end: bytes, revision: int = 0) -> None:
         """``revision`` 0 is now; raises as :meth:`Keyspace.range` does."""
@@ -112,7 +112,7 @@ class View:
         store.images.append(self)
 
     def keep(self, key: bytes, item: Item) -> None:
-        """The store is about to lose this version."""
+        """Keep a version that the store is about to drop."""
         if item.mod <= self.revision and self._next <= key and (not self._end or key < self._end):
             self._saved.setdefault(key, item)
 
@@ -138,7 +138,7 @@ class View:
         return found
 
     def close(self) -> None:
-        """Release it; its end does so as well."""
+        """Release the view; reading to its end does so as well."""
         if self in self._store.images:
             self._store.images.remove(self)
 
@@ -164,7 +164,7 @@ def _size(key: bytes, item: Item | None) -> int:
 def _rows(event: Event) -> Iterator[Row]:
     """An event, last change first, without the versions that a later event or the live keys have.
 
-    One that changed a great deal takes several rows.
+    An event with many changes takes several rows.
     """
     about = [event.revision, astuple(event.note) if event.note is not None else (), event.digest, event.at_ms]
     part: list[object] = []

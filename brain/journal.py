@@ -27,7 +27,7 @@ def part_name(index: int, received: bool = False) -> str:
 
 
 class Opened(NamedTuple):
-    """What a peer starts from."""
+    """The state that a peer recovers from disk."""
 
     meta: Meta | None  # None: a new, empty peer that was never given a configuration
     store: Store
@@ -36,7 +36,7 @@ class Opened(NamedTuple):
 
 
 class Journal:
-    """See the module docstring.  ``disk`` implements the disk port."""
+    """The log segments and snapshots of one peer.  ``disk`` implements the disk port."""
 
     def __init__(self, disk: Any, segment_bytes: int = wal.SEGMENT_BYTES) -> None:
         self._disk = disk
@@ -165,8 +165,8 @@ class Journal:
     def write_part(self, part: str, offset: int, data: bytes, done: Done, last: bool = False) -> None:
         """Write a piece of a snapshot; batches of the log may go between two of them.
 
-        It does not wait for room on a full disk: ``done`` gets the error, and the log goes on.  Until
-        the last piece is written, the pieces may be removed to make room for the log.
+        It does not wait for space on a full disk: ``done`` gets the error, and the log continues.  Until
+        the last piece is written, the pieces may be removed to free space for the log.
         """
         operations: list[tuple[Any, ...]] = [("write", part, offset, data), ("sync", part)]
         if last:
@@ -176,7 +176,7 @@ class Journal:
         self._disk.submit(operations, done, if_room=True)
 
     def drop_part(self, part: str) -> None:
-        """Give up a snapshot of which pieces were written."""
+        """Discard a partly written snapshot."""
         self._disk.submit([("remove", part)], lambda error: None)
 
     def publish(self, meta: Meta, part: str, done: Done, fresh_log: bool = False) -> None:
@@ -186,7 +186,7 @@ class Journal:
         """
         name = snapshot.file_name(meta.index)
         operations: list[tuple[Any, ...]] = [("rename", part, name), ("sync_dir",)]
-        # first what gives room, then what takes it
+        # first the operations that free space, then those that need it
         older = [n for n in self._disk.list() if (index := snapshot.file_index(n)) is not None and index < meta.index]
         operations += [("remove", name) for name in older]
         doomed_segments = [s for s in self._highest if s != self._sequence]

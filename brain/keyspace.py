@@ -24,7 +24,7 @@ from .records import Change, Event, Item, TreeNote
 
 __all__ = ["Change", "Event", "Item", "Keyspace", "StoreError", "TreeNote", "prefix_end"]
 
-#: Revisions kept for reads and watches that start in the past, unless the cluster was told otherwise.
+#: Revisions kept for reads and watches that start in the past, unless the cluster is configured otherwise.
 HISTORY_REVISIONS: Final = 10_000
 #: Log time (ms) after which history is forgotten, and how many revisions are kept even so.
 HISTORY_AGE_MS: Final = 3_600_000
@@ -38,7 +38,7 @@ VERSION_BYTES: Final = 160
 #: Longest key, in bytes, and most elements of a path in the v2 tree.
 TREE_KEY_BYTES_MAX: Final = 4096
 TREE_DEPTH_MAX: Final = 100
-#: Keys of Argosy itself; out of reach of the open doors.
+#: Argosy's own keys, which clients of the etcd APIs can neither read nor write.
 OWN_PREFIX: Final = b"/_argosy/"
 #: Keys whose values contain a unit file, and how many recent values are remembered to share them.
 SHARING_PREFIXES: Final = (OWN_PREFIX + b"units/", OWN_PREFIX + b"place/")
@@ -51,7 +51,7 @@ class StoreError(CodedError):
 
 
 def weight(key: bytes, item: Item) -> int:
-    """Bytes that one version of a key is counted with."""
+    """The size of one version of a key, as counted against the quota."""
     return len(key) + len(item.value) + VERSION_BYTES
 
 
@@ -109,7 +109,7 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 class Reading(Protocol):
-    """A state of the past that is being read; it keeps what the keyspace forgets meanwhile."""
+    """A reader of a past revision; it keeps the versions that the keyspace drops meanwhile."""
 
     revision: int
 
@@ -117,16 +117,16 @@ class Reading(Protocol):
         """Keep a version that the keyspace is about to drop."""
 
     def close(self) -> None:
-        """The reading is over."""
+        """Stop reading."""
 
 
 class Keyspace:
-    """See the module docstring."""
+    """The keys, their history, leases and v2 directories, and the revision that is being built."""
 
     def __init__(self) -> None:
         self.revision = 1
         self.compacted = 0  # events up to here are gone
-        self.compact_revision = 0  # reads below are refused: where history was told to begin
+        self.compact_revision = 0  # reads below are refused: the revision of the last explicit compaction
         self.log_time_ms = 0
         self.hash = 0
         self.bytes_live = 0
@@ -141,7 +141,7 @@ class Keyspace:
         self.dirs: SortedDict[str, Dir] = SortedDict()
         self.expiries: list[tuple[int, str]] = []  # heap of (log time ms, path); lazily pruned
         self.images: list[Reading] = []
-        self.book: tuple[bytes, Any] | None = None  # users and roles (brain/auth.py), as bytes and as read
+        self.auth_cache: tuple[bytes, Any] | None = None  # the auth state (brain/auth.py), stored and parsed
         self._shared: dict[bytes, bytes] = {}
         self._changes: list[Change] = []
         self.note: TreeNote | None = None
@@ -149,7 +149,7 @@ class Keyspace:
     # -- changing, for the store's commands ---------------------------------------------------
 
     def undo(self) -> None:
-        """Take back what an unfinished revision has changed."""
+        """Roll back the changes of an unfinished revision."""
         for change in reversed(self._changes):
             key, item, prev = change.key, change.item, change.prev
             if item is not None:
@@ -171,7 +171,7 @@ class Keyspace:
         self._changes, self.note = [], None
 
     def trim(self) -> None:
-        """Compaction by count, bytes and age; by log time, so that every peer forgets alike."""
+        """Compaction by count, bytes and age; by log time, so that every peer drops the same revisions."""
         events = self.events
         old = self.log_time_ms - self.history_age_ms
         while (
@@ -237,7 +237,7 @@ class Keyspace:
         return self._shared.setdefault(value, value)
 
     def erase(self, key: bytes) -> Item:
-        """Delete a key in the revision being built; the version that it had."""
+        """Delete a key in the revision being built; returns its last version."""
         revision = self.revision + 1
         prev = self.live.pop(key)
         for image in self.images:
@@ -261,7 +261,7 @@ class Keyspace:
         self.bytes_history += moved
 
     def make_parents(self, key: bytes, revision: int) -> None:
-        """Directories of the v2 tree above a new key; odd keys are outside the tree."""
+        """Directories of the v2 tree above a new key; keys that are not valid paths are outside the tree."""
         if not key.startswith(b"/") or not in_tree(key):
             return
         try:
@@ -285,7 +285,7 @@ class Keyspace:
                 versions = self.history[key]
                 del versions[0]
                 for image in self.images:
-                    if event.revision > image.revision:  # until then it was the one to show
+                    if event.revision > image.revision:  # this version was current at the image's revision
                         image.keep(key, prev)
                 self.bytes_history -= weight(key, prev)
                 if not versions:
@@ -398,7 +398,7 @@ class Keyspace:
         return [self.events[n] for n in range(at, min(at + count, len(self.events)))]
 
     def next_expiry_ms(self) -> int:
-        """Log time of the next v2 expiry, 0 for none; prunes what no longer holds."""
+        """Log time of the next v2 expiry, 0 for none; prunes stale entries of the heap."""
         while self.expiries:
             due, path = self.expiries[0]
             if self._expires(path) == due:
@@ -419,6 +419,6 @@ class Keyspace:
             raise StoreError("lease_not_found", f"lease {lease:x} does not exist")
 
     def is_own_lease(self, lease: int) -> bool:
-        """Whether a lease holds keys of Argosy itself: out of reach of the open doors."""
+        """Whether a lease holds Argosy's own keys, so that clients of the etcd APIs may not use it."""
         held = self.leases.get(lease)
         return held is not None and any(key.startswith(OWN_PREFIX) for key in held.keys)

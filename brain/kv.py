@@ -34,9 +34,9 @@ LEASE_TTL_S_MAX: Final = 9_000_000_000
 TXN_TOTAL_MAX: Final = 512
 #: How deep transactions may nest.
 TXN_DEPTH_MAX: Final = 4
-#: Keys of a range that are read without a pause.
+#: Most keys of a range that are read without yielding to other work.
 KEYS_AT_ONCE_MAX = 2_000
-#: Most revisions of history, and least age (ms), that a cluster may keep.
+#: Limits of the history settings: the highest number of revisions, and the lowest age (ms).
 HISTORY_REVISIONS_MAX: Final = 1_000_000
 HISTORY_AGE_MS_MIN: Final = 60_000
 OWN_END: Final = prefix_end(OWN_PREFIX)
@@ -46,7 +46,7 @@ Pair = tuple[bytes, Item]
 
 
 class Found(NamedTuple):
-    """What a range found: pairs, how many keys lie in the range, whether the limit cut some off."""
+    """The result of a range read: the pairs, the number of keys in the range, and whether the limit truncated them."""
 
     items: list[Pair]
     count: int  # type: ignore[assignment]
@@ -83,7 +83,7 @@ def is_large(store: Keyspace, key: bytes, end: bytes | None, options: Options) -
 
 
 def _is_plain(store: Keyspace, options: Options) -> bool:
-    """The first keys, without scanning the others."""
+    """Whether the read can take the first keys without scanning the others."""
     return not (options.order or any(options[5:9])) and store.is_now(options.revision)
 
 
@@ -106,7 +106,7 @@ def _count(store: Keyspace, key: bytes, end: bytes, outer: bool) -> int:
 
 
 def merge(runs: list[Found], options: Options) -> Iterator[Pair]:
-    """What :func:`pick` finds in all keys, of what it found in one part of them after the other."""
+    """Combine the results of :func:`pick` for consecutive parts of a range into that for the whole range."""
     target, is_descending = options.target, options.order == "descend"
     items = [run.items for run in runs]
     merged: Iterator[Pair]
@@ -118,7 +118,7 @@ def merge(runs: list[Found], options: Options) -> Iterator[Pair]:
 
 
 def pick(pairs: list[Pair], count: int, options: Options) -> Found:
-    """Filter, sort and cut off what lies in a range."""
+    """Filter, sort and limit the pairs of a range."""
     if options.count_only:
         return Found([], count, False)
     low_mod, high_mod, low_create, high_create = options[5:9]
@@ -145,7 +145,7 @@ def pick(pairs: list[Pair], count: int, options: Options) -> Found:
 
 
 def put(store: Keyspace, key: bytes, value: bytes | None, lease: int | None = 0) -> dict[str, Any]:
-    """Write a key; without a value it keeps its own, without a lease likewise."""
+    """Write a key; a value or lease of None keeps the present one."""
     store.check_lease(lease or 0)
     _check_put(store, key, value, lease)
     prev = store.live.get(key)
@@ -167,16 +167,16 @@ def _write(store: Keyspace, key: bytes, value: bytes | None, lease: int | None) 
 
 
 def delete(store: Keyspace, key: bytes, end: bytes | None = None, outer: bool = False) -> dict[str, Any]:
-    """Delete a key or a range; ``outer``: all but Argosy's own keys."""
-    doomed = _erase(store, key, end, outer)
-    return {"revision": store.commit(), "deleted": len(doomed), "prevs": doomed}
+    """Delete a key or a range; ``outer``: asked by a client, so Argosy's own keys are spared."""
+    deletions = _erase(store, key, end, outer)
+    return {"revision": store.commit(), "deleted": len(deletions), "prevs": deletions}
 
 
 def _erase(store: Keyspace, key: bytes, end: bytes | None, outer: bool) -> list[Pair]:
-    doomed = find(store, key, end, Options(outer=outer)).items
-    for found, _ in doomed:
+    deletions = find(store, key, end, Options(outer=outer)).items
+    for found, _ in deletions:
         store.erase(found)
-    return doomed
+    return deletions
 
 
 def txn(
@@ -323,7 +323,7 @@ def _written_twice() -> StoreError:
 def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
     """The keys that these operations put and the ranges that they delete, including nested transactions."""
     keys: list[bytes] = []
-    doomed: _Ranges = []
+    deletions: _Ranges = []
     transactions: list[TxnView] = []
     for step in steps:
         name = name_of(step)
@@ -331,7 +331,7 @@ def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
             keys.append(key_of(step))
         elif name == DELETE:
             deletion = DeleteView(step)
-            doomed.append((deletion.key, deletion.end))
+            deletions.append((deletion.key, deletion.end))
         elif name == TXN:
             transactions.append(TxnView(step))
     puts: set[bytes] = set()
@@ -340,23 +340,23 @@ def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
         ranges: _Ranges = []
         for branch in (nested.success, nested.failure):  # only one of the two will run
             below, deleted = _writes(branch)
-            if any(key in puts or _covers(doomed, key) for key in below):
+            if any(key in puts or _covers(deletions, key) for key in below):
                 raise _written_twice()
             either |= below
             ranges += deleted
         puts |= either
-        doomed += ranges
+        deletions += ranges
     for key in keys:
-        if key in puts or (doomed and _covers(doomed, key)):
+        if key in puts or (deletions and _covers(deletions, key)):
             raise _written_twice()
         puts.add(key)
-    return puts, doomed
+    return puts, deletions
 
 
 def compact(store: Keyspace, revision: int, itself: bool = False) -> dict[str, Any]:
     """Let history begin at ``revision``: drop versions that were superseded before it.
 
-    The revision may still be watched from, unless it shall be forgotten ``itself``.
+    The revision may still be watched from, unless ``itself`` drops its events too.
     """
     if revision > store.revision:
         raise StoreError("future_revision", f"revision {revision} is in the future")
@@ -368,7 +368,7 @@ def compact(store: Keyspace, revision: int, itself: bool = False) -> dict[str, A
 
 
 def set_history(store: Keyspace, revisions: int, age_ms: int) -> dict[str, Any]:
-    """How much past the cluster keeps: at most ``revisions``, and none older than ``age_ms``."""
+    """Set how much history is kept: at most ``revisions``, and none older than ``age_ms``."""
     if not HISTORY_REVISIONS_MIN <= revisions <= HISTORY_REVISIONS_MAX:
         limits = f"{HISTORY_REVISIONS_MIN} to {HISTORY_REVISIONS_MAX}"
         raise StoreError("history", f"history holds {limits} revisions, not {revisions}")
@@ -400,7 +400,7 @@ def extend_leases(store: Keyspace, leases: list[int], ttl_ms: int) -> dict[str, 
 
 
 def revoke_leases(store: Keyspace, leases: list[int], outer: bool = False) -> dict[str, Any]:
-    """End leases and delete their keys, in one revision; unknown ids are ignored."""
+    """Revoke leases and delete their keys, in one revision; unknown ids are ignored."""
     gone = 0
     for lease in leases:
         if outer and store.is_own_lease(lease):

@@ -1,6 +1,6 @@
-"""Deadlines of leases and the log's time.  Pure: all times are handed in.
+"""Deadlines of leases and the log's time.  Pure: times are arguments.
 
-Keepalives stay in the leader's memory and never enter the log; only the end of a lease does.
+Keepalives stay in the leader's memory and never enter the log; only revocations do.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ class LeaseKeeper:
         self._ending: set[int] = set()
 
     def lead(self, leases: Iterable[tuple[int, int]], now: float) -> None:
-        """A new leadership: every ``(lease, ttl_ms)`` gets its whole time again."""
+        """Start leading: every ``(lease, ttl_ms)`` gets its full TTL again."""
         self.stand_down()
         for lease, ttl_ms in leases:
             self.arm(lease, ttl_ms, now)
 
     def stand_down(self) -> None:
-        """This peer does not lead."""
+        """Stop leading: drop all deadlines."""
         self._deadlines.clear()
         self._ending.clear()
 
@@ -42,16 +42,16 @@ class LeaseKeeper:
         return max(0, int((self._deadlines.get(lease, now) - now) * 1000))
 
     def is_ending(self, lease: int) -> bool:
-        """Whether its end has been proposed already: too late to keep it alive."""
+        """Whether a lease's revocation has been proposed, so that it can no longer be renewed."""
         return lease in self._ending
 
     def forgive(self, seconds: float) -> None:
-        """The process stood still for so long: that was not the leases' time."""
+        """Extend all deadlines by the length of a pause of this process."""
         for lease in self._deadlines:
             self._deadlines[lease] += seconds
 
     def due(self, now: float) -> list[int]:
-        """Leases to end now; each is returned once until :meth:`settled`."""
+        """Leases to revoke now; each is returned once until :meth:`settled`."""
         if now < self._earliest:
             return []
         self._earliest = min(self._deadlines.values(), default=math.inf)
@@ -60,7 +60,7 @@ class LeaseKeeper:
         return sorted(found)
 
     def settled(self, leases: Iterable[int], alive: Iterable[int]) -> None:
-        """The proposal to end ``leases`` has an outcome; ``alive`` are all that still exist."""
+        """Note that the proposal to revoke ``leases`` has finished; ``alive`` are the leases that still exist."""
         for lease in leases:
             self._ending.discard(lease)
             if lease not in alive:
@@ -72,7 +72,7 @@ class LogClock:
 
     A peer learns the log's time from the leader, or from its own entries as leader, and continues it
     with its monotonic clock.  Its wall clock, which may be wrong, only pulls slowly, as adjtime(3) does.
-    Entries of the log teach nothing: nobody knows how long ago a restarted peer's were made.
+    Timestamps in the log cannot set it: a restarted peer does not know how old its entries are.
     """
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ class LogClock:
         self.is_known = False
 
     def learn(self, log_ms: float, now: float) -> None:
-        """The log's time is this at this moment."""
+        """Set the log's time as of ``now``."""
         self._log_ms, self._at, self.is_known = log_ms, now, True
 
     def now_ms(self, floor_ms: int, wall_ms: int, now: float) -> int:

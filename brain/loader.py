@@ -25,7 +25,7 @@ class Loader:
         self._changes: deque[Change] = deque()
 
     def take(self, record: list[Any]) -> None:
-        """One record."""
+        """Add the next record."""
         store = self._store
         kind = record[0]
         if kind == "head":
@@ -45,7 +45,7 @@ class Loader:
             for row in record[1]:
                 self._part(*row)
         else:
-            raise ValueError(f"no record is called {kind!r}")
+            raise ValueError(f"unknown record {kind!r}")
 
     def _key(self, key: bytes, item: Item) -> None:
         store = self._store

@@ -230,7 +230,7 @@ class Decision:
         return quorum_refusal(group, machine, list(self.voters), self.alive, self.elsewhere)
 
     def acquire(self, machine: str, reason: str, boot_id: str, wait: bool) -> tuple[Group, dict[str, Any]]:
-        """Take a slot, or a place in the queue."""
+        """Take a slot, or join the queue."""
         group = self.group
         if not machine:
             raise LockError("lock_machine", "a lock needs the name of the machine that takes it")
@@ -270,7 +270,7 @@ class Decision:
         return group
 
     def release(self, machine: str, token: int, force: bool) -> tuple[Group, dict[str, Any]]:
-        """Give a slot back, or leave the queue.
+        """Release a slot, or leave the queue.
 
         FleetLock has no tokens: its clients release only slots that were taken through it.
         """
@@ -334,7 +334,7 @@ class Decision:
         changed = group.with_holder(machine, replace(held, phase=phase, deadline_s=passed_s + deadline_s))
         return changed.noted(self.now_ms, "phase", machine, phase, self.by), {"phase": phase}
 
-    def look(self) -> tuple[Group, dict[str, Any]]:
+    def reconcile(self) -> tuple[Group, dict[str, Any]]:
         """Remove waiting machines whose host is gone from the queue, and grant free slots."""
         alive = self.alive()
         queue = tuple(waiter for waiter in self.group.queue if not waiter.via or waiter.via in alive)
@@ -349,7 +349,7 @@ _VERBS: dict[str, tuple[Callable[..., tuple[Group, dict[str, Any]]], dict[str, t
     "set_max": (Decision.set_max, {"max_holders": int}),
     "forget": (Decision.forget, {"machine": str}),
     "phase": (Decision.phase, {"machine": str, "token": int, "phase": str, "deadline_s": int}),
-    "look": (Decision.look, {}),
+    "look": (Decision.reconcile, {}),
 }
 #: Arguments that every verb takes.
 _OPTIONAL: dict[str, type] = {"by": str, "via": str, "voters": list}
@@ -377,7 +377,7 @@ def decide(
     besides = {k: v for k, v in arguments.items() if k in _OPTIONAL}
     voters = besides.pop("voters", [])
     if type(voters) is not list or not all(type(text) is str for text in (*voters, *besides.values())):
-        raise LockError("malformed", f"{verb}: {', '.join(_OPTIONAL)} are texts, and a list of texts")
+        raise LockError("malformed", f"{verb}: by and via must be strings, and voters a list of strings")
     return method(Decision(group, token, now_ms, alive, elsewhere, voters=tuple(voters), **besides), **given)
 
 

@@ -10,7 +10,7 @@ from .raftlog import Entry
 
 
 class Kind:
-    """Message kinds; the numbers go over the wire, so only ever append.
+    """Message kinds; the numbers are on the wire: add new ones, never change one.
 
     Not an enumeration: its members are slower to look up and to encode.
     """

@@ -33,7 +33,7 @@ class Progress:
         self.probe_sent = False
         self.inflight: deque[int] = deque()  # last indexes of appends that are not acknowledged
         self.inflight_at_heartbeat = 0
-        self.durable = 0  # the index up to which it says to have entries on disk; no promise
+        self.durable = 0  # the last index that it reports to be on disk; not an acknowledgement
         self.counted = (0, 0, 0)  # bytes of entries between two indexes, as last asked for
         self.commit_sent = 0  # the latest commit index that was sent to it
         self.is_idle = False  # it serves no clients
@@ -54,7 +54,7 @@ class Progress:
         self.inflight.clear()
 
     def acknowledge(self, index: int) -> bool:
-        """It has entries up to ``index`` on disk; whether that is new."""
+        """Record that it has entries up to ``index`` on disk; returns whether that is new."""
         is_new = index > self.match
         self.match = max(self.match, index)
         self.next = max(self.next, index + 1)

@@ -1,4 +1,4 @@
-"""What the core in ``brain/raft.py`` takes and gives, beside messages."""
+"""The inputs and outputs of the Raft core in ``brain/raft.py``, other than messages."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Any, Final, NamedTuple
 from .messages import Kind, Message
 from .raftlog import Entry
 
-#: The id of a voter that is no host, but a store outside the cluster; see ``brain/external.py``.
+#: The id of a voter that is not a host but a store outside the cluster; see ``brain/external.py``.
 EXTERNAL: Final = "etcd"
 
 
 class Role(IntEnum):
-    """What a peer is at the moment."""
+    """The state of a peer."""
 
     FOLLOWER = 0
     PRE_CANDIDATE = 1
@@ -42,7 +42,7 @@ def message_from_wire(fields: list[Any]) -> Message:
 
 
 def supersedes(later: Message, earlier: Message) -> bool:
-    """Whether the later of two messages that wait for one sync says all that the earlier would."""
+    """Whether the later of two messages that wait for one sync makes the earlier one redundant."""
     if later == earlier:
         return True
     acknowledged = later.kind == earlier.kind == Kind.APPEND_REPLY and not later.reject and not earlier.reject
@@ -148,7 +148,7 @@ class Settings:
     apply_bytes_max: int = 4 * 1024 * 1024
 
     def validate(self) -> None:
-        """Raise ``ValueError`` with a sentence if the values do not fit together."""
+        """Raise ``ValueError`` if the values are inconsistent."""
         if self.heartbeat_ticks < 1:
             raise ValueError("heartbeat_ticks must be at least 1")
         if self.election_ticks < 5 * self.heartbeat_ticks:
@@ -167,7 +167,7 @@ class HardState(NamedTuple):
 
 
 class Ready:
-    """What the actor must do now; see the module docstring for the order."""
+    """What the actor must do now; ``brain/raft.py`` gives the order."""
 
     def __init__(
         self, messages: list[Message], after_sync: list[Message], reads: list[tuple[int, int]], snapshots: list[str]

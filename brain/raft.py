@@ -120,7 +120,7 @@ class Raft:
         ticks = max(ticks, self.settings.election_ticks)
         change = ticks - self.election_ticks
         if self.role is not Role.LEADER and self._elapsed >= self.election_ticks:
-            self._elapsed += change  # a leader that was given up stays so
+            self._elapsed += change  # a leader that is considered lost stays lost
         self._timeout += change
         self.election_ticks = ticks
 
@@ -134,7 +134,7 @@ class Raft:
             self._timeout = self._elapsed + 1 + self._draw(self.settings.lost_link_ticks)
 
     def step(self, m: Message) -> None:
-        """Take one message from a peer (or from itself, after a sync)."""
+        """Handle one message from a peer (or from itself, after a sync)."""
         if m.term > self.term:
             if self._ignores_disturbance(m):
                 return
@@ -403,7 +403,7 @@ class Raft:
         self.progress = {}
 
     def _campaign(self, pre: bool, forced: bool = False) -> None:
-        """Stand for election; ``pre`` first asks whether it could be won (9.6)."""
+        """Start an election; ``pre`` first asks whether it could be won (9.6)."""
         term = self.term + 1
         if pre:
             self._elapsed = 0
@@ -707,7 +707,7 @@ class Raft:
     def _advance_commit(self) -> bool:
         """Commit what a quorum has on disk, if it is of this term (5.4.2), and tell the followers at once.
 
-        Clients read from any member: what one has acknowledged, the others should show a moment later.
+        Clients read from any member: a write that one has acknowledged should be visible on the others at once.
         """
         match = {peer: progress.match for peer, progress in self.progress.items()}
         match[self.id] = self.log.stable

@@ -1,21 +1,21 @@
 """The replicated log as Raft sees it: in memory, above the last snapshot.
 
 Indexes start at 1.  ``snapshot_index`` is covered by a snapshot, ``stable`` is on this
-peer's disk, ``commit`` is decided, ``applied`` has reached the state machine:
-``snapshot_index <= applied <= commit <= last_index``.  A quorum's disks hold what is decided,
-so a peer may apply what its own disk does not hold yet; it says so to nobody.
+peer's disk, ``commit`` is committed, ``applied`` has reached the state machine:
+``snapshot_index <= applied <= commit <= last_index``.  Committed entries are on a quorum's disks,
+so a peer may apply entries that are not on its own disk yet; it does not acknowledge them.
 """
 
 from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-#: (term, kind, data); the index is its place in the log
+#: (term, kind, data); the index is its position in the log
 Entry: TypeAlias = tuple[int, int, bytes]
 
 
 class EntryKind:
-    """What an entry's data is; on disk and on the wire, so only ever append."""
+    """The kinds of entries.  The numbers are on disk and on the wire: add new ones, never change one."""
 
     EMPTY: Final = 0
     COMMAND: Final = 1
@@ -23,7 +23,7 @@ class EntryKind:
 
 
 class RaftLog:
-    """Entries after the last snapshot, with the marks that Raft needs."""
+    """Entries after the last snapshot, with the indexes that Raft tracks."""
 
     def __init__(self, snapshot_index: int = 0, snapshot_term: int = 0, entries: list[Entry] | None = None) -> None:
         self.snapshot_index = snapshot_index
@@ -46,7 +46,7 @@ class RaftLog:
 
     @property
     def appliable(self) -> int:
-        """What may be applied: all that is decided, though this peer's own disk may be behind."""
+        """The last index that may be applied: the commit index, even if this peer's disk is behind."""
         return self.commit
 
     @property
@@ -66,7 +66,7 @@ class RaftLog:
         return self.snapshot_index <= index <= self.last_index and self.term(index) == term
 
     def back_from(self, index: int, entries_max: int, bytes_max: int) -> int:
-        """How far back from ``index`` so many entries and bytes reach."""
+        """The lowest index that is within so many entries and bytes of ``index``."""
         lowest = max(self.snapshot_index, index - entries_max)
         size = 0
         while index > lowest:
@@ -126,7 +126,7 @@ class RaftLog:
         self._entries.extend(entries)
 
     def merge(self, before: int, entries: tuple[Entry, ...]) -> int:
-        """Take entries that follow ``before`` (follower); cut what conflicts (5.3).
+        """Append entries that follow ``before`` (follower), truncating conflicting ones (5.3).
 
         Returns the index of the last of them.
         """
@@ -149,7 +149,7 @@ class RaftLog:
         self._written = min(self._written, index - 1)
 
     def commit_to(self, index: int) -> None:
-        """Move the commit mark forward; it never moves back."""
+        """Advance the commit index; it never decreases."""
         if index > self.commit:
             if index > self.last_index:
                 raise AssertionError(f"commit {index} is beyond the log's end {self.last_index}")

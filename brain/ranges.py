@@ -1,4 +1,4 @@
-"""Ranges of keys, and which of them a key is in: the cost follows the answer, not how many ranges there are.
+"""Finds the ranges that contain a key, at a cost that depends on the result and not on the number of ranges.
 
 An interval tree without nodes (Edelsbrunner 1980): every range belongs to the first point of a fixed grid
 that it crosses, and the points that may have a key's ranges follow from the key alone.
@@ -44,13 +44,13 @@ class Ranges:
         self._ranges: dict[int, tuple[bytes, bytes]] = {}
         self._endless = SortedList()
         self._crossing: dict[bytes, _Crossing] = {}
-        self._lengths: dict[int, int] = {}  # of points, with how many have it
+        self._lengths: dict[int, int] = {}  # the number of points of each length
 
     def __len__(self) -> int:
         return len(self._ranges)
 
     def add(self, number: int, low: bytes, high: bytes) -> None:
-        """An empty range overlaps with nothing."""
+        """Add a range; an empty one contains no key."""
         self._ranges[number] = (low, high)
         if not high:
             self._endless.add((low, number))
@@ -92,14 +92,14 @@ class Ranges:
                 found = self._crossing.get(prefix + bytes([point - 1])) if point <= 256 else None
                 if found is None:
                     continue
-                if step < point:  # the key is below the point: a range has it that begins early enough
+                if step < point:  # the key is below the point: it is in the ranges that begin early enough
                     yield from (number for _, number in found.by_low.irange(None, (key, _LAST)))
                 else:
                     yield from (number for _, number in found.by_high.irange((key, _LAST), None))
 
 
 def lengths_within(lengths: dict[int, int], most: int) -> list[int]:
-    """Those of the known lengths that matter for a key: never more than the key is long."""
+    """The known lengths up to ``most``, found in at most that many steps."""
     if len(lengths) <= most:
         return [length for length in lengths if length <= most]
     return [length for length in range(most + 1) if length in lengths]

@@ -1,7 +1,7 @@
-"""What the store holds, and what its commands answer: immutable records.
+"""Immutable records: the contents of the store, and the results of its commands.
 
-They are msgspec's, because each write makes seven of them on each peer: one takes a fifth of the time of a tuple
-with names, and the garbage collector never looks at it.
+They are msgspec structs because each write creates seven of them on each peer: one takes a fifth of the time of a
+named tuple, and the garbage collector does not track it.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ _ALL = 1 << 62
 
 
 def replay(opened: Opened) -> tuple[Store, Config]:
-    """The state after every entry of a log, decided or not, and the last configuration in it."""
+    """The state after every entry of a log, committed or not, and the last configuration in it."""
     store = opened.store
     config = opened.meta.config if opened.meta is not None else Config(frozenset())
     for _, kind, data in opened.log.entries_from(opened.log.snapshot_index + 1, _ALL):

@@ -1,4 +1,4 @@
-"""Checks of the arguments that the store's commands take."""
+"""Type checks for the arguments of the store's commands."""
 
 from __future__ import annotations
 
@@ -9,42 +9,42 @@ Check = Callable[[Any], bool]
 
 
 def data(value: Any) -> bool:
-    """Bytes."""
+    """Whether a value is a byte string."""
     return type(value) is bytes
 
 
 def text(value: Any) -> bool:
-    """Text."""
+    """Whether a value is a string."""
     return type(value) is str
 
 
 def number(value: Any) -> bool:
-    """A number from zero on, of 63 bits; True is none."""
+    """Whether a value is a non-negative 63-bit integer; a boolean is not."""
     return type(value) is int and 0 <= value < 2**63
 
 
 def whole(value: Any) -> bool:
-    """A whole number of either sign, of 64 bits."""
+    """Whether a value is a signed 64-bit integer."""
     return type(value) is int and -(2**63) <= value < 2**63
 
 
 def flag(value: Any) -> bool:
-    """True or false."""
+    """Whether a value is a boolean."""
     return type(value) is bool
 
 
 def table(value: Any) -> bool:
-    """A map."""
+    """Whether a value is a map."""
     return type(value) is dict
 
 
 def optional(check: Check) -> Check:
-    """None, or what ``check`` takes."""
+    """A check that accepts None, and whatever ``check`` accepts."""
     return lambda value: value is None or check(value)
 
 
 def each(check: Check) -> Check:
-    """A list of what ``check`` takes."""
+    """A check that accepts a list whose items all pass ``check``."""
 
     def are_all(value: Any) -> bool:
         if type(value) is not list:
@@ -68,7 +68,7 @@ def compare(value: Any) -> bool:
 
 
 def options(value: Any) -> bool:
-    """The fields of ``kv.Options``, in order."""
+    """Whether a value lists the fields of ``commands.Options`` in order."""
     if type(value) is not list or len(value) != 10 or type(value[9]) is not bool:
         return False
     numbers = (*value[:2], *value[5:9])
@@ -78,7 +78,7 @@ def options(value: Any) -> bool:
 
 
 def step(value: Any) -> bool:
-    """One operation of a transaction."""
+    """Whether a value is an operation of a transaction."""
     if type(value) is not list or len(value) < 2 or not text(value[0]):
         return False
     verb, rest = value[0], value[2:]

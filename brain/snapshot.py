@@ -1,4 +1,4 @@
-"""Snapshot files: the store at one index, in checksummed records, with a proper end.
+"""Snapshot files: the store at one index, in checksummed records, with an end record.
 
 Pure bytes, like the log: a file without its end record was never finished.
 """
@@ -20,14 +20,14 @@ from .wal import RECORD_BYTES_MAX, DamagedLogError
 
 MAGIC = b"argosy-snapshot-3\n"
 _RECORD = struct.Struct("<II")
-#: A sealed file is a multiple of the one, and the other, bytes long.
+#: The length of a sealed file is a multiple of the first number, plus the second.
 _SEAL_BLOCK, _SEAL_SUM = 512, 32
 #: Bytes of one piece on its way to disk or to another peer.
 CHUNK_BYTES = 256 * 1024
 
 
 class Meta(NamedTuple):
-    """What the snapshot stands for: all entries up to ``index``."""
+    """The metadata of a snapshot, which covers all entries up to ``index``."""
 
     index: int  # type: ignore[assignment]
     term: int
@@ -79,12 +79,12 @@ def dump(meta: Meta, store: Store) -> bytes:
 def seal(size: int, digest: Callable[[bytes], bytes]) -> bytes:
     """The trailer by which etcd's tools recognize a complete snapshot of ``size`` bytes.
 
-    They want its length to be 32 more than a multiple of 512, and SHA-256 of all before at its end.
-    The last two bytes of the filling say how long it is.  ``digest(filling)``: the sum of the file and the filling.
+    They require a length of 32 more than a multiple of 512, and the SHA-256 of the preceding bytes at the end.
+    The last two bytes of the padding are its length.  ``digest(padding)`` is the hash of the file and the padding.
     """
     length = 2 + -(size + 2) % _SEAL_BLOCK
-    filling = bytes(length - 2) + length.to_bytes(2)
-    return filling + digest(filling)
+    padding = bytes(length - 2) + length.to_bytes(2)
+    return padding + digest(padding)
 
 
 def unseal(data: bytes) -> bytes:
@@ -96,7 +96,7 @@ def unseal(data: bytes) -> bytes:
 
 
 def load(path: str, data: bytes) -> tuple[Meta, Store]:
-    """Read a file; raises :class:`DamagedLogError` if a bit of it is wrong."""
+    """Read a file; raises :class:`DamagedLogError` if it is damaged."""
     reader = Reader(path)
     reader.feed(data)
     return reader.finish()
@@ -116,7 +116,7 @@ def head(path: str, data: bytes) -> Meta:
 class Reader:
     """Reads a snapshot that arrives in pieces of any size.
 
-    ``path`` is what a :class:`DamagedLogError` calls it.
+    ``path`` names it in a :class:`DamagedLogError`.
     """
 
     def __init__(self, path: str) -> None:
@@ -129,7 +129,7 @@ class Reader:
         self._ended = False
 
     def feed(self, data: bytes) -> None:
-        """The next piece."""
+        """Read the next piece."""
         self._rest += data
         if not self._offset:
             if len(self._rest) < len(MAGIC):

@@ -42,7 +42,7 @@ class CommandHandler:
     ) -> None:
         self.function = function
         self.arguments = arguments
-        self.optional_count = optional_count  # arguments at the end that may be left out
+        self.optional_count = optional_count  # trailing arguments that may be omitted
 
     def accepts(self, arguments: list[Any]) -> bool:
         """Whether the command may have these arguments."""
@@ -56,7 +56,7 @@ class CommandHandler:
 
 
 class Store(Keyspace):
-    """See the module docstring."""
+    """A keyspace that applies commands, and can write itself out as the records of a snapshot."""
 
     def apply(self, now_ms: int, command: list[Any]) -> tuple[Any, list[Event]]:
         """Apply one command at log time ``now_ms``; returns (result, new events).

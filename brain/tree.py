@@ -13,9 +13,9 @@ from typing import Any, Final
 from .keyspace import TREE_DEPTH_MAX, Dir, Keyspace, StoreError
 from .records import Item, Node, Outcome, TreeNote
 
-#: Keys of a directory that are listed without a pause.
+#: Most keys of a directory that are listed without yielding to other work.
 KEYS_AT_ONCE_MAX = 2_000
-#: etcd's messages by error number; the HTTP status goes with the door.
+#: etcd's messages by error number; the gateway adds the HTTP status.
 MESSAGES: Final = {
     100: "Key not found",
     101: "Compare failed",
@@ -89,7 +89,7 @@ def bounds(path: str) -> tuple[bytes, bytes]:
 
 
 def frozen(store: Keyspace, path: str) -> Keyspace:
-    """A store with the directories below ``path`` as they are now; the keys are the caller's to add."""
+    """A store with the directories below ``path`` as they are now; the caller adds the keys."""
     made = Keyspace()
     made.revision = store.revision
     above = path.rstrip("/")
@@ -105,7 +105,7 @@ def file_node(path: str, item: Item) -> Node:
 
 
 def _dir_node(store: Keyspace, path: str, depth: int) -> Node:
-    if path.count("/") >= TREE_DEPTH_MAX:  # what v3 has put deeper is not in the tree
+    if path.count("/") >= TREE_DEPTH_MAX:  # deeper keys, written through v3, are not in the tree
         depth = 0
     nodes = None if depth == 0 else tuple(_children(store, path, depth - 1))
     remembered = store.dirs.get(path)
@@ -115,7 +115,7 @@ def _dir_node(store: Keyspace, path: str, depth: int) -> Node:
 
 
 def _children(store: Keyspace, path: str, depth: int) -> list[Node]:
-    """Visible children in the order of their names; jumps over what lies deeper."""
+    """Visible children in the order of their names; skips their descendants."""
     prefix = "/" if path == "/" else path + "/"
     names: dict[str, Item | None] = {}
     start, end = prefix.encode(), prefix.encode()[:-1] + b"0"
@@ -204,7 +204,7 @@ def _expiry(store: Keyspace, ttl_ms: int | None) -> int:
 def set_node(
     store: Keyspace, path: str, value: bytes, ttl_ms: int | None, directory: bool, refresh: bool = False
 ) -> Outcome:
-    """PUT without conditions: the key starts a new life; ``refresh`` leaves it its value, untold."""
+    """PUT without conditions: the key is created anew; ``refresh`` keeps its value and notifies no v2 watcher."""
     _refuse_root(store, path)
     key = path.encode()
     known = store.live.get(key)
@@ -340,7 +340,7 @@ def compare_and_delete(store: Keyspace, path: str, prev_value: bytes | None, pre
 
 
 def expire(store: Keyspace) -> dict[str, Any]:
-    """Remove what has outlived its TTL by log time; each expiry is a revision of its own."""
+    """Delete the nodes whose TTL has expired in log time; each expiry is a revision of its own."""
     expired = 0
     while True:
         due = store.next_expiry_ms()
@@ -350,7 +350,7 @@ def expire(store: Keyspace) -> dict[str, Any]:
         item = store.live.get(path.encode())
         if item is not None and item.expires == due:
             _remove_file(store, path, item, "expire")
-        else:  # a directory, perhaps beside a key of the same name that another door wrote
+        else:  # a directory, perhaps beside a key of the same name that was written through v3
             _remove_dir(store, path, "expire")
         expired += 1
         store.expired += 1

@@ -1,9 +1,9 @@
 """The write-ahead log: segments of checksummed records, and how to read them after a crash.
 
-Pure bytes: this module makes the bytes to write and judges the bytes that were read; the
+Pure bytes: this module encodes the bytes to write and validates those that were read; the
 actor moves them through the disk port.  A segment is allocated full of zeros, and records
 are only ever added in the zeros, so a torn write leaves a sector of zeros inside a record
-while a flipped bit does not: the first is cut, the second refuses to start.
+while a flipped bit does not: the first is truncated, the second stops the host from starting.
 
 Record: length (4 bytes), CRC-32 (4 bytes) of the body seeded with the record's offset,
 body.  Every batch starts with a mark that says up to where this segment was durable when
@@ -21,7 +21,7 @@ from .raft import HardState
 from .raftlog import Entry
 
 MAGIC: Final = b"argosy-wal-1\n\0\0\0"
-#: A segment after an installed snapshot: what earlier segments hold is void.
+#: A segment after an installed snapshot: earlier segments are obsolete.
 FRESH_MAGIC: Final = b"argosy-wal-1f\n\0\0"
 HEADER: Final = struct.Struct("<16sQQ")  # magic, sequence number of the segment, first index
 _RECORD: Final = struct.Struct("<II")
@@ -101,7 +101,7 @@ _ZEROS: Final = bytes(64 * 1024)
 
 
 class _Reader:
-    """Walks the records of one segment and stops at the first that is not whole."""
+    """Walks the records of one segment and stops at the first invalid one."""
 
     def __init__(self, path: str, data: bytes, sequence: int) -> None:
         self.path = path
@@ -138,7 +138,7 @@ class _Reader:
         body = self.data[start : start + length]
         return body if zlib.crc32(body, offset & 0xFFFFFFFF) == check else None
 
-    def judge_end(self, is_last: bool) -> None:
+    def check_tail(self, is_last: bool) -> None:
         """Raise :class:`DamagedLogError` unless what stopped the reader is a torn write."""
         if _is_zero(self.data, self.end):
             return
@@ -152,7 +152,7 @@ class _Reader:
                 raise DamagedLogError(self.path, self.end, "a record is damaged")
 
     def _refuse_marks_beyond(self) -> None:
-        """A later batch that calls this place durable proves damage."""
+        """Raise if a later batch marks this offset as durable: that proves damage."""
         pattern = _RECORD.pack(_MARK.size, 0)[:4]
         at = self.data.find(pattern, self.end + 1)
         while at >= 0:
@@ -181,7 +181,7 @@ def _has_zero_sector(data: bytes, start: int, end: int) -> bool:
 def recover(segments: list[tuple[str, int, bytes]]) -> Recovered | None:
     """Read segments, given as (path, sequence, content) in order; None for an empty log.
 
-    Cuts a torn tail; raises :class:`DamagedLogError` on anything else that is wrong.
+    Truncates a torn tail; raises :class:`DamagedLogError` on anything else that is wrong.
     """
     state = HardState(0, "")
     entries: list[Entry] = []
@@ -215,7 +215,7 @@ def recover(segments: list[tuple[str, int, bytes]]) -> Recovered | None:
                     raise DamagedLogError(path, reader.end, f"entry {index} does not follow")
                 del entries[at:]
                 entries.append((term, kind, body[_ENTRY.size :]))
-        reader.judge_end(is_last)
+        reader.check_tail(is_last)
         sequence, end = number, reader.end
     if not starts:
         return None

@@ -25,7 +25,7 @@ class WatchHub:
 
     def __init__(self) -> None:
         self._by_prefix: dict[bytes, dict[int, None]] = {}
-        self._lengths: dict[int, int] = {}  # of prefixes, with how many have it
+        self._lengths: dict[int, int] = {}  # the number of prefixes of each length
         self._odd = Ranges()
         self._by_key: dict[bytes, dict[int, None]] = {}
         self._watches: dict[int, tuple[bytes, bytes | None]] = {}

@@ -1,1 +1,1 @@
-"""Machines without a vote: their copy of the store, and the server on the voters that answers them."""
+"""Agents, the machines without a vote: their client of the store, and the server on the voters that answers it."""

@@ -1,8 +1,8 @@
-"""The store as a machine without a vote has it: no log and no copy, but voters that it asks.
+"""The store client of a machine without a vote, which has no log and no replica and asks the voters instead.
 
-The agent stands in the place of the Raft peer and answers the same messages, by asking the desk of
-one voter; when that one does not answer or cannot serve, the next.  A watch is a series of requests
-from a revision on, so another voter continues exactly where the last one stopped.
+The agent replaces the Raft peer and answers the same messages by asking one voter's agent server.  It fails over
+to another voter when that one does not answer or cannot serve.  A watch is a series of long polls, each with a
+start revision, so another voter continues exactly where the last one stopped.
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ VOTER_S, VOTER_S_MAX = 1.0, 8.0
 SLACK = 3.0
 #: Seconds that a request for events may wait, and that its answer may take beyond that.
 FOLLOW_S, FOLLOW_GRACE_S = 20.0, 3.0
-#: Seconds before a failed request is repeated, and between two looks at what was lost.
-AGAIN_S, LOOK_S = 0.1, 5.0
+#: Seconds before a failed request is repeated, and between two checks for lost requests.
+AGAIN_S, POLL_S = 0.1, 5.0
 #: Seconds after which an agent asks again who votes, unless a voter has failed meanwhile; and for an answer.
 VOTERS_S, STATUS_S = 20.0, 4.0
-#: Seconds during which every voter must say that this machine is no agent before it believes it.
+#: Seconds during which every voter must say that this machine is not an agent before it stops.
 REMOVED_S = 3.0
 #: Refusals after which another voter may do better; nothing has been done.
 _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_found", "dead", "asks_max"})
@@ -79,7 +79,7 @@ class _NoAnswer(Exception):
 
 @dataclass(slots=True)
 class Voters:
-    """What an agent knows of the voters; it shows it as ``raft_ref.view``."""
+    """What an agent knows about the voters; other actors read it as ``raft_ref.view``."""
 
     addresses: dict[str, str]  # of their transports, by id
     asked: str = ""  # the one that gets this machine's requests
@@ -102,7 +102,7 @@ class _Follower:
 
 
 class Agent(Actor):
-    """See the module docstring; spawned where a voter has its Raft peer."""
+    """Forwards the messages of the Raft peer to a voter; it has the peer's actor path."""
 
     def __init__(self, machine: str, ports: Ports, router: Router, seeds: dict[str, str]) -> None:
         """``seeds``: transport addresses of members known from before, by id."""
@@ -118,7 +118,7 @@ class Agent(Actor):
         self._voter_s = VOTER_S
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
-        self._refused_at: dict[str, float] = {}  # voters that say this machine is no agent
+        self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
     def metrics(self) -> Iterator[Sample]:
         """The voters, and how often the one that gets requests failed."""
@@ -129,14 +129,14 @@ class Agent(Actor):
         """Open links to the voters; let this host's actors read their ranges again."""
         self._ports.net.set_peers(self._voters.addresses)
         self._choose()
-        self.every(LOOK_S, self._look)
-        self.start_task(self._look())
+        self.every(POLL_S, self._poll)
+        self.start_task(self._poll())
         self.system.publish(ReplicaUp())
 
     # -- one voter after the other ---------------------------------------------------------------
 
     def _choose(self) -> None:
-        """Ask any other voter from now on: a thousand agents spread over all of them."""
+        """Switch to another voter, chosen at random so that agents spread over all of them."""
         self._status_due, self._has_failed_over = 0.0, bool(self._follows)
         others = sorted(set(self._voters.addresses) - {self._voters.asked}) or sorted(self._voters.addresses)
         if others:
@@ -154,7 +154,7 @@ class Agent(Actor):
     async def _ask(self, message: Any, patience: float, may_repeat: bool = True) -> Any:
         """Ask one voter after the other for ``patience`` seconds, as long as nothing can be done twice.
 
-        Voters that are slow get more time for each answer: thousands of agents that ask again would keep them so.
+        Voters that are slow get more time for each answer: retries of thousands of agents would keep them slow.
         """
         until = self.now() + patience
         while True:
@@ -204,7 +204,7 @@ class Agent(Actor):
         if set(self._voters.addresses) <= set(self._refused_at) and self.now() - first > REMOVED_S:
             self.system.fatal(RemovedError(self.machine, 0))
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """Learn who votes now, and where; repeat requests for events whose answers were lost."""
         for watch, follower in list(self._follows.items()):
             if self.now() - follower.asked > FOLLOW_S + 2 * FOLLOW_GRACE_S:
@@ -214,10 +214,10 @@ class Agent(Actor):
         try:
             status = convert(await self._ask(AgentStatus(), STATUS_S), ReplicaStatus)
         except (ReplicaError, StoreError, ValidationError) as error:
-            logger.debug("no voter says who votes: %s", error)
+            logger.debug("no voter reported the members: %s", error)
             return
         self._voters.status = status
-        self._status_due = self.now() + VOTERS_S - LOOK_S / 2  # the look nearest to that
+        self._status_due = self.now() + VOTERS_S - POLL_S / 2  # the nearest poll
         voters = {m: status.info[m].address for m in status.voters if m in status.info and status.info[m].address}
         if voters and voters != self._voters.addresses:
             self._voters.addresses = voters
@@ -288,7 +288,7 @@ class Agent(Actor):
         self._follows.pop(message.watch, None)
 
     def _follow(self, watch: int) -> None:
-        """Ask for a watch's next events, whatever was asked before."""
+        """Ask for a watch's next events, superseding any earlier request."""
         follower = self._follows.get(watch)
         if follower is not None:
             follower.round += 1
@@ -311,7 +311,7 @@ class Agent(Actor):
                 logger.debug("no events of watch %d: %s", watch, error)
             if self._follows.get(watch) is not follower or follower.round != now:
                 return
-            if is_gone:  # the history since that revision: every actor reads its ranges again
+            if is_gone:  # compacted: every actor reads its ranges again
                 self._follows.clear()
                 self.system.publish(ReplicaUp())
             elif events is None:
@@ -326,5 +326,5 @@ class Agent(Actor):
 def _event(fields: Any) -> Event:
     revision, changes = fields
     if type(revision) is not int:
-        raise ValueError("a revision is a number")
+        raise ValueError("a revision must be an integer")
     return Event(revision, tuple(Change(*unpacked(change), None) for change in changes), None)

@@ -1,4 +1,4 @@
-"""What an operator may ask of a machine without a vote: what happens on it; the rest is for the voters."""
+"""The operator API of an agent: it answers commands about its own machine, and refers the rest to the voters."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from .agent import Voters
 
 logger = logging.getLogger("argosy.control")
 
-#: What a machine answers for itself.
+#: The verbs that an agent answers itself.
 _HERE = frozenset({"version", "authority", "actor.tell", "actor.ask", "actor.kill"})
-#: What it answers to everybody who reaches its transport.
+#: The verbs that it answers for any client of its transport.
 _OPEN = frozenset({"version", "authority"})
 
 
@@ -31,12 +31,12 @@ class AskVoter(ArgosyError):
 
 
 class AgentControl(Control):
-    """See the module docstring."""
+    """The control actor of a machine without a vote."""
 
     def on_start(self) -> None:
-        """Know this machine's own record."""
+        """Mirror this machine's own record."""
         self.fleet.follow(MACHINES, key_of(MACHINES, self.host.machine))
-        if self.host.ports.slots is not None:  # only then it has pieces of releases for others
+        if self.host.ports.slots is not None:  # only then can it serve releases to others
             self.fleet.follow(ALIVE)
 
     def knows_agent(self, agent: str) -> bool:
@@ -52,7 +52,7 @@ class AgentControl(Control):
         raise self._ask_voter()
 
     async def _execute(self, who: Principal, command: Command) -> Any:
-        """A user of this machine controls this machine; its own log says so."""
+        """Run a local user's command, and record it in this host's own log."""
         definition, arguments = self._read(command)
         if definition.logs(arguments):
             logger.info("%s of %s: %s %s", who.name, who.address, command.verb, about(command))

@@ -6,7 +6,7 @@ from kernel.errors import ArgosyError
 
 
 class NotAllowed(ArgosyError):
-    """An agent asked for something that is not its own; the text says what."""
+    """An agent asked for something that is not its own; the message says what."""
 
     code = "not_allowed"
 

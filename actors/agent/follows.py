@@ -1,6 +1,6 @@
-"""Ranges that agents follow through this voter, from one request to the next.
+"""The watches of agents on this voter, which are kept from one long poll to the next.
 
-What is kept here only saves a look at history: any other voter may answer the next request.
+They are only a cache that saves scanning the history: any other voter can answer the next request.
 """
 
 from __future__ import annotations
@@ -39,16 +39,16 @@ class _Follow:
 
     agent: str
     range: tuple[bytes, bytes | None]
-    since: int  # the revision from which on all events are here
+    since: int  # the first revision from which all events are buffered
     used: float
-    watch: int = 0  # 0 while it is being made
+    watch: int = 0  # 0 while it is being created
     events: list[Event] = field(default_factory=list)  # that the agent has not confirmed yet
     asker: Promise | None = None
     timer: Timer | None = None
 
 
 class Follows:
-    """See the module docstring."""
+    """Buffers the events of each agent's watches until the agent asks for them."""
 
     def __init__(self, owner: StoreClient) -> None:
         self._owner = owner

@@ -1,4 +1,4 @@
-"""What agents ask of a voter's desk."""
+"""The requests that agents send to a voter's agent server."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def packed(agent: str, key: bytes, item: Item | None) -> list[Any]:
 
 
 def unpacked(fields: Any) -> tuple[bytes, Item | None]:
-    """The reverse; raises ``ValueError``."""
+    """The reverse of :func:`packed`; raises ``ValueError``."""
     key, item = fields
     if type(key) is not bytes or (item is not None and (type(item) is not list or len(item) != _ITEM_WIDTH)):
         raise ValueError("not a key and its version")

@@ -1,6 +1,6 @@
-"""Renewals of the leases of agents, handed to the leader together.
+"""Batches the lease renewals of agents.
 
-Thousands of machines renew a lease twice a second; each renewal would cost a round of its own.
+Thousands of machines renew a lease twice a second; unbatched, each renewal would cost a quorum round.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ..replica.messages import KeepAlive, Query
 from ..store_client import StoreClient
 from . import rights
 
-#: Seconds for which renewals are collected: little beside a lease, whose time counts from when the machine asked.
+#: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.
 COLLECT_S = 0.02
 
 
@@ -28,14 +28,14 @@ class _Renewal(NamedTuple):
 
 
 class Renewals:
-    """See the module docstring."""
+    """Collects renewals for a moment, then sends them to the leader in one request."""
 
     def __init__(self, owner: StoreClient) -> None:
         self._owner = owner
         self._waiting: list[_Renewal] = []
 
     async def renew(self, agent: str, lease: int, granted: int) -> int | None:
-        """The time that the lease has now, 0 if it has ended; None: it is not the agent's, as far as is known here."""
+        """Renew a lease: its TTL in ms, 0 if it has expired, or None if it is not known here as the agent's."""
         renewal = _Renewal(agent, lease, granted, Promise())
         self._waiting.append(renewal)
         if len(self._waiting) == 1:

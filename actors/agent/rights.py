@@ -1,8 +1,8 @@
 """What an agent may read and change in the store: its own records and lease, and no more.
 
-An agent that was broken into can lie about its own units; it cannot place one elsewhere, read another
-machine's secrets, end its lease, change an application's key, or take part in a decision.  Pure, but
-for the store, which knows the units and the lease of each machine.
+A compromised agent can lie about its own units; it cannot place one elsewhere, read another machine's
+secrets or revoke its lease, change an application's key, or take part in a decision.  Pure, except that it
+reads the store, which knows the units and the lease of each machine.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def _own(agent: str) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
 def check_range(agent: str, key: Any, end: Any) -> None:
     """Raise :class:`NotAllowed` unless an agent may read these keys."""
     if type(key) is not bytes or (end is not None and type(end) is not bytes):
-        raise NotAllowed("a range is two keys")
+        raise NotAllowed("the bounds of a range must be byte strings")
     keys, prefixes = _own(agent)
     if end is None and (key.startswith(prefixes) or key in keys or key == key_of(AGENTS, agent) or secret_named(key)):
         return
@@ -320,9 +320,9 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
         raise NotAllowed("an agent may not delete its own record: the machine could no longer be removed")
 
 
-#: Larger numbers overflow where others reckon with them, and later times (the year 10000) have no date.
+#: Larger numbers overflow in the arithmetic of other hosts, and later times (the year 10000) have no date.
 NUMBERS_MAX, TIMES_MAX = 2**63, 253_402_300_800
-#: What an agent writes of itself.  Every voter reads these records: one that cannot be read would end them all.
+#: The records that an agent writes about itself.  Every voter reads them, so an invalid one would crash them all.
 _RECORDS: dict[bytes, type[Record]] = {
     MACHINES: MachineRecord,
     ALIVE: AliveRecord,

@@ -1,4 +1,4 @@
-"""The desk: serves the store to agents, which are machines without a vote.
+"""The agent server: serves the store to agents, which are machines without a vote.
 
 Every voter has one.  An agent may see and change only what is its own: see ``rights.py``.
 """
@@ -33,8 +33,8 @@ from .writes import SharedWrites, can_share
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
 _PREVIOUS = frozenset({"prev", "prevs", "responses"})
-#: Milliseconds that the leases of agents last at least for each agent of the cluster, and at most for this reason:
-#: so all of them together renew about 2,000 leases a second.
+#: The minimum TTL of agents' leases, in ms for each agent of the cluster, and the limit of that minimum:
+#: together they then renew about 2,000 leases a second.
 LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
 #: Agents whose names are kept decoded.
 AGENTS_MAX = 16_384
@@ -79,7 +79,7 @@ class AgentServer(StoreClient):
             yield Sample("argosy_desk_requests", count, (kind,))
 
     def on_start(self) -> None:
-        """Know who the agents are."""
+        """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS)
         self.every(UNUSED_S / 4, self._follows.end_unused)
 
@@ -100,7 +100,7 @@ class AgentServer(StoreClient):
         if key not in self._known.items:  # it may have joined a moment ago
             _, found = await self.ask(self.raft_ref, Range(key, linearizable=True), 6.0)
             if not found:
-                raise UnknownAgent(f"machine {agent} is no agent of this cluster")
+                raise UnknownAgent(f"machine {agent} is not an agent of this cluster")
         return await serve(self, agent, message)
 
     async def _propose(self, agent: str, message: AgentPropose) -> dict[str, Any]:
@@ -116,7 +116,7 @@ class AgentServer(StoreClient):
             if shared is not None:
                 return shared
         rule = partial(rights.permitted, agent=agent, command=asked, granted=granted)
-        command = await self._judge(rule)
+        command = await self._evaluate(rule)
         if name == commands.TXN and _operation_count(command) < _operation_count(asked):
             # Steps were left out, which the agent is not told: this replica may lack the placement that allows them.
             command = await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
@@ -133,8 +133,8 @@ class AgentServer(StoreClient):
         item = self._known.items.get(AGENTS + agent.encode())
         return _name_in(item.value) if item is not None else ""
 
-    async def _judge(self, rule: Callable[[Store], Any]) -> Any:
-        """What a rule says of the store; an up-to-date store decides if this replica's leads to a refusal."""
+    async def _evaluate(self, rule: Callable[[Store], Any]) -> Any:
+        """Evaluate a rule on this replica; if it refuses, evaluate it again with a linearizable read."""
         try:
             return await self.ask(self.raft_ref, Query(rule), 6.0)
         except (NotAllowed, StoreError):
@@ -176,14 +176,14 @@ class AgentServer(StoreClient):
         return await self._of_leases(agent, [message.lease], message)
 
     async def _of_leases(self, agent: str, leases: list[int], message: KeepAlive | TimeToLive) -> Any:
-        """Pass on a request about leases that are the agent's own, or have ended."""
+        """Forward a request about leases that are the agent's own, or have expired."""
         granted = self._granted.get(agent, 0)
 
         def check(store: Store) -> None:
             if any(i in store.leases and not rights.has_lease(store, agent, i, granted) for i in leases):
-                raise NotAllowed(f"machine {agent} may ask about its own lease only")
+                raise NotAllowed(f"machine {agent} may ask only about its own lease")
 
-        await self._judge(check)
+        await self._evaluate(check)
         return await self.ask(self.raft_ref, message, 3.0)
 
     async def _status(self, _: str, message: AgentStatus) -> ReplicaStatus:
@@ -193,7 +193,7 @@ class AgentServer(StoreClient):
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
         rights.check_range(agent, message.key, message.end)
         if rights.secret_named(message.key):
-            raise NotAllowed("an agent may read secrets, but follows none")
+            raise NotAllowed("an agent may read secrets, but not watch them")
         return self._follows.ask(agent, message)
 
 

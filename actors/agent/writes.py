@@ -1,7 +1,7 @@
-"""What agents write of their units, committed together.
+"""Batches the transactions in which agents write the states of their units.
 
-Thousands of machines that start units write a small transaction for each.  Those that wait at a desk become
-the parts of one command, so that a voter pays for an entry of the log once for many of them.
+Thousands of machines that start units write a small transaction for each.  Those that wait at an agent server are
+nested in one command, so that many of them share one log entry.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed
 
-#: Commands of one desk that may be under way at once: what comes meanwhile is collected.
+#: Commands of one agent server that may be in flight; transactions that arrive meanwhile form the next batch.
 UNDER_WAY_MAX = 2
 #: Seconds that a command may take to be committed.
 WRITE_S = 5.0
@@ -43,7 +43,7 @@ class _Write:
 
     @property
     def operation(self) -> Operation:
-        """It as a part of a shared transaction."""
+        """The transaction as an operation of a batch."""
         return commands.txn(self.txn.compares, self.txn.success)
 
 
@@ -66,7 +66,7 @@ def can_share(agent: str, command: Command) -> bool:
 
 
 class SharedWrites:
-    """See the module docstring."""
+    """Commits the waiting transactions of many agents as one command."""
 
     def __init__(self, owner: StoreClient) -> None:
         self._owner = owner
@@ -74,7 +74,7 @@ class SharedWrites:
         self._under_way = 0
 
     async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
-        """Commit a transaction that :func:`can_share`; None if nothing was done: alone it may fare better."""
+        """Commit a transaction that :func:`can_share`; None if nothing was written: it may still succeed alone."""
         write = _Write(agent, TxnView(command), granted, Promise())
         self._waiting.append(write)
         if self._under_way < UNDER_WAY_MAX:
@@ -88,7 +88,7 @@ class SharedWrites:
             batch = self._next_batch()
             try:
                 results = await self._commit(batch)
-            except Exception as error:  # nobody knows whether it was done
+            except Exception as error:  # the outcome is unknown
                 for write in batch:
                     write.answer.fail(error)
                 continue
@@ -97,7 +97,7 @@ class SharedWrites:
         self._under_way -= 1
 
     def _next_batch(self) -> list[_Write]:
-        """As many as fit into a command, which writes a key once and compares all with the state before it."""
+        """As many as fit, on distinct keys: a command writes a key once, and compares with the state before it."""
         batch: list[_Write] = []
         left: list[_Write] = []
         room = TXN_TOTAL_MAX

@@ -22,7 +22,7 @@ logger = logging.getLogger("argosy.raft")
 
 
 class Applier:
-    """See the module docstring."""
+    """Runs committed commands on the store, and passes their results and events on."""
 
     def __init__(self, replica: Replica, proposals: Proposals, reads: Reads, watches: Watches, expiry: Expiry) -> None:
         self._replica = replica

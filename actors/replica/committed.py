@@ -65,7 +65,7 @@ class Mark(NamedTuple):
 
 
 class Committed:
-    """See the module docstring."""
+    """Keeps the file with this host's commit index, and rejects leaders whose log contradicts it."""
 
     def __init__(self, replica: Replica, runtime: Runtime, disk: Disk) -> None:
         self._replica = replica
@@ -83,7 +83,7 @@ class Committed:
         return EXTERNAL in self._replica.raft.config.voters
 
     def read(self) -> Mark:
-        """What the file says; raises :class:`DiskError`."""
+        """Read the file; raises :class:`DiskError`."""
         self._exists = FILE in self._disk.list()
         return Mark.load(self._disk.read(FILE)) if self._exists else Mark()
 
@@ -95,7 +95,7 @@ class Committed:
             self._set_diverged(mark.has_diverged)
 
     def admits(self, message: Message) -> bool:
-        """Whether Raft may have a message."""
+        """Whether a message may be passed to Raft."""
         raft = self._replica.raft
         if message.kind not in (Kind.APPEND, Kind.HEARTBEAT) or message.term < raft.term:
             return True
@@ -138,7 +138,7 @@ class Committed:
         if not self._exists:
             operations = [("create", FILE, 0), *operations, ("keep", FILE)]
         self._written, self._is_writing = mark, True
-        self._disk.submit(operations, self._on_written, if_room=not self._exists)  # overwriting takes no room
+        self._disk.submit(operations, self._on_written, if_room=not self._exists)  # overwriting needs no space
 
     def _is_confirmed(self) -> bool:
         """Whether etcd has accepted an entry of the current term, and with it all earlier ones."""
@@ -150,5 +150,5 @@ class Committed:
         if error is None and not self._exists:
             self._exists = self._is_writing = True
             self._disk.submit([("sync_dir",)], self._on_written)
-        elif error is not None and not error.full:  # without room, it is created at a later tick
+        elif error is not None and not error.full:  # if the disk is full, it is created at a later tick
             self._runtime.system.fatal(error)

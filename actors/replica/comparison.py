@@ -20,10 +20,10 @@ COMPARE_S, ANSWER_S = 10.0, 2.0
 
 
 class Comparison:
-    """See the module docstring."""
+    """Compares the hash of the leader's store with those of the other hosts."""
 
     def __init__(self, replica: Replica, runtime: Runtime, quarantine: Callable[[int], None]) -> None:
-        """``quarantine(revision)`` stops this very peer from serving."""
+        """``quarantine(revision)`` quarantines this peer itself."""
         self._replica = replica
         self._runtime = runtime
         self._quarantine = quarantine
@@ -37,21 +37,21 @@ class Comparison:
             return
         answers = await runtime.ask_all([(runtime.peer(member), StateHash()) for member in others], ANSWER_S)
         self.done += 1
-        verdicts = [self._is_alike(answer) for answer in answers]
-        alike = 1 + verdicts.count(True)
+        verdicts = [self._has_same_hash(answer) for answer in answers]
+        agreeing = 1 + verdicts.count(True)
         different = {member: answers[i][0] for i, member in enumerate(others) if verdicts[i] is False}
         if not different:
             return
-        if alike > len(different):
+        if agreeing > len(different):
             for member, revision in different.items():
                 logger.error("the store of %s differs from the others' at revision %d", member, revision)
                 runtime.peer(member).tell(Quarantine(revision))
-        elif len(different) > alike:
+        elif len(different) > agreeing:
             self._quarantine(min(different.values()))
         else:
             logger.error("the stores differ and no majority agrees: %s", different)
 
-    def _is_alike(self, answer: Any) -> bool | None:
+    def _has_same_hash(self, answer: Any) -> bool | None:
         """Whether a voter's hash is this peer's at the same revision; None if that is unknown."""
         if type(answer) is not list or len(answer) not in (2, 3) or not all(type(n) is int for n in answer):
             return None

@@ -1,4 +1,4 @@
-"""Timings that follow the round trip between voters.
+"""Timeouts that adapt to the round-trip time between voters.
 
 An election between distant voters takes longer.  The machines' leases must outlast it, even after a split vote, or
 the failure of a leader would stop exclusive units on healthy machines.

@@ -20,7 +20,7 @@ Write = Literal["probe", "entries"]
 
 
 class EtcdHealth:
-    """See the module docstring."""
+    """Probes etcd, and reports persistent write failures as a problem of this host."""
 
     def __init__(self, actor: Actor, etcd: Etcd, key: bytes) -> None:
         """``key``: one that this host may write."""
@@ -47,14 +47,14 @@ class EtcdHealth:
             self.clear("probe")
 
     def failed(self, write: Write, error: Exception) -> None:
-        """A write has failed."""
+        """Record that a write has failed."""
         now = self._actor.now()
         if now - self._failing_since.setdefault(write, now) >= PERSISTS_S:
             self._errors[write] = str(error)
             self._report()
 
     def clear(self, write: Write) -> None:
-        """A write has succeeded, or is not needed any more."""
+        """Record that a write has succeeded, or is no longer needed."""
         self._failing_since.pop(write, None)
         self._errors.pop(write, None)
         self._report()

@@ -19,7 +19,7 @@ from .messages import ReplicaStatus
 
 #: Seconds that hosts have to answer in an ordinary failover, and when there is reason for doubt.
 ANSWER_S, PATIENT_S = 0.25, 1.0
-#: Seconds for which the answers hold: the vote follows the question whether it could be won.
+#: Seconds for which the answers stay valid: long enough for the vote that follows a pre-vote.
 VALID_S = 1.0
 #: Seconds for which a restarted host with a longer log has precedence.  It may be unable to reach etcd.
 PRECEDENCE_S = 5.0
@@ -29,7 +29,7 @@ _PROBLEM = "etcd-restored"
 
 
 class Survey:
-    """See the module docstring."""
+    """Collects the log positions of all hosts, and decides from them whether etcd may vote for this one."""
 
     def __init__(self, actor: Actor, router: Router) -> None:
         self._actor = actor
@@ -77,7 +77,7 @@ class Survey:
         return self._actor.now() >= self._yields[1]
 
     def leader_found(self) -> None:
-        """The wait for absent hosts is over."""
+        """Stop reporting absent hosts, because a leader was elected."""
         self._actor.system.problems.clear(_PROBLEM)
 
     def _waiting_for_hosts(self) -> str:

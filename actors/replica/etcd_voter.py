@@ -2,9 +2,9 @@
 
 Every host has this actor, for its own Raft peer alone: it answers that peer's messages as another peer would, by
 the rules of ``brain/external.py``.  etcd's transactions decide between hosts.  A peer that lacks entries when it asks
-for the vote gets them from here, so the cluster goes on as long as one host is left.
+for the vote gets them from here, so the cluster keeps working as long as one host is left.
 
-Its parts watch over etcd: whether it accepts writes (``etcd_health.py``), and whether it has lost any
+Its parts monitor etcd: whether it accepts writes (``etcd_health.py``), and whether it has lost any
 (``etcd_survey.py``).
 
 Keys, below ``/argosy/CLUSTER/`` unless another prefix is configured: ``voter`` (the record), ``leader`` (exists while
@@ -62,7 +62,7 @@ logger = logging.getLogger("argosy.raft")
 LEASE_S, RENEW_S = 2, 0.6
 #: Seconds that another host has to say whether it hears the leader.
 HEARS_S = 0.25
-#: Seconds for which their answers hold: the vote follows the question whether it could be won.
+#: Seconds for which their answers stay valid: long enough for the vote that follows a pre-vote.
 GONE_S = 1.0
 #: Bytes of one key of the log: a request to etcd has at most 1.5 MiB.
 PIECE_BYTES = 1024 * 1024
@@ -120,7 +120,7 @@ class _Known:
 
 
 class EtcdVoter(Actor):
-    """See the module docstring."""
+    """Answers the Raft messages of this host's peer with transactions in etcd."""
 
     def __init__(self, machine: str, prefix: str, etcd: Etcd, raft_ref: Any, router: Router) -> None:
         super().__init__()
@@ -142,7 +142,7 @@ class EtcdVoter(Actor):
         self._survey = Survey(self, router)
 
     def on_start(self) -> None:
-        """Watch over etcd."""
+        """Start monitoring etcd."""
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
         self.start_task(self._keep_checking())
 
@@ -183,7 +183,7 @@ class EtcdVoter(Actor):
     def _on_message(self, message: Message) -> None:
         if message.kind not in _ANSWERED or (message.context == QUIET and message.kind == Kind.APPEND):
             return
-        if message.kind != Kind.APPEND:  # the newest says all that the earlier ones would
+        if message.kind != Kind.APPEND:  # the newest message supersedes the earlier ones
             self._waiting = deque(item for item in self._waiting if not _is_outdated(item[0], message))
         self._add(message)
 
@@ -204,12 +204,12 @@ class EtcdVoter(Actor):
 
     @handles(Forward, ForwardedChange, KeepAlive, ReadIndex, StateHash, StillMember, TimeToLive)
     def _on_request(self, _: Any) -> None:
-        """While it gives a peer what that one lacks, it looks like a leader."""
+        """Refuse requests for the leader: a peer takes this voter for one while it receives missing entries."""
         raise ReplicaError(NO_LEADER, "no host leads now")
 
     @handles(Quarantine)
     def _on_quarantine(self, _: Quarantine) -> None:
-        """It has no store."""
+        """Ignore it: this voter has no store."""
 
     async def _work(self) -> None:
         """Answer one message after the other."""
@@ -256,8 +256,8 @@ class EtcdVoter(Actor):
         record, leader = await self._read(EtcdRange(self._keys.record), EtcdRange(self._keys.leader))
         return _Known(record[0] if record else None, leader[0] if leader else None)
 
-    async def _look(self) -> _Known:
-        """The record, as it is now."""
+    async def _refresh(self) -> _Known:
+        """Read the record again, and cache it."""
         self._known = await self._fetch()
         return self._known
 
@@ -293,7 +293,7 @@ class EtcdVoter(Actor):
     async def _vote(self, request: Message) -> None:
         """Answer a candidate; help it if it lacks entries and nobody leads."""
         while True:
-            known = await self._look()
+            known = await self._refresh()
             is_granted = external.grants(known.record, known.leader, request)
             if not is_granted and external.grants(known.record, "", request):
                 is_granted = await self._is_gone(known)
@@ -316,7 +316,7 @@ class EtcdVoter(Actor):
             await self._bring_up_to_date(known.record)
 
     async def _note_loss(self, known: _Known, term: int) -> None:
-        """Mark the record as incomplete.  That ends every term up to ``term``, so no leader goes on."""
+        """Mark the record as incomplete.  That ends every term up to ``term``, so no leader can continue."""
         self._survey.expire()
         leader = (self._keys.leader, self._keys.leader + b"\0")
         if await self._change(known, known.record.after_loss(term), deletes=(leader,)):
@@ -370,7 +370,7 @@ class EtcdVoter(Actor):
         known, is_fresh = self._known, False
         while True:
             if known is None:
-                known, is_fresh = await self._look(), True
+                known, is_fresh = await self._refresh(), True
             record = known.record.in_term(message.term)
             if message.term < record.term:
                 if is_fresh:
@@ -420,9 +420,9 @@ class EtcdVoter(Actor):
         pieces = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
         for number, piece in enumerate(pieces[1:], 1):  # they count once the first one is there
             await self._write((), ((keys.more(first, number), piece, 0),))
-        doomed = ((keys.log(first + 1), keys.log(last + 1)),) if first <= last else ()
+        stale = ((keys.log(first + 1), keys.log(last + 1)),) if first <= last else ()
         value = len(pieces).to_bytes(2) + pieces[0]
-        return await self._change(known, merged.record, (keys.log(first), value, 0), deletes=doomed)
+        return await self._change(known, merged.record, (keys.log(first), value, 0), deletes=stale)
 
     # -- snapshots ----------------------------------------------------------------------------------
 
@@ -442,7 +442,7 @@ class EtcdVoter(Actor):
             raise EtcdError("etcd has lost the beginning of the snapshot")
         term = snapshot.head("the snapshot in etcd", first[0].value).term
         while True:
-            known = await self._look()
+            known = await self._refresh()
             if message.term < known.record.term:
                 raise EtcdError("another host leads")
             if message.index <= known.record.snapshot:
@@ -450,15 +450,15 @@ class EtcdVoter(Actor):
             record = known.record.in_term(message.term).with_snapshot(message.index, term, self._pieces)
             # entries that did not fit were never committed: no reader may find them behind newer ones
             last, was = record.last, known.record.last
-            doomed = ((self._keys.log(last + 1), self._keys.log(was + 1)),) if last < was else ()
-            if await self._change(known, record, deletes=doomed):
+            stale = ((self._keys.log(last + 1), self._keys.log(was + 1)),) if last < was else ()
+            if await self._change(known, record, deletes=stale):
                 break
         await self._forget(message.index)
         return IN_USE
 
     async def _begin_snapshot(self, message: SnapshotChunk) -> bool:
         """Remove the pieces of snapshots that were never completed; false if this one is not needed."""
-        known = await self._look()
+        known = await self._refresh()
         if message.term < known.record.term:
             raise EtcdError("another host leads")
         if message.index <= known.record.snapshot:
@@ -489,7 +489,7 @@ class EtcdVoter(Actor):
     # -- to a peer that lacks entries -----------------------------------------------------------------
 
     async def _bring_up_to_date(self, record: LogRecord) -> None:
-        """Give this host's peer what it lacks, so that it can win the vote."""
+        """Send this host's peer the entries that it lacks, so that it can win the vote."""
         raft = self._replica.raft
         if not _votes_alone(raft):
             return  # others vote as well: entries here need not be committed

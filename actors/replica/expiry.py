@@ -1,6 +1,6 @@
-"""Ends leases and keys whose time is up, and keeps the log's time.  A part of the Raft peer.
+"""Expires leases and keys, and keeps the log's time.  A part of the Raft peer.
 
-Only the leader ends anything, by entries in the log.
+Only the leader expires anything, and it does so through the log.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from .proposals import Proposals
 from .reads import Reads
 from .state import Replica, Runtime
 
-#: A gap between ticks longer than this is a pause of the process, not the passing of leases.
+#: A gap between ticks longer than this is a pause of the process, which does not count against leases.
 PAUSE_S: Final = 0.5
 #: Seconds that a quorum has to confirm the leader before leases are kept alive.
 KEEP_ALIVE_S: Final = 2.0
-#: Seconds that an entry of the leader's own may take.
+#: Timeout, in seconds, of the commands that the leader proposes itself.
 OWN_S: Final = 5.0
-#: Keys from which on further leases end in another entry: deleting many at once would block every peer.
+#: Keys after which further leases are revoked in another entry: deleting many at once would block every peer.
 REVOKE_KEYS: Final = 2_000
 #: Seconds between two requests for the log's time; for a peer that does not know it yet; and for an answer.
 LOG_TIME_S, LOG_TIME_FIRST_S, LOG_TIME_ANSWER_S = 60.0, 0.25, 0.25
 
 
 class Expiry:
-    """See the module docstring."""
+    """Tracks the deadlines of leases and keys, and proposes their deletion when this peer leads."""
 
     def __init__(self, replica: Replica, runtime: Runtime, proposals: Proposals, reads: Reads) -> None:
         self._replica = replica
@@ -44,32 +44,32 @@ class Expiry:
         self._is_revoking = False
 
     def tick(self, gap: float) -> None:
-        """So many seconds have passed since the last tick."""
-        if gap > PAUSE_S:  # this process stood still: leases did not pass meanwhile
+        """Propose what is due; ``gap`` is the time since the last tick, in seconds."""
+        if gap > PAUSE_S:  # this process was paused, and could not renew leases
             self._leases.forgive(gap)
         if not self._replica.leads:
             return
         due = [] if self._is_revoking else self._leases.due(self._runtime.now())
         if due:
-            self._runtime.start_task(self._end_leases(due))
+            self._runtime.start_task(self._revoke_leases(due))
         first = self._replica.store.next_expiry_ms()
         if first and first <= self._replica.log_time_ms() and not self._is_expiring:
-            self._runtime.start_task(self._end_keys())
+            self._runtime.start_task(self._expire_keys())
         store, quota = self._replica.store, self._replica.settings.quota_bytes
         if store.size > quota >= store.bytes_live and store.events and not self._is_compacting:
             self._runtime.start_task(self._compact())
 
-    async def _end_leases(self, due: list[int]) -> None:
+    async def _revoke_leases(self, due: list[int]) -> None:
         self._is_revoking, term = True, self._replica.raft.term
         for part in self._parts(due):
             await self._propose(commands.lease_revoke(part))
-            if self._replica.raft.term != term:  # leases have their whole time again
+            if self._replica.raft.term != term:  # leases have their full TTL again
                 return
             self._leases.settled(part, self._replica.store.leases)
         self._is_revoking = False
 
     def _parts(self, leases: list[int]) -> list[list[int]]:
-        """The leases that each entry ends."""
+        """Split leases into the groups that one entry revokes."""
         parts: list[list[int]] = []
         room = 0
         for lease in leases:
@@ -81,7 +81,7 @@ class Expiry:
             parts[-1].append(lease)
         return parts
 
-    async def _end_keys(self) -> None:
+    async def _expire_keys(self) -> None:
         self._is_expiring = True
         await self._propose(commands.expire())
         self._is_expiring = False
@@ -93,14 +93,14 @@ class Expiry:
         self._is_compacting = False
 
     async def _propose(self, command: Command) -> None:
-        """Commit an entry of the leader's own; a later tick tries again if that fails."""
+        """Commit a command as the leader; a later tick tries again if that fails."""
         try:
             await self._proposals.propose(Propose(command, OWN_S, self._replica.raft.term))
         except (ReplicaError, StoreError):
             pass
 
     def new_term(self) -> None:
-        """Another leadership has begun: a new leader gives every lease its whole time again."""
+        """Handle a change of leader or term: a new leader gives every lease its full TTL again."""
         self._is_expiring = self._is_compacting = self._is_revoking = False
         if self._replica.leads:
             leases = self._replica.store.leases.items()
@@ -111,7 +111,7 @@ class Expiry:
     # -- leases ----------------------------------------------------------------------------------
 
     def arm(self, lease: int) -> None:
-        """Give a lease its whole time."""
+        """Give a lease its full TTL."""
         held = self._replica.store.leases.get(lease)
         if held is not None:
             self._leases.arm(lease, held.ttl_ms, self._runtime.now())
@@ -122,14 +122,14 @@ class Expiry:
             self._runtime.start_task(self._propose(commands.lease_extend(leases, ttl_ms)))
 
     async def keep_alive(self, leases: list[int]) -> dict[str, int]:
-        """Renew leases; their TTLs in milliseconds, 0 for one that has ended.  Leader only.
+        """Renew leases; their TTLs in milliseconds, 0 for one that has expired.  Leader only.
 
         A quorum confirms first that this peer still leads: a deposed leader could promise time that
         its successor does not give.
         """
         term = self._replica.raft.term
         await self._reads.confirmed(KEEP_ALIVE_S)
-        if not self._replica.leads or self._replica.raft.term != term:  # another leader ends the leases now
+        if not self._replica.leads or self._replica.raft.term != term:  # another leader tracks the leases now
             raise ReplicaError(NO_LEADER, "this peer no longer leads")
         answer: dict[str, int] = {}
         for lease in leases:
@@ -142,7 +142,7 @@ class Expiry:
         return answer
 
     def time_to_live(self, lease: int) -> list[int]:
-        """Milliseconds that a lease has left, and was granted; -1 left if it has ended.  Leader only."""
+        """Milliseconds that a lease has left, and was granted; -1 left if it has expired.  Leader only."""
         held = self._replica.store.leases.get(lease)
         return [-1, 0] if held is None else [self._leases.left_ms(lease, self._runtime.now()), held.ttl_ms]
 

@@ -17,7 +17,7 @@ from .state import Replica, Runtime
 
 
 class LogWriter:
-    """See the module docstring."""
+    """Queues the Readies that need a sync, and writes them to the journal in batches."""
 
     def __init__(
         self, replica: Replica, runtime: Runtime, send: Callable[[Message], None], on_idle: Callable[[], None]

@@ -13,7 +13,7 @@ from .messages import TIMED_OUT, ChangeConfig, ReplicaError, StillMember
 from .reads import Reads
 from .state import Replica, Runtime
 
-#: Seconds that a change of members may take before its asker gets an error.
+#: Seconds that a change of members may take before the caller gets an error.
 CHANGE_S = 5.0
 #: Entries that a learner may lack when it is given a vote.
 CAUGHT_UP_ENTRIES = 100
@@ -55,13 +55,13 @@ def changed(config: Config, message: ChangeConfig, caught_up: Callable[[str], bo
     if change in ("promote", "replace"):
         instead_of = {message.info[0]} if change == "replace" else set()
         if member not in learners or not instead_of <= voters:
-            raise ReplicaError("missing", f"{member} is no learner, or {message.info[0]} no voter")
+            raise ReplicaError("missing", f"{member} is not a learner, or {message.info[0]} is not a voter")
         if not caught_up(member):
             raise ReplicaError("not_caught_up", f"{member} has not caught up with the log yet")
         return replace(config, voters=voters - instead_of | {member}, learners=learners - {member} | instead_of)
     if change == "demote":
         if member not in voters or len(voters) == 1:
-            raise ReplicaError("missing", f"{member} has no vote, or the only one")
+            raise ReplicaError("missing", f"{member} is not a voter, or is the only one")
         return replace(config, voters=voters - {member}, learners=learners | {member})
     if change == "move_out":
         if member not in learners or not caught_up(member):
@@ -73,12 +73,12 @@ def changed(config: Config, message: ChangeConfig, caught_up: Callable[[str], bo
         return replace(config, voters=frozenset(hosts), learners=learners - hosts)
     if change == "renew":
         if member not in config.everyone or voters == {member}:
-            raise ReplicaError("missing", f"{member} is no member, or the only one")
+            raise ReplicaError("missing", f"{member} is not a member, or is the only voter")
         return replace(config, voters=voters - {member}, learners=learners | {member}, info=info)
     if change == "remove":
         # its address stays known: until the joint configuration is left its vote may be needed
         return replace(config, voters=voters - {member}, learners=learners - {member})
-    raise ReplicaError("config_change", f"no membership change is called {change!r}")
+    raise ReplicaError("config_change", f"unknown membership change {change!r}")
 
 
 class _Change(NamedTuple):
@@ -91,7 +91,7 @@ class _Change(NamedTuple):
 
 
 class Membership:
-    """See the module docstring."""
+    """Proposes membership changes on the leader, and detects that this machine was removed."""
 
     def __init__(self, replica: Replica, runtime: Runtime, reads: Reads) -> None:
         self._replica = replica
@@ -152,7 +152,7 @@ class Membership:
             self._runtime.start_task(self._check_removal())
 
     async def _check_removal(self) -> None:
-        """End this host if it was removed.
+        """Stop this host if it was removed.
 
         The leader stops sending to a machine as soon as it removes it, so that machine never gets the
         entry which says so.
@@ -163,7 +163,7 @@ class Membership:
             [(self._runtime.peer(voter), StillMember(machine)) for voter in others], ALONE_S
         )
         removed_at = max((answer for answer in answers if type(answer) is int), default=0)
-        # who removed itself, as the leader, has the entry which says so, or a snapshot of it
+        # a leader that removed itself has the entry which says so, or a snapshot of it
         if removed_at and (removed_at > replica.raft.config_index or machine not in replica.raft.config.everyone):
             self._runtime.system.fatal(RemovedError(machine, removed_at))
 

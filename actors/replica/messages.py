@@ -176,7 +176,7 @@ class Status:
 
 
 class MemberInfo(NamedTuple):
-    """How a member is called and reached."""
+    """A member's name and addresses."""
 
     name: str
     address: str  # of its transport
@@ -184,10 +184,10 @@ class MemberInfo(NamedTuple):
 
 
 class ReplicaStatus(Record, frozen=True):
-    """A peer's view of the cluster; between hosts, and to older ones, it goes as a map of these fields."""
+    """A peer's view of the cluster; between hosts, and to older ones, it is sent as a map of these fields."""
 
     id: str  # of the peer
-    role: str  # of Raft's in lower case, or agent
+    role: str  # the Raft role in lower case, or agent
     leader: str  # empty if none is known
     term: int
     commit_index: int
@@ -196,8 +196,8 @@ class ReplicaStatus(Record, frozen=True):
     bytes: int
     bytes_live: int  # without history
     quota_bytes: int
-    disk_full: str  # the write that waits for room; empty for none
-    quarantine: str  # why the peer serves nobody; empty if it does
+    disk_full: str  # the write that waits for disk space; empty for none
+    quarantine: str  # why the peer refuses clients; empty if it does not
     hash: int  # of the store, at the revision
     voters: list[str]
     learners: list[str]
@@ -205,9 +205,9 @@ class ReplicaStatus(Record, frozen=True):
     active: list[str]  # members that have answered lately; on the leader only
     match: dict[str, int]  # index up to which a member has the log; on the leader only
     external: bool = False  # whether an external store votes; the voters are then the hosts that may lead
-    problems: list[str] | None = None  # of its machine, in the answer to ``raft.status``; None: it does not say
+    problems: list[str] | None = None  # of its machine, in the answer to ``raft.status``; None: not reported
     cannot_write: bool = False  # because of one of them
-    log_end: tuple[int, int] = (0, 0)  # term and index of its last entry; hosts of 0.2.0 do not say
+    log_end: tuple[int, int] = (0, 0)  # term and index of its last entry; hosts of 0.2.0 do not report it
     is_current: bool = True  # whether it has caught up with a leader since it started
 
     def name_of(self, member: str) -> str:

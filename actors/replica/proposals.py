@@ -69,7 +69,7 @@ class _Rate:
 
 
 class Proposals:
-    """See the module docstring."""
+    """The commands proposed on this peer that await their results, and those forwarded to it as the leader."""
 
     def __init__(self, replica: Replica, runtime: Runtime, origin: str) -> None:
         self._replica = replica

@@ -1,4 +1,4 @@
-"""Reads of the store: at once from this replica, or linearizable, behind a read point that a quorum confirms.
+"""Reads of the store: at once from this replica, or linearizable, at a read index that a quorum confirms.
 
 A part of the Raft peer.  All linearizable reads that wait share one round: the leader's own, or one
 request to the leader.
@@ -19,18 +19,18 @@ from .messages import NO_LEADER, NO_SPACE, OVERLOADED, Query, ReadIndex, Replica
 from .state import Replica, Runtime
 from .timeouts import timed_out
 
-#: Seconds that the leader has to name a read point, and until it is asked again after an error.
+#: Seconds that the leader has to return a read index, and until it is asked again after an error.
 ASK_S, AGAIN_S = 1.0, 0.02
-#: Seconds that a restarted peer waits for its first read point before it asks again.
+#: Seconds that a restarted peer waits for its first read index before it asks again.
 CATCH_UP_S: Final = 60.0
 #: Seconds for which reads are answered before other messages have their turn.
 TURN_S: Final = 0.005
-#: Reads that may wait for their point, or for their turn.
+#: Reads that may wait for their read index, or for their turn.
 READS_MAX = 50_000
 
 
 class _Read:
-    """A read that waits for its point."""
+    """A read that waits for its read index."""
 
     def __init__(self, serve: Callable[[int], None], fail: Callable[[BaseException], None], deadline: float) -> None:
         self.serve = serve
@@ -39,7 +39,7 @@ class _Read:
 
 
 class Reads:
-    """See the module docstring."""
+    """Queues linearizable reads until their read index is confirmed and applied."""
 
     def __init__(self, replica: Replica, runtime: Runtime) -> None:
         self._replica = replica
@@ -86,7 +86,7 @@ class Reads:
             function, promise = self._ready.popleft()
             try:
                 promise.reply(function(self._replica.store))
-            except Exception as error:  # the asker's fault: it must not end this peer
+            except Exception as error:  # the caller's fault: it must not crash this peer
                 promise.fail(error)
             if self._replica.now() >= until:
                 break
@@ -94,13 +94,13 @@ class Reads:
             self._runtime.after(0, self._answer)
 
     def confirmed(self, timeout: float) -> Wait[int]:
-        """Wait until a quorum has confirmed the leader and its read point is applied here."""
+        """Wait until a quorum has confirmed the leader and its read index is applied here."""
         return Wait(
             lambda resume: self.queue(lambda index: resume(index, None), lambda error: resume(None, error), timeout)
         )
 
     def queue(self, serve: Callable[[int], None], fail: Callable[[BaseException], None], timeout: float) -> None:
-        """Call ``serve`` with a read point once it is applied here, or ``fail``."""
+        """Call ``serve`` with a read index once it is applied here, or ``fail``."""
         read = self._next
         self._next += 1
         self._reads[read] = _Read(serve, fail, self._replica.now() + timeout)
@@ -141,7 +141,7 @@ class Reads:
         runtime.ask_then(runtime.peer(leader), ReadIndex(), ASK_S, answered)
 
     def new_term(self) -> None:
-        """Another leadership has begun: ask again for the points that are still missing."""
+        """Handle a change of leader or term: ask again for the read indexes that are still missing."""
         self._round += 1
         self._waiting[:0] = [*self._handed, *self._asked]
         self._asked = []
@@ -167,7 +167,7 @@ class Reads:
             waiting.serve(index)
 
     def fail_overdue(self, now: float) -> None:
-        """Fail reads whose time is up, with the most specific reason."""
+        """Fail reads that have timed out, with the most specific reason."""
         overdue = [read for read, waiting in self._reads.items() if waiting.deadline <= now]
         if not overdue:
             return

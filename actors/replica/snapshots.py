@@ -2,7 +2,7 @@
 
 A part of the Raft peer.  No snapshot is held whole: pieces go from the store to the disk or to a
 follower as they are read, and from the leader into a new store and to the disk as they arrive.  So
-heartbeats and writes go on meanwhile, and a full disk delays snapshots alone.
+heartbeats and writes continue meanwhile, and a full disk delays only snapshots.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ SLICE_S, CHUNK_S = 0.002, 10.0
 IMAGES_MAX = 4
 #: Backups that are made at one time; each is held whole.
 BACKUPS_MAX = 2
-#: Seconds after which a snapshot that found no room is tried again.
+#: Seconds after which a snapshot that found no disk space is tried again.
 ROOM_S = 10.0
 #: Seconds after which an incomplete snapshot is given up: longer than a sender waits for an answer.
 IDLE_S = 2 * CHUNK_S
@@ -70,7 +70,7 @@ class _Incoming:
 
 
 class Snapshots:
-    """See the module docstring."""
+    """The snapshots that this peer is writing to disk, sending to followers, or receiving from the leader."""
 
     def __init__(self, replica: Replica, runtime: Runtime, installed: Callable[[Meta, Store, str], None]) -> None:
         """``installed(meta, store, leader)`` is called once a snapshot of the leader is durable."""
@@ -83,9 +83,9 @@ class Snapshots:
         self._no_room_until = 0.0
         self._backups = 0
         self._sending: dict[tuple[str, int], int] = {}  # index of the snapshot, by follower and our term
-        self._refused_until: dict[str, float] = {}  # followers that had no room
+        self._refused_until: dict[str, float] = {}  # followers whose disk was full
         self._incoming: _Incoming | None = None
-        #: from the last chunk on until its store is in use, this peer takes no part in Raft
+        #: from the last chunk until its store is in use, this peer takes no part in Raft
         self.installing = False
         self._log_idle: Promise | None = None
 
@@ -320,7 +320,7 @@ class Snapshots:
         incoming.settle(error)
 
     def new_term(self) -> None:
-        """Another leadership has begun: an incomplete snapshot of an earlier leader is given up."""
+        """Handle a change of leader or term: discard an incomplete snapshot of an earlier leader."""
         incoming = self._incoming
         if incoming is not None and incoming.term != self._replica.raft.term and not incoming.promises:
             self._abandon(incoming, ReplicaError("stale", "its term is over"))

@@ -38,7 +38,7 @@ class PeerSettings:
 
     raft: Settings = field(default_factory=Settings)
     tick_s: float = TICK_S
-    #: writes per second from which on the leader sends batches to followers without clients
+    #: writes per second above which the leader sends batches to followers without clients
     batch_from_per_s: float = 300.0
     #: entries applied, or bytes of log written, since the last snapshot before the next is made
     snapshot_entries: int = 100_000
@@ -55,7 +55,7 @@ class PeerSettings:
 
 @dataclass(slots=True)
 class Counters:
-    """What the peer has counted in this life; times in seconds."""
+    """The counters of this incarnation of the peer; times are in seconds."""
 
     sync_seconds: Histogram = field(default_factory=Histogram)
     append_seconds: Histogram = field(default_factory=Histogram)  # from an append to its acknowledgement
@@ -74,7 +74,7 @@ class Counters:
     _heartbeat_sent: dict[str, float] = field(default_factory=dict)
 
     def sent(self, message: Message, now: float) -> None:
-        """A message leaves for another peer."""
+        """Count a message to another peer."""
         self.messages_sent[message.kind] = self.messages_sent.get(message.kind, 0) + 1
         if message.kind == Kind.APPEND and message.entries:
             self.appends_sent += 1
@@ -83,7 +83,7 @@ class Counters:
             self._heartbeat_sent[message.to] = now
 
     def received(self, message: Message, now: float) -> None:
-        """A message of another peer has arrived."""
+        """Count a message from another peer."""
         if message.kind == Kind.APPEND:
             self.appends_received += 1
         elif message.kind == Kind.APPEND_REPLY:
@@ -99,7 +99,7 @@ class Counters:
 
 
 class Runtime(Turns, Protocol):
-    """What the parts of the peer may use of their actor."""
+    """The interface that the peer's actor offers to its parts."""
 
     system: System
 
@@ -151,7 +151,7 @@ class Replica:
 
     @property
     def disk_full(self) -> str:
-        """Which write waits for room on the disk; empty for none."""
+        """The write that waits for disk space; empty if there is none."""
         return self._ports.disk.full
 
     def names(self) -> dict[str, str]:
@@ -159,7 +159,7 @@ class Replica:
         return {member: about[0] for member, about in self.raft.config.info}
 
     def log_time_ms(self) -> int:
-        """The log's time as this peer believes: TTLs are measured against it."""
+        """This peer's estimate of the log's time: TTLs are measured against it."""
         floor_ms, wall_ms = self.store.log_time_ms, int(self._ports.clock.wall() * 1000)
         if self.leads and not self.log_clock.is_known:
             self.log_clock.learn(max(floor_ms, wall_ms), self.now())

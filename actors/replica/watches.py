@@ -21,10 +21,10 @@ def bytes_of(event: Event) -> int:
 
 
 class Watches:
-    """See the module docstring."""
+    """The open watches of this peer, each with the actor that receives its events."""
 
     def __init__(self, replica: Replica, incarnation: int) -> None:
-        """``incarnation``: of the peer; an ``Unwatch`` meant for an earlier one finds nothing."""
+        """Watch ids include the peer's ``incarnation``, so an ``Unwatch`` meant for an earlier one finds nothing."""
         self._replica = replica
         self._hub = WatchHub()
         self._index = HistoryIndex()

@@ -88,7 +88,7 @@ class Access:
         mod = item.mod if item is not None else 0
         if mod != self._mod:
             try:
-                self._state = auth.book_of(store)
+                self._state = auth.state_of(store)
             except (ValueError, KeyError, TypeError, AttributeError):
                 logger.critical("the book of users cannot be read: nobody is let in")
                 self._state = AuthState(enabled=True)

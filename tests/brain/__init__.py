@@ -1,0 +1,1 @@
+"""Tests of the replicated store: Raft, its files, and the data model."""

@@ -17,7 +17,7 @@ NAMES = ("a", "b", "c")
 
 
 def commands(random: Random) -> list[Callable[[], list[Any]]]:
-    """One maker for each kind of command; names are few, so that many commands concern the same thing."""
+    """A generator for each kind of command; there are few names, so that commands often conflict."""
     pick = random.choice
 
     def name() -> str:

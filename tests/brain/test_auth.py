@@ -1,4 +1,4 @@
-"""The book of users: it has limits, and the cost of a change hardly grows with the number of users."""
+"""Users and roles: their number and size are limited, and the cost of a change hardly grows with the number of users."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ def change(store: Store, verb: str, **arguments: Any) -> Any:
     return result
 
 
-def test_a_book_of_an_earlier_version_is_read_and_written_alike() -> None:
+def test_the_auth_state_of_an_earlier_version_round_trips() -> None:
     """Peers of both versions hold the same bytes, also after a change."""
-    book = auth.load(WRITTEN)
-    assert book.users["Zoë"].roles == ("a", "b")
-    assert auth.dump(book) == WRITTEN
+    state = auth.load(WRITTEN)
+    assert state.users["Zoë"].roles == ("a", "b")
+    assert auth.dump(state) == WRITTEN
     store = Store()
     store.write(auth.KEY, WRITTEN)
     store.commit()
@@ -46,28 +46,28 @@ def test_a_book_of_an_earlier_version_is_read_and_written_alike() -> None:
     assert store.live[auth.KEY].value == json.dumps(raw, sort_keys=True).encode()
 
 
-def test_a_change_does_not_read_the_book_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_does_not_parse_the_auth_state_again(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is read when a peer starts."""
     store = Store()
     change(store, "user_add", name="al", hash="1")
     monkeypatch.delattr(auth, "load")
     change(store, "user_password", name="al", hash="2")
-    assert auth.book_of(store).users["al"].hash == "2"
+    assert auth.state_of(store).users["al"].hash == "2"
 
 
 def test_a_refused_change_changes_nothing() -> None:
     """Not even with the first ones of a list that cannot be made as a whole."""
     store = Store()
     change(store, "user_add", name="al", hash="1")
-    before = auth.book_of(store)
+    before = auth.state_of(store)
     with pytest.raises(auth.AuthError, match="there is no role 'x'"):
         change(store, "all", changes=[["user_delete", {"name": "al"}], ["role_delete", {"name": "x"}]])
     with pytest.raises(auth.AuthError, match="an argument is missing or wrong"):
         change(store, "user_add", name=5, hash="1")
-    assert auth.book_of(store) == before == auth.load(store.live[auth.KEY].value)
+    assert auth.state_of(store) == before == auth.load(store.live[auth.KEY].value)
 
 
-def test_the_book_has_a_limit_in_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_users_and_roles_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of users, and of roles."""
     monkeypatch.setattr(auth, "NAMES_MAX", 2)
     store = Store()
@@ -78,7 +78,7 @@ def test_the_book_has_a_limit_in_names(monkeypatch: pytest.MonkeyPatch) -> None:
             change(store, verb, name="c", **more)
 
 
-def test_a_change_that_makes_the_book_too_large_is_not_proposed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_that_makes_the_auth_state_too_large_is_not_proposed(monkeypatch: pytest.MonkeyPatch) -> None:
     """One that was too large before may shrink."""
     monkeypatch.setattr(auth, "BYTES_MAX", 1000)
     store = Store()
@@ -88,7 +88,7 @@ def test_a_change_that_makes_the_book_too_large_is_not_proposed(monkeypatch: pyt
 
     check("user_add", name="a", hash="x" * 600)
     change(store, "user_add", name="a", hash="x" * 600)
-    with pytest.raises(auth.AuthError, match="bytes_max: the book of users has at most 1000 bytes"):
+    with pytest.raises(auth.AuthError, match="bytes_max: users and roles may take at most 1000 bytes"):
         check("user_add", name="b", hash="x" * 600)
     with pytest.raises(auth.AuthError, match="bytes_max"):
         check("user_add", name="\x01" * 100, hash="")
@@ -99,7 +99,7 @@ def test_a_change_that_makes_the_book_too_large_is_not_proposed(monkeypatch: pyt
 
 
 def test_a_change_in_the_log_is_made_whatever_limit_a_peer_has(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Peers of two versions would hold different books otherwise."""
+    """Peers of two versions would hold different auth states otherwise."""
     stores = Store(), Store()
     for store, limit in zip(stores, (10, 1000), strict=True):
         monkeypatch.setattr(auth, "BYTES_MAX", limit)

@@ -1,4 +1,4 @@
-"""A state that is read out while the store goes on: the same bytes as if it had stood still."""
+"""A state that is read out while the store changes has the same bytes as if it had not changed."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def loaded(records: list[bytes]) -> list[bytes]:
     return list(back.dump())
 
 
-def test_an_image_that_is_given_up_holds_nothing() -> None:
+def test_a_closed_image_retains_nothing() -> None:
     """Closed by hand, or with its reader."""
     target = Store()
     target.apply(0, ["put", b"a", b"", 0])

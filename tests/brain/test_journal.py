@@ -37,7 +37,7 @@ class Write(NamedTuple):
 
 
 class Save(NamedTuple):
-    """A snapshot; ``fresh`` when the log does not go on from it."""
+    """A snapshot; ``fresh`` when the log does not continue from it."""
 
     index: int  # type: ignore[assignment]
     term: int
@@ -149,11 +149,11 @@ def check(opened: Opened, allowed: list[Model]) -> Model:
     return found
 
 
-def live(rng: random.Random, lives: int, fresh: bool) -> None:
-    """Several lives of one journal on a disk whose power fails at a drawn operation each time."""
+def live(rng: random.Random, incarnations: int, fresh: bool) -> None:
+    """Several incarnations of one journal on a disk whose power fails at a drawn operation each time."""
     disk = CuttableDisk(None, rng.randint(0, 60), rng)
     model = Model(HardState(0, ""), 0, 0, ())
-    for _ in range(lives):
+    for _ in range(incarnations):
         journal = Journal(disk, SEGMENT)
         if check(journal.open(), [model]) != model:
             raise AssertionError
@@ -181,7 +181,7 @@ CUT_SEGMENT = pytest.param(61)
 
 
 @pytest.mark.parametrize("seed", [*range(61), CUT_SEGMENT, *range(62, 120)])
-def test_what_was_done_is_there_after_a_power_cut(seed: int) -> None:
+def test_completed_writes_survive_a_power_cut(seed: int) -> None:
     """Writes, rewrites and own snapshots; the power may fail between any two disk operations."""
     live(random.Random(seed), 8, fresh=False)
 
@@ -195,7 +195,7 @@ def test_installed_snapshots_survive_power_cuts_too() -> None:
 
 @pytest.mark.parametrize("overlapping", [False, True], ids=["beyond the log", "over uncommitted entries"])
 def test_a_cut_at_every_operation_of_an_installed_snapshot(overlapping: bool) -> None:
-    """Exhaustive: the new state or the old one is found, and the log goes on from it either way."""
+    """Exhaustive: the new state or the old one is found, and the log continues from it either way."""
     old = Write(HardState(1, "m1"), 1, [(1, 1, b"old %d" % n) for n in range(20)])
     install = Save(10, 7, True) if overlapping else Save(40, 1, True)
     cut = 0
@@ -275,7 +275,7 @@ def test_entries_written_over_a_cut_segment_are_found_when_it_is_the_oldest() ->
 
 @pytest.mark.parametrize("seed", range(20))
 def test_what_was_read_after_a_crash_of_the_process_can_be_made_durable(seed: int) -> None:
-    """Writes that only reached the page cache are read by the next life: it must not promise on
+    """Writes that only reached the page cache are read after the restart: it must not promise on
     them before they are on the disk, because the power may fail next.
     """
     disk = CuttableDisk(_filled(3)[0].image(), None, random.Random(seed))
@@ -302,7 +302,7 @@ class _Host:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_what_was_done_is_there_after_a_crash_in_the_simulator(seed: int) -> None:
+def test_completed_writes_survive_a_crash_in_the_simulator(seed: int) -> None:
     """Steps are queued behind each other and the machine crashes at a drawn moment."""
     world = World(seed, Faults(disk_s_max=0.01, disk_stall=0.1, disk_stall_s_max=0.1))
     rng = world.random
@@ -356,7 +356,7 @@ def _filled(entries: int) -> tuple[MemoryDisk, Journal]:
     return disk, journal
 
 
-def test_a_snapshot_removes_what_it_makes_superfluous() -> None:
+def test_a_snapshot_removes_the_files_that_it_replaces() -> None:
     """Whole segments below it and older snapshots go; what is needed to start stays."""
     disk, journal = _filled(60)
     before = [name for name in disk.list() if name.startswith("wal-")]
@@ -416,7 +416,7 @@ def test_a_log_that_does_not_reach_the_snapshot_is_refused() -> None:
 
 
 def test_a_damaged_snapshot_is_refused_by_name() -> None:
-    """There is no starting from an older guess."""
+    """The peer does not fall back to an older snapshot."""
     disk, journal = _filled(10)
     submit(journal, Save(10, 1, False), lambda error: None)
     name = snapshot.file_name(10)
@@ -446,7 +446,7 @@ def test_other_files_are_left_alone() -> None:
 
 @pytest.mark.parametrize("fresh", [pytest.param(True, id="fresh log"), pytest.param(False, id="as it is")])
 def test_the_first_snapshot_may_come_before_the_first_write(fresh: bool) -> None:
-    """A new peer is given its configuration as a snapshot; its log goes on from there."""
+    """A new peer is given its configuration as a snapshot; its log continues from there."""
     disk = MemoryDisk()
     journal = Journal(disk, SEGMENT)
     journal.open()

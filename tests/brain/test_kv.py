@@ -1,4 +1,4 @@
-"""The v3 commands beyond the plain ones: options of reads, nested transactions, what a door may not see."""
+"""The v3 commands beyond the plain ones: options of reads, nested transactions, keys that are hidden from clients."""
 
 from __future__ import annotations
 
@@ -63,15 +63,15 @@ def keys(found: Found) -> bytes:
         (Options(revision=3, limit=1), b"a", 2, True),
     ],
 )
-def test_what_a_range_asks_for(store: Store, options: Options, expected: bytes, count: int, more: bool) -> None:
+def test_the_options_of_a_range(store: Store, options: Options, expected: bytes, count: int, more: bool) -> None:
     """Limits, orders, filters, the past; the count is of the whole range."""
     found = find(store, b"a", b"f", options)
     assert (keys(found), found.count, found.more) == (expected, count, more)
 
 
 @pytest.mark.parametrize("end", [b"", b"0"])
-def test_a_door_does_not_see_argosys_own_keys(store: Store, end: bytes) -> None:
-    """Not in a range, a count, a past or one by one; and deletes around them."""
+def test_a_client_does_not_see_argosys_own_keys(store: Store, end: bytes) -> None:
+    """Not in ranges, counts, past revisions or single reads; and its deletions spare them."""
     low = b"/"
     do(store, "put", b"/a", b"")
     do(store, "put", b"/z", b"")
@@ -135,7 +135,7 @@ def test_a_comparison_of_a_range_holds_for_every_key(store: Store) -> None:
     assert do(store, "txn", [[b"x", "value", "=", b"", b"z"]], [], [])["succeeded"] is False
 
 
-def test_a_range_in_a_transaction_may_look_at_the_revision_before_it(store: Store) -> None:
+def test_a_range_in_a_transaction_may_read_the_revision_before_it(store: Store) -> None:
     """Without a revision it sees what the transaction has written; with the last one it does not."""
     now = store.revision
     result = do(
@@ -166,7 +166,7 @@ def test_a_transaction_that_only_reads_needs_no_log(store: Store) -> None:
     assert store.revision == before
 
 
-def test_compaction_forgets_once(store: Store) -> None:
+def test_a_revision_is_compacted_only_once(store: Store) -> None:
     """What is compacted cannot be compacted again, and the past is refused."""
     do(store, "compact", 4)
     assert refused(store, "compact", 4) == "compacted"
@@ -193,7 +193,7 @@ def test_bytes_are_counted_through_every_change(store: Store) -> None:
     assert store.bytes_history == 0
 
 
-def test_history_ages() -> None:
+def test_history_is_compacted_by_age() -> None:
     """What is older than an hour of log time goes, but the last revisions stay for watchers."""
     store = Store()
     for number in range(HISTORY_REVISIONS_MIN + 50):
@@ -204,7 +204,7 @@ def test_history_ages() -> None:
     assert len(store.events) == HISTORY_REVISIONS_MIN
 
 
-def test_a_cluster_may_be_told_how_much_history_it_keeps() -> None:
+def test_the_amount_of_history_is_configurable() -> None:
     """It counts at once and survives a restart; too little is refused."""
     store = Store()
     for number in range(HISTORY_REVISIONS_MIN + 500):

@@ -7,7 +7,7 @@ import pytest
 from brain.leases import LeaseKeeper, LogClock
 
 
-def test_a_lease_is_due_once_its_time_is_over_and_only_once() -> None:
+def test_a_lease_is_due_once_when_it_expires() -> None:
     """Handed out again only after the proposal to end it was settled."""
     keeper = LeaseKeeper()
     keeper.arm(7, 2000, 10.0)
@@ -21,8 +21,8 @@ def test_a_lease_is_due_once_its_time_is_over_and_only_once() -> None:
     assert keeper.due(99.0) == []
 
 
-def test_a_new_leader_gives_every_lease_its_whole_time() -> None:
-    """What a former leadership knew is void."""
+def test_a_new_leader_gives_every_lease_its_full_ttl() -> None:
+    """The deadlines of an earlier term are discarded."""
     keeper = LeaseKeeper()
     keeper.arm(1, 1000, 0.0)
     keeper.lead([(1, 4000), (2, 1000)], 10.0)
@@ -33,7 +33,7 @@ def test_a_new_leader_gives_every_lease_its_whole_time() -> None:
     assert not keeper.is_ending(2)
 
 
-def test_a_pause_of_the_process_is_forgiven() -> None:
+def test_a_pause_of_the_process_extends_deadlines() -> None:
     """Keepalives that waited in the socket must not come too late for that."""
     keeper = LeaseKeeper()
     keeper.arm(1, 1000, 0.0)
@@ -58,10 +58,10 @@ def test_a_wrong_wall_clock_pulls_slowly() -> None:
         assert clock.now_ms(1_000_000, wall_ms, 12.0) == expected_ms
 
 
-def test_looking_often_does_not_slow_log_time() -> None:
+def test_frequent_reads_do_not_slow_log_time() -> None:
     """Parts of a millisecond count."""
     clock = LogClock()
     clock.learn(0, 0.0)
-    for look in range(1, 10_001):
-        clock.now_ms(0, look // 10, look / 10_000)
+    for step in range(1, 10_001):
+        clock.now_ms(0, step // 10, step / 10_000)
     assert clock.now_ms(0, 1000, 1.0) == pytest.approx(1000, abs=2)

@@ -1,4 +1,4 @@
-"""The reboot lock: behaviours L1 to L5 and L9 of the acceptance list, as pure decisions."""
+"""The decisions of the reboot lock: slots, tokens, the queue, the quorum, and locksmith's record."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Lock:
         return self._do("acquire", machine=machine, reason="update", boot_id=f"boot-{machine}", wait=wait)
 
     def release(self, machine: str, token: int = 0, force: bool = False) -> dict[str, Any]:
-        """Give a slot back."""
+        """Release a slot."""
         return self._do("release", machine=machine, token=token, force=force)
 
     def set_max(self, number: Any) -> dict[str, Any]:
@@ -76,7 +76,7 @@ def lock() -> Lock:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_l1_never_more_holders_than_slots(seed: int) -> None:
+def test_never_more_holders_than_slots(seed: int) -> None:
     """Fifty machines at random, with changes of the maximum: no grant ever exceeds it.
 
     Also: tokens only grow, nobody holds and waits at once, and no slot is free while
@@ -115,7 +115,7 @@ def test_l1_never_more_holders_than_slots(seed: int) -> None:
 # -- L2: idempotent --------------------------------------------------------------------------------
 
 
-def test_l2_acquiring_twice_gives_the_same_token_and_no_revision(lock: Lock) -> None:
+def test_acquiring_twice_gives_the_same_token_and_no_revision(lock: Lock) -> None:
     """The holder may ask again, waiting or not, and nothing is written."""
     token = lock.acquire("a")["token"]
     revision = lock.store.revision
@@ -125,7 +125,7 @@ def test_l2_acquiring_twice_gives_the_same_token_and_no_revision(lock: Lock) -> 
     assert lock.store.revision == revision
 
 
-def test_l2_waiting_twice_keeps_the_place(lock: Lock) -> None:
+def test_waiting_twice_keeps_the_position(lock: Lock) -> None:
     """Asking again does not move one back or forward, and nothing is written."""
     for machine in ("a", "b", "c"):
         lock.acquire(machine)
@@ -136,7 +136,7 @@ def test_l2_waiting_twice_keeps_the_place(lock: Lock) -> None:
     assert lock.store.revision == revision
 
 
-def test_l2_a_release_by_a_non_holder_succeeds_and_changes_nothing(lock: Lock) -> None:
+def test_a_release_by_a_non_holder_succeeds_and_changes_nothing(lock: Lock) -> None:
     """No error, no revision, the holder holds."""
     lock.acquire("a")
     before, revision = lock.state, lock.store.revision
@@ -149,7 +149,7 @@ def test_l2_a_release_by_a_non_holder_succeeds_and_changes_nothing(lock: Lock) -
 # -- L3: the maximum -------------------------------------------------------------------------------
 
 
-def test_l3_a_maximum_below_the_holders_takes_nothing_away(lock: Lock) -> None:
+def test_a_maximum_below_the_holders_takes_nothing_away(lock: Lock) -> None:
     """Three hold, max becomes 1: all keep, -2 are free, and a grant comes only when none holds."""
     lock.set_max(3)
     tokens = {machine: lock.acquire(machine)["token"] for machine in ("a", "b", "c")}
@@ -165,7 +165,7 @@ def test_l3_a_maximum_below_the_holders_takes_nothing_away(lock: Lock) -> None:
     assert lock.holders == ["d"]
 
 
-def test_l3_a_maximum_of_zero_is_a_pause(lock: Lock) -> None:
+def test_a_maximum_of_zero_is_a_pause(lock: Lock) -> None:
     """Nobody is granted anything until it is raised; then those that waited come in order."""
     lock.set_max(0)
     assert lock.acquire("a")["granted"] is False
@@ -175,7 +175,7 @@ def test_l3_a_maximum_of_zero_is_a_pause(lock: Lock) -> None:
     assert lock.queue == []
 
 
-def test_l3_setting_the_same_maximum_writes_nothing(lock: Lock) -> None:
+def test_setting_the_same_maximum_writes_nothing(lock: Lock) -> None:
     """No revision for no change."""
     lock.set_max(2)
     revision = lock.store.revision
@@ -184,7 +184,7 @@ def test_l3_setting_the_same_maximum_writes_nothing(lock: Lock) -> None:
 
 
 @pytest.mark.parametrize("number", [-1, locks.HOLDERS_MAX + 1, -(10**9), math.nan, math.inf, -math.inf])
-def test_l3_a_maximum_out_of_range_is_refused(lock: Lock, number: float) -> None:
+def test_a_maximum_out_of_range_is_refused(lock: Lock, number: float) -> None:
     """With the accepted range in the text; the group stays as it was."""
     lock.set_max(2)
     before = lock.state
@@ -195,8 +195,8 @@ def test_l3_a_maximum_out_of_range_is_refused(lock: Lock, number: float) -> None
 
 
 @pytest.mark.parametrize("number", [1.5, 2.0, True, "2", None])
-def test_l3_a_maximum_that_is_no_whole_number_is_refused(lock: Lock, number: Any) -> None:
-    """Half a slot is none."""
+def test_a_maximum_that_is_not_an_integer_is_refused(lock: Lock, number: Any) -> None:
+    """There are no fractional slots."""
     with pytest.raises(StoreError, match="max: a number from 0 to 1000"):
         lock.set_max(number)
     assert lock.state.max == 1
@@ -205,7 +205,7 @@ def test_l3_a_maximum_that_is_no_whole_number_is_refused(lock: Lock, number: Any
 # -- L4, L5: what survives -------------------------------------------------------------------------
 
 
-def test_l4_every_peer_decides_alike() -> None:
+def test_every_peer_decides_alike() -> None:
     """The same commands on two stores: the same holders, tokens, queue and hash."""
     one, two = Lock(), Lock()
     for lock in (one, two):
@@ -217,7 +217,7 @@ def test_l4_every_peer_decides_alike() -> None:
     assert one.store.hash == two.store.hash
 
 
-def test_l5_everything_survives_a_restart_from_a_snapshot(lock: Lock) -> None:
+def test_everything_survives_a_restart_from_a_snapshot(lock: Lock) -> None:
     """Holders, their tokens, maximum, queue and times; and the next decision is the same."""
     lock.set_max(2)
     for machine in ("a", "b", "c", "d"):
@@ -232,7 +232,7 @@ def test_l5_everything_survives_a_restart_from_a_snapshot(lock: Lock) -> None:
     assert again.holders == ["b", "c"]
 
 
-def test_l5_the_stored_form_is_stable() -> None:
+def test_the_stored_form_is_stable() -> None:
     """Sorted, compact JSON without what an earlier version did not store: equal states are equal bytes."""
     holder = b'{"boot_id":"","deadline_s":900,"phase":"held","reason":"\\u00e9","since_ms":1,"token":2}'
     stored = b'{"group":"g","history":[],"holders":{"a":%b,"b":%b},"max":2,"queue":[]}' % (holder, holder)
@@ -298,7 +298,7 @@ def test_the_queue_is_first_come_first_served(lock: Lock) -> None:
             assert lock.state.holders[order[number + 1]].token == revision + 1
 
 
-def test_whoever_does_not_wait_does_not_queue(lock: Lock) -> None:
+def test_a_machine_that_does_not_wait_is_not_queued(lock: Lock) -> None:
     """The refusal says who holds, and nothing is written."""
     lock.acquire("a")
     revision = lock.store.revision
@@ -316,7 +316,7 @@ def test_nobody_jumps_the_queue() -> None:
     assert result == {"granted": True, "token": 9} and not changed.queue
 
 
-def test_whoever_waits_may_give_up(lock: Lock) -> None:
+def test_a_waiting_machine_may_leave_the_queue(lock: Lock) -> None:
     """A release by a waiting machine takes it out of the queue; it held nothing."""
     for machine in ("a", "b", "c"):
         lock.acquire(machine)
@@ -325,7 +325,7 @@ def test_whoever_waits_may_give_up(lock: Lock) -> None:
     assert lock.holders == ["a"]
 
 
-def test_l9_a_forgotten_machine_holds_and_awaits_nothing(lock: Lock) -> None:
+def test_a_forgotten_machine_holds_and_awaits_nothing(lock: Lock) -> None:
     """Its slot goes to the next in the same revision; forgetting twice writes nothing."""
     for machine in ("a", "b", "c"):
         lock.acquire(machine)
@@ -349,7 +349,7 @@ def test_the_queue_is_bounded(lock: Lock, monkeypatch: pytest.MonkeyPatch) -> No
     assert lock.acquire("c")["position"] == 2
 
 
-def test_groups_do_not_know_each_other(lock: Lock) -> None:
+def test_groups_are_independent(lock: Lock) -> None:
     """One slot each: two machines hold at once, in two groups."""
     lock.acquire("a")
     arguments = {"machine": "b", "reason": "", "boot_id": "", "wait": False}
@@ -412,7 +412,7 @@ def alive(lock: Lock, *names: str) -> None:
         lock.store.apply(lock.now, ["put", prefix + f"id-{name}".encode(), json.dumps({"name": name}).encode()])
 
 
-def test_l17_a_grant_never_costs_the_quorum(lock: Lock) -> None:
+def test_a_grant_never_costs_the_quorum(lock: Lock) -> None:
     """Holders and machines that are down count; others may go meanwhile, and a return lets the next go."""
     lock.set_max(5)
     alive(lock, *VOTERS)
@@ -445,7 +445,7 @@ def test_holders_of_other_groups_count_for_the_quorum(lock: Lock) -> None:
 
 
 def test_waiters_of_machines_that_are_gone_leave_the_queue(lock: Lock) -> None:
-    """Nobody waits behind the dead."""
+    """A dead machine does not block the queue."""
     alive(lock, "m1", "m2")
     ask(lock, "acquire", machine="a", via="m1")
     ask(lock, "acquire", machine="b", via="m3")
@@ -485,8 +485,8 @@ def test_locksmith_sees_and_changes_the_same_lock(lock: Lock) -> None:
     assert {row.by for row in lock.state.history if row.machine == "smith"} == {"locksmith"}
 
 
-def test_each_lock_through_locksmiths_record_is_one_of_its_own(lock: Lock) -> None:
-    """With its own token, age and place in the history, though no command of ours came in between."""
+def test_each_acquisition_through_locksmith_is_a_separate_grant(lock: Lock) -> None:
+    """With its own token, age and entry in the history, though no command of ours came in between."""
     index = 0
 
     def locksmith(holders: list[str] | None) -> None:
@@ -530,11 +530,11 @@ def test_a_group_is_found_by_locksmiths_key(group: str) -> None:
 @pytest.mark.parametrize(
     "name", ["", "semaphore/x", "groups/semaphore", "groups/a/b/semaphore", "groups/a", "groups/a%2F/semaphore"]
 )
-def test_other_keys_are_of_no_group(name: str) -> None:
+def test_other_keys_belong_to_no_group(name: str) -> None:
     assert not locks.group_of(locks.SEMAPHORES + name.encode()) and not locks.group_of(b"/semaphore")
 
 
-def test_phases_are_the_holders_own(lock: Lock) -> None:
+def test_only_the_holder_sets_its_phase(lock: Lock) -> None:
     """With its token; each gives it more time."""
     token = lock.acquire("m1")["token"]
     with pytest.raises(StoreError, match="with token 0"):
@@ -545,7 +545,7 @@ def test_phases_are_the_holders_own(lock: Lock) -> None:
     assert 160 <= lock.state.holders["m1"].deadline_s <= 162
 
 
-def test_fleet_lock_gives_back_what_it_took_and_nothing_else(lock: Lock) -> None:
+def test_fleet_lock_releases_only_the_slots_that_it_took(lock: Lock) -> None:
     """It has no tokens; also one that waited, and was let go by it, is not its own."""
     token = lock.acquire("m1")["token"]
     assert not lock._do("release", machine="m1", token=0, force=True, by=locks.FLEET_LOCK)["released"]

@@ -68,7 +68,7 @@ def everything(made: Store) -> dict[str, object]:
     }
 
 
-def test_everything_comes_back() -> None:
+def test_a_store_round_trips() -> None:
     """Keys, history, events with their notes, leases and their keys, directories, expiries."""
     made = rich()
     meta, back = snapshot.load(PATH, snapshot.dump(META, made))
@@ -76,7 +76,7 @@ def test_everything_comes_back() -> None:
     assert everything(back) == everything(made)
 
 
-def test_a_restored_store_goes_on_as_the_original() -> None:
+def test_a_restored_store_behaves_like_the_original() -> None:
     """The same commands give the same results, events and hash on both."""
     made = rich()
     _, back = snapshot.load(PATH, snapshot.dump(META, made))
@@ -117,7 +117,7 @@ commands = st.one_of(
 
 @given(st.lists(commands, max_size=15))
 @settings(max_examples=60)
-def test_any_store_comes_back(history: list[tuple[object, ...]]) -> None:
+def test_any_store_round_trips(history: list[tuple[object, ...]]) -> None:
     """After any commands, refused ones included."""
     made = Store()
     for now, command in enumerate(history):
@@ -200,8 +200,8 @@ def test_file_names_sort_by_index() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 477, 478, 479, 480, 481, 510, 511, 512, 100_000])
-def test_a_sealed_file_is_what_it_was(size: int) -> None:
-    """etcd's tools take it for whole; we take the seal off, and see when it does not fit."""
+def test_unsealing_restores_the_file(size: int) -> None:
+    """etcd's tools accept it as complete; the trailer is removed only if it is valid."""
     data = bytes(n % 251 for n in range(size))
     sealed = data + snapshot.seal(size, lambda filling: hashlib.sha256(data + filling).digest())
     assert len(sealed) % 512 == 32

@@ -45,7 +45,7 @@ def test_a_fresh_store_is_at_revision_one(store: Store) -> None:
 
 
 def test_put_counts_revisions_and_versions(store: Store) -> None:
-    """create, mod and version as etcd shows them; a new life after a deletion starts at version 1."""
+    """create, mod and version as etcd shows them; a key that is created again starts at version 1."""
     assert do(store, "put", b"k", b"one")["revision"] == 2
     second = do(store, "put", b"k", b"two")
     assert second["prev"] == Item(b"one", 2, 2, 1, 0, 0)
@@ -55,7 +55,7 @@ def test_put_counts_revisions_and_versions(store: Store) -> None:
     assert store.range(b"k") == [(b"k", Item(b"three", 5, 5, 1, 0, 0))]
 
 
-def test_deleting_nothing_is_no_revision(store: Store) -> None:
+def test_deleting_nothing_creates_no_revision(store: Store) -> None:
     """Neither an event nor a number is used up."""
     result, events = store.apply(0, ["delete", b"nosuch"])
     assert result == {"revision": 1, "deleted": 0, "prevs": []}
@@ -183,7 +183,7 @@ def test_a_transaction_is_one_revision_and_sees_its_own_writes(store: Store) -> 
     assert [change.key for change in event.changes] == [b"b", b"a"]
 
 
-def test_a_transaction_that_only_reads_is_no_revision(store: Store) -> None:
+def test_a_transaction_that_only_reads_creates_no_revision(store: Store) -> None:
     """As in etcd."""
     do(store, "put", b"a", b"1")
     result, events = store.apply(0, ["txn", [], [["range", b"a"], ["delete", b"nosuch"]], []])
@@ -226,7 +226,7 @@ def test_a_transaction_may_not_put_a_key_that_it_deletes(store: Store, steps: li
 # -- leases ----------------------------------------------------------------------------------------
 
 
-def test_a_revoked_lease_takes_its_keys_along(store: Store) -> None:
+def test_revoking_a_lease_deletes_its_keys(store: Store) -> None:
     """All of several leases in one revision, in order; keys of others stay."""
     for lease in (1, 2, 3):
         do(store, "lease_grant", lease, 5000)
@@ -239,7 +239,7 @@ def test_a_revoked_lease_takes_its_keys_along(store: Store) -> None:
     assert list(store.leases) == [3]
 
 
-def test_revoking_what_is_gone_is_no_revision(store: Store) -> None:
+def test_revoking_an_unknown_lease_creates_no_revision(store: Store) -> None:
     """Twice, or a lease that never was."""
     do(store, "lease_grant", 1, 5000)
     assert do(store, "lease_revoke", [1]) == {"revision": 1, "revoked": 1}
@@ -300,7 +300,7 @@ def test_the_past_can_be_read(store: Store) -> None:
 
 
 def test_the_future_and_the_compacted_past_are_refused(store: Store) -> None:
-    """With codes that the doors can turn into etcd's."""
+    """With codes that the gateway can turn into etcd's."""
     for value in (b"1", b"2", b"3"):
         do(store, "put", b"k", value)
     assert do(store, "compact", 3) == {"compacted": 3}
@@ -425,7 +425,7 @@ def test_a_malformed_command_is_refused_and_harms_nobody(store: Store, command: 
 
 
 def test_an_unknown_command_is_refused(store: Store) -> None:
-    """A newer peer's command on an older one: an error for the asker, the same everywhere."""
+    """A newer peer's command on an older one: an error for the caller, the same everywhere."""
     error = refused(store, "frobnicate", 1, 2)
     assert (error.code, str(error)) == ("unknown_command", "no command is named 'frobnicate'")
 

@@ -71,7 +71,7 @@ def store() -> Store:
 # -- PUT -------------------------------------------------------------------------------------------
 
 
-def test_set_starts_a_new_life(store: Store) -> None:
+def test_set_creates_the_key_anew(store: Store) -> None:
     """On a key that exists: created and modified are both new, and the old node is shown."""
     first = put(store, "/a", b"1")
     assert first == Outcome("set", Node("/a", b"1", 2, 2, 0), None, 2)
@@ -358,7 +358,7 @@ def test_a_listing_shows_every_child(files: list[str], directories: list[str]) -
 
 
 def test_a_key_expires_by_log_time(store: Store) -> None:
-    """Not before its time; its end is a revision of its own with the action expire."""
+    """Not early; the expiry is a revision of its own with the action expire."""
     put(store, "/a", b"1", ttl_ms=1000, now=10_000)
     assert store.next_expiry_ms() == 11_000
     assert store.apply(10_999, ["expire"]) == ({"expired": 0}, [])
@@ -374,16 +374,16 @@ def test_a_key_expires_by_log_time(store: Store) -> None:
     assert store.next_expiry_ms() == 0
 
 
-def test_a_ttl_of_zero_is_over_at_once(store: Store) -> None:
-    """The key is made, with an end that has come already."""
+def test_a_ttl_of_zero_expires_at_once(store: Store) -> None:
+    """The key is created, and is already due."""
     outcome = put(store, "/zero", b"y", ttl_ms=0, now=5000)
     assert outcome.node.expires == 5000
     assert put(Store(), "/zero", b"y", ttl_ms=0, now=0).node.expires == 1, "0 would mean for ever"
     assert store.apply(5000, ["expire"])[0] == {"expired": 1}
 
 
-def test_refresh_moves_the_end_and_keeps_the_value(store: Store) -> None:
-    """It consumes an index and is marked, so that watches can pass it over."""
+def test_refresh_moves_the_expiry_and_keeps_the_value(store: Store) -> None:
+    """It consumes an index and is marked, so that watches can skip it."""
     put(store, "/a", b"kept", ttl_ms=1000)
     result, [event] = store.apply(500, ["v2_update", "/a", b"ignored", 5000, True])
     assert result.node == Node("/a", b"kept", 2, 3, 5500)
@@ -394,7 +394,7 @@ def test_refresh_moves_the_end_and_keeps_the_value(store: Store) -> None:
 
 
 def test_a_write_without_a_ttl_makes_a_key_permanent(store: Store) -> None:
-    """set, update and compareAndSwap alike; the old end does not come."""
+    """set, update and compareAndSwap alike; the old TTL no longer applies."""
     for path in ("/set", "/update", "/cas"):
         put(store, path, b"1", ttl_ms=1000)
     put(store, "/set", b"2")
@@ -403,7 +403,7 @@ def test_a_write_without_a_ttl_makes_a_key_permanent(store: Store) -> None:
     assert store.apply(9000, ["expire"]) == ({"expired": 0}, [])
 
 
-def test_several_ends_come_in_their_order_each_with_its_index(store: Store) -> None:
+def test_keys_expire_in_order_each_with_its_own_index(store: Store) -> None:
     """However late the command is."""
     for path, ttl in (("/c", 3000), ("/a", 1000), ("/b", 2000), ("/later", 9000)):
         put(store, path, b"", ttl_ms=ttl)
@@ -413,7 +413,7 @@ def test_several_ends_come_in_their_order_each_with_its_index(store: Store) -> N
 
 
 def test_a_directory_expires_with_everything_in_it(store: Store) -> None:
-    """One revision for the whole tree; keys with an end of their own do not come a second time."""
+    """One revision for the whole tree; keys with their own TTL do not expire a second time."""
     mkdir(store, "/d", ttl_ms=1000)
     put(store, "/d/x", b"1", ttl_ms=5000)
     put(store, "/d/y/z", b"1")
@@ -426,7 +426,7 @@ def test_a_directory_expires_with_everything_in_it(store: Store) -> None:
     assert not_found(store, "/d/y") == (100, "/d"), "etcd names the first element that is not there"
 
 
-def test_the_end_of_a_directory_spares_a_key_of_the_same_name(store: Store) -> None:
+def test_the_expiry_of_a_directory_spares_a_key_of_the_same_name(store: Store) -> None:
     """v3 may write a key where v2 has a directory: the key has no TTL and must stay."""
     mkdir(store, "/d", ttl_ms=1000)
     store.apply(0, ["put", b"/d", b"v3"])
@@ -434,7 +434,7 @@ def test_the_end_of_a_directory_spares_a_key_of_the_same_name(store: Store) -> N
     assert [item.value for _, item in store.range(b"/d")] == [b"v3"]
 
 
-# -- one keyspace behind both doors ----------------------------------------------------------------
+# -- one keyspace behind both APIs -----------------------------------------------------------------
 
 
 def test_a_v3_key_is_a_v2_file(store: Store) -> None:
@@ -447,7 +447,7 @@ def test_a_v3_key_is_a_v2_file(store: Store) -> None:
 
 
 def test_v3_keys_that_no_path_can_name_do_not_disturb_the_tree(store: Store) -> None:
-    """Without a slash, with bytes that are no text, with empty elements."""
+    """Without a slash, with invalid UTF-8, with empty elements."""
     for key in (b"plain", b"\xff\xfe", b"/\xff\xfe", b"/d/\xff", b"/d/ok", b"//x", b"/d//y", b"/"):
         store.apply(0, ["put", key, b"1"])
     assert names(tree.get(store, "/")) == ["/d"]
@@ -466,7 +466,7 @@ def test_a_v3_key_below_a_v3_key_is_outside_the_tree(store: Store) -> None:
     assert refused(store, "v2_set", "/a/c", b"", None, False) == (104, "/a")
 
 
-def test_a_write_by_v3_ends_the_ttl_of_v2(store: Store) -> None:
+def test_a_v3_write_clears_a_v2_ttl(store: Store) -> None:
     """The key's new version is not the one that was to expire."""
     put(store, "/a", b"1", ttl_ms=1000)
     store.apply(0, ["put", b"/a", b"2"])

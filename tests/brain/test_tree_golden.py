@@ -52,7 +52,7 @@ def milliseconds(text: str) -> int:
 
 
 def command(exchange: Exchange) -> list[Any]:
-    """The dispatch of etcd's v2 door: which operation a request is."""
+    """The dispatch of etcd's v2 API: which operation a request is."""
     given = exchange.parameters
     path = tree.clean(unquote(exchange.path))
     ttl = int(given["ttl"]) * 1000 if given.get("ttl") else None
@@ -113,7 +113,7 @@ def moment(answer: Any, now: int) -> int:
     return now
 
 
-def test_the_recorded_conversation_goes_the_same_way() -> None:
+def test_the_answers_match_the_recorded_transcript() -> None:
     """Every answer: status, action, node, node before, error number, message, cause and index."""
     store = Store()
     store.revision = 3  # what a fresh etcd's own bookkeeping has used up

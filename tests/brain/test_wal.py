@@ -37,7 +37,7 @@ class Batch(NamedTuple):
 
 
 class Written(NamedTuple):
-    """A segment as the journal writes it, with the place of every batch."""
+    """A segment as the journal writes it, with the offset of every batch."""
 
     data: bytes
     batches: list[Batch]
@@ -279,7 +279,7 @@ def test_a_misdirected_segment_is_refused(four: Written) -> None:
         recover([("wal-0000000002.log", 2, four.data)])
 
 
-def test_a_record_at_another_place_is_not_a_record(four: Written) -> None:
+def test_a_record_at_another_offset_is_invalid(four: Written) -> None:
     """The checksum is seeded with the offset: a misdirected write inside a segment does not pass."""
     second, third = four.batches[1], four.batches[2]
     data = bytearray(four.data)
@@ -301,7 +301,7 @@ def several() -> list[tuple[str, int, bytes]]:
 
 
 def test_a_log_of_several_segments_is_read_in_order() -> None:
-    """Entries go on over the border; each segment's first index is known."""
+    """Entries continue across segments; each segment's first index is known."""
     recovered = recover(several())
     assert recovered is not None
     assert list(recovered.starts) == [1, 2, 3, 4]
@@ -320,7 +320,7 @@ def test_a_missing_segment_is_refused() -> None:
             recover([segments[0], (name, number, hollow), *segments[2:]])
 
 
-def test_a_torn_write_is_only_forgiven_in_the_last_segment() -> None:
+def test_a_torn_write_is_only_tolerated_in_the_last_segment() -> None:
     """A segment is left only when all of it is durable."""
     segments = several()
     name, number, data = segments[0]
@@ -359,10 +359,10 @@ def test_later_entries_replace_earlier_ones() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_going_on_after_a_cut_never_brings_old_records_back(seed: int) -> None:
-    """Batches are torn again and again, and each life writes over what the last one left.
+def test_writing_after_a_truncation_never_brings_old_records_back(seed: int) -> None:
+    """Batches are torn again and again, and each incarnation writes over what the last one left.
 
-    Only what this life wrote, or an earlier one reported done, is ever read.
+    Only what this incarnation wrote, or an earlier one reported done, is ever read.
     """
     rng = random.Random(seed)
     image: dict[str, bytes] = {}

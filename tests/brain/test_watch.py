@@ -63,7 +63,7 @@ def test_an_event_that_matches_twice_comes_once() -> None:
     assert len(found[3].changes) == 2
 
 
-def test_a_removed_watch_hears_nothing() -> None:
+def test_a_removed_watch_gets_no_events() -> None:
     """Removing twice, or what never was, is no harm, and nothing stays behind."""
     hub = WatchHub()
     hub.add(1, b"a", None)
@@ -141,7 +141,7 @@ def test_matching_agrees_with_the_plain_definition(
     assert hub.match(events) == wanted
 
 
-def test_the_end_of_a_directory_reaches_watches_on_above_and_below_it() -> None:
+def test_the_deletion_of_a_directory_reaches_watches_on_above_and_below_it() -> None:
     """etcd v2: whoever watches inside a deleted tree hears of its deletion, empty or not."""
     for content in ([], [["v2_set", "/d/e/x", b"", None, False]]):
         deletion = events_of(["v2_set", "/d/e", b"", None, True], *content, ["v2_delete", "/d", False, True])[-1]
@@ -178,8 +178,8 @@ def test_the_end_of_a_directory_reaches_watches_on_above_and_below_it() -> None:
     ],
     ids=["keys", "ranges", "prefixes of every length", "ranges with one end", "no ends"],
 )
-def test_an_event_costs_what_it_matches(watches: list[tuple[bytes, bytes | None]]) -> None:
-    """Finding 9: watches that do not match are not looked at, of a key or of a directory."""
+def test_the_cost_of_an_event_depends_only_on_matching_watches(watches: list[tuple[bytes, bytes | None]]) -> None:
+    """Watches that do not match are not examined, whether the event is of a key or of a directory."""
     hub = WatchHub()
     for number, (key, end) in enumerate(watches):
         hub.add(number, key, end)
@@ -199,10 +199,10 @@ def test_an_event_costs_what_it_matches(watches: list[tuple[bytes, bytes | None]
     assert steps < 1000
 
 
-texts = st.binary(max_size=4) | st.lists(st.sampled_from(b"\x00\x01ab\xfe\xff"), max_size=4).map(bytes)
+byte_strings = st.binary(max_size=4) | st.lists(st.sampled_from(b"\x00\x01ab\xfe\xff"), max_size=4).map(bytes)
 
 
-@given(st.lists(st.tuples(texts, texts)), st.lists(texts), st.sets(st.integers(0, 20)))
+@given(st.lists(st.tuples(byte_strings, byte_strings)), st.lists(byte_strings), st.sets(st.integers(0, 20)))
 def test_ranges_containing_a_key(pairs: list[tuple[bytes, bytes]], keys: list[bytes], removed: set[int]) -> None:
     """As the plain definition has it, whatever was removed meanwhile."""
     ranges = Ranges()

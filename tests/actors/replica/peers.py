@@ -55,19 +55,19 @@ class Cluster:
         return ref
 
     def peer(self, name: str) -> Any:
-        """The actor itself, for looking at."""
+        """The actor itself, for inspection."""
         return self.ref(name)._mailbox.actor  # type: ignore[union-attr]
 
     def replica(self, name: str) -> Any:
-        """What it shows of its state."""
+        """The state that a peer publishes as its view."""
         return self.ref(name).view
 
     def raft(self, name: str) -> Any:
-        """Its core."""
+        """The Raft core of a peer."""
         return self.replica(name).raft
 
     def leader(self, among: str = "abc") -> str:
-        """Who leads, once somebody does."""
+        """Wait for a leader, and return its name."""
         self.until(lambda: any(self.leads(name) for name in among), "no leader")
         return next(name for name in among if self.leads(name))
 
@@ -76,16 +76,16 @@ class Cluster:
         return self.ref(through).ask(Propose(["put", key, value, 0], timeout), block=False)
 
     def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Let time pass until it holds."""
+        """Let time pass until a condition holds."""
         assert self.world.run_until(condition, 30), what
 
     def cut_off(self, name: str) -> None:
-        """Nobody hears this machine, and it hears nobody."""
+        """Partition a machine from all others."""
         rest = [other for other in NAMES if other != name]
         self.world.cut = {(name, other) for other in rest} | {(other, name) for other in rest}
 
     def leads(self, name: str) -> bool:
-        """Whether this machine believes to lead."""
+        """Whether this machine considers itself leader."""
         return bool(self.replica(name).leads)
 
     def change(self, verb: str, member: str, expected: Callable[[Config], bool]) -> None:
@@ -99,7 +99,7 @@ class Cluster:
             self.ref("a").ask(ChangeConfig(verb, member, (member, member, "")), block=False)
             if self.world.run_until(holds, 0.5):
                 return
-        raise AssertionError(f"{verb} {member} does not come to pass")
+        raise AssertionError(f"{verb} {member} did not complete")
 
     def value(self, name: str) -> list[bytes]:
         """What a machine's store has for the key."""
@@ -107,7 +107,7 @@ class Cluster:
 
 
 class HeldDisk:
-    """A disk that is full: what waits for room waits, what does not is refused."""
+    """A full disk: operations that may wait for space are held, the others fail."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._disk: Any = cluster.machines[name].disk
@@ -118,14 +118,14 @@ class HeldDisk:
         self.refused = 0
 
     def _submit(self, operations: Any, done: Any, if_room: bool = False) -> None:
-        if if_room and not self._held:  # behind what waits it does not even come to that
+        if if_room and not self._held:  # behind held operations it is held too
             self.refused += 1
             self._real([], lambda error: done(error or DiskError("disk full: a piece", full=True)))
         else:
             self._held.append((operations, done))
 
     def make_room(self) -> None:
-        """Everything that waits is done."""
+        """Free space: run all held operations."""
         self._disk.full = ""
         self._disk.submit = self._real
         for operations, done in self._held:

@@ -21,7 +21,7 @@ UNREADABLE: dict[str, list[Any]] = {
 
 @pytest.mark.parametrize("command", UNREADABLE.values(), ids=UNREADABLE)
 def test_an_unreadable_command_is_refused_and_no_peer_fails(command: list[Any]) -> None:
-    """The asker hears it at once, and the next write goes through."""
+    """The caller gets the error at once, and the next write succeeds."""
     cluster = Cluster("abc")
     with cluster.world:
         cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")
@@ -37,7 +37,7 @@ def test_an_unreadable_command_is_refused_and_no_peer_fails(command: list[Any]) 
 
 
 def test_a_malformed_command_is_refused_and_no_peer_fails() -> None:
-    """Readable, and still not what the command takes: refused when it is applied, by all alike."""
+    """It can be decoded but has wrong arguments, so every peer refuses it when it is applied."""
     cluster = Cluster("abc")
     with cluster.world:
         cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")

@@ -1,4 +1,4 @@
-"""A store that is not what was decided serves nobody."""
+"""A replica whose store differs from the majority's refuses clients."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from .peers import Cluster
 
 
 @pytest.mark.parametrize("odd", ["follower", "leader"])
-def test_the_peer_whose_store_differs_is_put_to_rest(odd: str) -> None:
-    """The majority goes on, also when the odd one leads; it says why, and refuses."""
+def test_the_peer_whose_store_differs_is_quarantined(odd: str) -> None:
+    """The majority continues, even if that peer was the leader; the peer refuses clients with the reason."""
     cluster = Cluster("abc")
     with cluster.world:
         cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")

@@ -15,7 +15,7 @@ def far_apart(world: World, one_way_s: float) -> None:
 
 
 @pytest.mark.parametrize("round_trip_ms", [50, 100, 300, 600])
-def test_distance_elects_no_needless_leader(round_trip_ms: int) -> None:
+def test_high_latency_causes_no_needless_election(round_trip_ms: int) -> None:
     """Neither while nothing happens nor under writes; each write takes one round trip from the leader."""
     cluster = Cluster("abc")
     one_way_s = round_trip_ms / 2000

@@ -1,4 +1,4 @@
-"""A member whose disk is full goes on in everything that needs no room, within named limits."""
+"""A member whose disk is full keeps doing everything that needs no disk space, within named limits."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def revision(cluster: Cluster, name: str, linearizable: bool = True) -> Any:
 
 
 def with_a_full_follower(cluster: Cluster) -> tuple[str, str, HeldDisk]:
-    """The leader, a follower whose disk has no room from now on, and that disk."""
+    """The leader, a follower whose disk is full from now on, and that disk."""
     leader = cluster.leader()
     full = next(name for name in "abc" if name != leader)
     cluster.world.run(1)
     return leader, full, HeldDisk(cluster, full)
 
 
-def test_a_follower_goes_on_reading_while_its_disk_has_no_room() -> None:
+def test_a_follower_serves_reads_while_its_disk_is_full() -> None:
     """It applies what the others' disks hold, in time, and acknowledges none of it."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -50,7 +50,7 @@ def test_a_follower_goes_on_reading_while_its_disk_has_no_room() -> None:
         assert cluster.raft(full).log.stable == cluster.raft(leader).log.last_index
 
 
-def test_a_leader_whose_disk_has_no_room_goes_on_reading_as_a_follower() -> None:
+def test_a_leader_whose_disk_is_full_serves_reads_as_a_follower() -> None:
     """Its disk knows nothing of the new leader's term; it promises nothing, and keeps up."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -71,8 +71,8 @@ def test_a_leader_whose_disk_has_no_room_goes_on_reading_as_a_follower() -> None
         assert len({cluster.raft(name).log.stable for name in "abc"}) == 1
 
 
-def test_a_follower_with_a_full_disk_takes_so_much_and_no_more() -> None:
-    """Beyond that its reads say what is wrong; with room it gets the rest."""
+def test_a_follower_with_a_full_disk_buffers_a_limited_amount_of_log() -> None:
+    """Beyond that its reads say what is wrong; with free space it gets the rest."""
     limit = 20_000
     cluster = Cluster("abc", settings=PeerSettings(Settings(append_bytes_max=2_000, unsynced_bytes_max=limit)))
     with cluster.world:
@@ -94,8 +94,8 @@ def test_a_follower_with_a_full_disk_takes_so_much_and_no_more() -> None:
 SMALL = PeerSettings(snapshot_entries=20, trailing_entries=5)
 
 
-def test_a_snapshot_without_room_is_tried_again_later_and_the_log_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What was written of it goes, so that the log has the room."""
+def test_a_snapshot_without_space_is_retried_later_and_the_log_continues(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The partial file is removed, to free space for the log."""
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 500)
     cluster = Cluster("abc", settings=SMALL)
     with cluster.world:
@@ -140,10 +140,8 @@ def behind(cluster: Cluster, leader: str) -> str:
 
 
 @pytest.mark.parametrize("when", ["before it comes", "when it is there"])
-def test_a_member_that_finds_no_room_for_a_snapshot_goes_on_answering(
-    when: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Status and plain reads; it is whole again when there is room, in the same life."""
+def test_a_member_without_space_for_a_snapshot_keeps_answering(when: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Status and plain reads; it recovers without a restart once there is space."""
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 1000)
     cluster = Cluster("abc", settings=SMALL)
     with cluster.world:
@@ -193,7 +191,7 @@ def test_acknowledgements_that_wait_do_not_grow(monkeypatch: pytest.MonkeyPatch)
         assert cluster.raft(leader).progress[full].match == cluster.raft(leader).log.last_index
 
 
-def test_a_follower_without_room_is_not_sent_a_snapshot_again_and_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_follower_with_a_full_disk_is_not_sent_snapshots_repeatedly(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each attempt would read out the store for nothing."""
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 1000)
     cluster = Cluster("abc", settings=SMALL)
@@ -212,7 +210,7 @@ def test_a_follower_without_room_is_not_sent_a_snapshot_again_and_again(monkeypa
         assert cluster.replica(away).store.revision == cluster.replica(leader).store.revision
 
 
-def test_a_snapshot_that_found_no_room_is_due_again_by_its_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_snapshot_that_failed_for_lack_of_space_stays_due(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not only after as much log again."""
     cluster = Cluster("abc", settings=PeerSettings(snapshot_entries=100_000, snapshot_bytes=20_000))
     with cluster.world:
@@ -266,8 +264,8 @@ def test_the_log_is_kept_for_a_follower_that_receives_a_snapshot(monkeypatch: py
         assert cluster.replica(away).store.revision == peer.replica.store.revision
 
 
-def test_a_snapshot_of_which_the_rest_does_not_come_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its leader has, and no other term may ever begin."""
+def test_an_incomplete_snapshot_is_discarded_after_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its leader has given it up, and a new term may never begin."""
     monkeypatch.setattr(snapshot, "CHUNK_BYTES", 200)
     cluster = Cluster("abc", settings=SMALL)
     with cluster.world:

@@ -1,4 +1,4 @@
-"""What a change of leaders costs those who ask a follower, and who may not lead."""
+"""Requests during a change of leader, and peers that must not lead."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from brain.raft import Kind, Message
 from .peers import Cluster
 
 
-def test_nobody_waits_for_the_answer_of_a_leader_that_stands_still() -> None:
+def test_requests_do_not_wait_for_a_paused_leader() -> None:
     """What was handed to it goes to the next one as soon as that one is known."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -34,7 +34,7 @@ def test_nobody_waits_for_the_answer_of_a_leader_that_stands_still() -> None:
         assert cluster.world.now - elected < 0.3
 
 
-def test_a_peer_at_rest_hands_over_what_it_is_elected_to() -> None:
+def test_a_quarantined_peer_that_is_elected_transfers_leadership() -> None:
     """It still counts as a voter, and keeps the log; whatever it served would be wrong."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -50,7 +50,7 @@ def test_a_peer_at_rest_hands_over_what_it_is_elected_to() -> None:
         assert cluster.put(leader, b"k").error is None
 
 
-def test_reads_in_the_round_of_a_leader_that_lost_its_office_are_asked_again() -> None:
+def test_pending_reads_of_a_deposed_leader_are_retried() -> None:
     """Of the next leader, as soon as that one is known."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -95,7 +95,7 @@ def test_a_deposed_leader_keeps_no_lease_alive(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_what_is_for_one_term_is_of_no_other(seed: int) -> None:
+def test_a_proposal_for_one_term_is_refused_in_another(seed: int) -> None:
     """The scheduler's writes hold only in the term in which its host led when it decided."""
     cluster = Cluster("abc", seed=seed)
     with cluster.world:
@@ -116,7 +116,7 @@ def _commands(log: Any) -> list[tuple[int, int, bytes]]:
     return [(index, kind, data) for index, (_, kind, data) in found]
 
 
-def test_what_was_refused_does_not_stay_queued() -> None:
+def test_refused_requests_do_not_stay_queued() -> None:
     """A peer without a leader may be asked for hours."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -158,8 +158,8 @@ def test_a_deposed_leader_sends_no_snapshot_in_the_next_term() -> None:
 
 
 @pytest.mark.parametrize("succeeds", [True, False])
-def test_a_hand_over_costs_time_and_no_errors(succeeds: bool) -> None:
-    """Whether it comes to pass or not: what is written meanwhile waits, and is written once."""
+def test_a_leadership_transfer_costs_time_and_no_errors(succeeds: bool) -> None:
+    """Whether it succeeds or not: what is written meanwhile waits, and is written once."""
     cluster = Cluster("abc")
     with cluster.world:
         leader = cluster.leader()
@@ -176,8 +176,8 @@ def test_a_hand_over_costs_time_and_no_errors(succeeds: bool) -> None:
         assert cluster.replica(other).store.range(b"k")[0][1].version == 6
 
 
-def test_so_many_backups_are_made_at_one_time() -> None:
-    """Each is held whole; one more is refused, and made when there is a place."""
+def test_concurrent_backups_are_limited() -> None:
+    """Each is held whole; one more is refused, and accepted once another has finished."""
     cluster = Cluster("abc")
     with cluster.world:
         leader = cluster.leader()

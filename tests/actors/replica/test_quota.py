@@ -14,7 +14,7 @@ from .peers import Cluster
 
 
 def test_the_quota_refuses_growth_and_clears_itself() -> None:
-    """Deleting passes; history goes by itself when it alone keeps the store over its quota."""
+    """Deleting passes; history is compacted automatically when it alone keeps the store over its quota."""
     cluster = Cluster("abc")
     with cluster.world:
         cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")
@@ -42,7 +42,7 @@ def test_the_quota_refuses_growth_and_clears_itself() -> None:
 def test_every_peer_refuses_to_propose_a_change_that_makes_the_auth_state_too_large(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Whoever takes it in: the leader, or a follower that would forward it."""
+    """Whichever peer receives it: the leader, or a follower that would forward it."""
     monkeypatch.setattr(auth, "BYTES_MAX", 1000)
     cluster = Cluster("abc")
     with cluster.world:

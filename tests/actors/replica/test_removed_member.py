@@ -12,7 +12,7 @@ from .peers import Cluster
 
 
 @pytest.mark.parametrize("kind", ["voter", "learner"])
-def test_a_machine_that_was_removed_ends_and_says_why(kind: str) -> None:
+def test_a_machine_that_was_removed_stops_and_reports_why(kind: str) -> None:
     """Also one that heard nothing of it because it was cut off then."""
     cluster = Cluster("abc")
     with cluster.world:
@@ -31,7 +31,7 @@ def test_a_machine_that_was_removed_ends_and_says_why(kind: str) -> None:
 
 
 def test_a_member_without_a_leader_is_not_told_that_it_was_removed() -> None:
-    """Not without a quorum, not by a leader of the past, and not while it is a member."""
+    """Not without a quorum, not by a deposed leader, and not while it is a member."""
     cluster = Cluster("abc")
     with cluster.world:
         leader = cluster.leader()

@@ -1,4 +1,4 @@
-"""A leader whose disk stands still hands over to one whose disk does not."""
+"""A leader whose disk stalls transfers leadership to a peer with a working disk."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from actors.replica.messages import Propose, Query
 from .peers import Cluster, HeldDisk
 
 
-def test_a_leader_whose_disk_stalls_hands_over_and_takes_part_again() -> None:
-    """Writes go on with the others; when its disk answers, it has everything."""
+def test_a_leader_whose_disk_stalls_transfers_leadership_and_catches_up_later() -> None:
+    """Writes continue with the others; when its disk answers, it has everything."""
     cluster = Cluster("abc")
     with cluster.world:
         leader = cluster.leader()
@@ -27,7 +27,7 @@ def test_a_leader_whose_disk_stalls_hands_over_and_takes_part_again() -> None:
         assert [cluster.value(name) for name in "abc"] == [[b"after"]] * 3
 
 
-def test_a_leader_keeps_its_office_when_no_disk_has_room() -> None:
+def test_a_leader_stays_leader_when_all_disks_are_full() -> None:
     """Nobody could take over: an election would only end the reads that can still be confirmed."""
     cluster = Cluster("abc")
     with cluster.world:

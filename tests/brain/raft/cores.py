@@ -1,4 +1,4 @@
-"""Raft cores in memory for the paper's tests: made as wanted, driven by hand, wired together."""
+"""Helpers that build Raft cores in memory, drive them step by step, and connect them."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Done:
 
 
 def drive(core: Raft, sync: bool = True) -> Done:
-    """Do what every Ready says, in its order; ``sync=False`` is a disk that stands still."""
+    """Do what every Ready says, in its order; ``sync=False`` is a stalled disk."""
     done = Done()
     while core.has_ready:
         ready = core.ready()
@@ -83,7 +83,7 @@ def drive(core: Raft, sync: bool = True) -> Done:
 
 
 def persist(core: Raft, ready: Ready, done: Done) -> None:
-    """A Ready is on disk now: what it promised leaves."""
+    """Report a Ready as durable, and send its ``after_sync`` messages."""
     last = ready.first_index + len(ready.entries) - 1 if ready.entries else 0
     core.persisted(ready.hard_state, last, ready.entries[-1][0] if ready.entries else 0)
     for message in ready.after_sync:
@@ -181,7 +181,7 @@ class Network:
                 if message.to in self.cores:
                     self.delivered.append(message)
                     self.cores[message.to].step(message)
-        raise AssertionError("the peers talk for ever")
+        raise AssertionError("the peers never stop sending messages")
 
     def tick(self, count: int = 1, *peers: str) -> None:
         """Let time pass, for these peers or for all, with everything delivered in between."""
@@ -191,7 +191,7 @@ class Network:
             self.settle()
 
     def elect(self, peer: str) -> Raft:
-        """Let one peer stand and win."""
+        """Let one peer win an election."""
         core = self.cores[peer]
         for other in self.cores.values():
             if other is not core:
@@ -213,7 +213,7 @@ class Network:
 
     @property
     def leaders(self) -> list[str]:
-        """Who believes to lead."""
+        """The peers that consider themselves leader."""
         return [name for name, core in self.cores.items() if core.role is Role.LEADER]
 
     def commands(self, peer: str) -> list[bytes]:

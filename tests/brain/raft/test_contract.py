@@ -26,8 +26,8 @@ def test_ready_hands_out_everything_once() -> None:
     assert (second.entries, second.messages, second.after_sync, second.hard_state) == ([], [], [], None)
 
 
-def test_a_follower_takes_no_proposals() -> None:
-    """It says who leads."""
+def test_a_follower_rejects_proposals() -> None:
+    """The error names the leader."""
     with pytest.raises(NotLeaderError) as caught:
         follower().propose([b"a"])
     assert caught.value.leader == "2"
@@ -44,13 +44,13 @@ def test_a_follower_takes_no_proposals() -> None:
         ({"append_bytes_max": 0}, "inflight_appends_max and append_bytes_max must be at least 1"),
     ],
 )
-def test_settings_that_do_not_fit_are_refused(values: dict[str, int], sentence: str) -> None:
-    """In a sentence that names them."""
+def test_inconsistent_settings_are_refused(values: dict[str, int], sentence: str) -> None:
+    """The error names the settings."""
     with pytest.raises(ValueError, match=sentence):
         raft(settings=Settings(**values))
 
 
-def test_configurations_come_back_from_their_plain_form() -> None:
+def test_configurations_round_trip_through_their_plain_form() -> None:
     """As they are in entries and snapshots."""
     config = Config(frozenset("12"), frozenset("3"), frozenset("14"), (("1", ("one", "addr", "url")),))
     assert Config.load(list(config.dump())) == config

@@ -9,7 +9,7 @@ from brain.raft import Kind, Message, Role
 from .cores import ELECTION, SETTINGS, Network, candidate, drive, follower, leader, raft, ticks
 
 
-def test_5_2_a_follower_that_hears_nothing_stands_for_election() -> None:
+def test_5_2_a_follower_that_hears_nothing_starts_an_election() -> None:
     """It increments its current term and transitions to candidate state. It then votes for itself
     and issues RequestVote RPCs in parallel to each of the other servers.  (After a pre-vote, 9.6.)
     """
@@ -26,7 +26,7 @@ def test_5_2_a_follower_that_hears_nothing_stands_for_election() -> None:
     assert {(m.kind, m.term, m.index, m.log_term) for m in requests} == {(Kind.VOTE, 3, 2, 1)}
 
 
-def test_5_2_a_leader_that_is_heard_keeps_followers_quiet() -> None:
+def test_5_2_heartbeats_prevent_elections() -> None:
     """A server remains in follower state as long as it receives valid RPCs from a leader."""
     core = follower()
     for _ in range(5):
@@ -36,7 +36,7 @@ def test_5_2_a_leader_that_is_heard_keeps_followers_quiet() -> None:
     assert core.role is Role.FOLLOWER
 
 
-def test_5_2_election_timeouts_are_drawn_from_once_to_twice_the_time() -> None:
+def test_5_2_election_timeouts_are_random_between_one_and_two_times_the_setting() -> None:
     """Election timeouts are chosen randomly from a fixed interval, anew for each election."""
     draws = iter(range(ELECTION))
     core = raft(draw=lambda n: next(draws))
@@ -138,7 +138,7 @@ def test_5_2_a_leader_sends_heartbeats_to_everyone() -> None:
 
 
 def test_5_2_at_most_one_leader_in_a_term() -> None:
-    """Election safety, with every peer standing at once, again and again."""
+    """Election safety, with every peer campaigning at once, again and again."""
     net = Network.of(5)
     seen: dict[int, set[str]] = {}
     for round_ in range(60):

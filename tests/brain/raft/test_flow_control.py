@@ -54,7 +54,7 @@ def test_flow_messages_are_bounded_in_bytes() -> None:
     assert [[len(data) for _, _, data in m.entries] for m in sent] == [[40, 40], [40], [500], [10, 10]]
 
 
-def test_flow_a_refusal_goes_back_to_probing_at_the_right_place() -> None:
+def test_flow_a_rejection_resumes_probing_at_the_right_index() -> None:
     """A gap in the pipeline: one message from where the logs agree, then on at full speed."""
     core = established()
     for number in range(2):
@@ -69,8 +69,8 @@ def test_flow_a_refusal_goes_back_to_probing_at_the_right_place() -> None:
     assert [m.index for m in appends(core, "2")] == [3]
 
 
-def test_flow_an_old_refusal_is_passed_over() -> None:
-    """One that speaks of what has been acknowledged since."""
+def test_flow_a_stale_rejection_is_ignored() -> None:
+    """It refers to entries that have been acknowledged since."""
     core = established()
     core.propose([b"a"])
     drive(core)
@@ -105,7 +105,7 @@ def test_flow_a_commit_reaches_followers_without_waiting_for_a_heartbeat() -> No
 
 
 def test_flow_uncommitted_bytes_are_bounded() -> None:
-    """Beyond the limit proposals are dropped by its name; one is always taken; commits make room."""
+    """Proposals beyond the limit are dropped with its name; one is always accepted; commits free capacity."""
     limited = Settings(heartbeat_ticks=1, election_ticks=10, uncommitted_bytes_max=100)
     core = established(settings=limited)
     assert core.propose([b"x" * 500]) == 2
@@ -118,7 +118,7 @@ def test_flow_uncommitted_bytes_are_bounded() -> None:
 
 
 def test_flow_committed_entries_are_handed_out_in_pieces() -> None:
-    """A long catch-up does not come in one lump, and nothing is handed out twice."""
+    """A long catch-up is not applied in one batch, and nothing is handed out twice."""
     limited = Settings(heartbeat_ticks=1, election_ticks=10, apply_bytes_max=100)
     core = follower(settings=limited)
     entries = tuple(entry(1, b"x" * 40) for _ in range(7))
@@ -129,7 +129,7 @@ def test_flow_committed_entries_are_handed_out_in_pieces() -> None:
 
 
 def snapshotted() -> Raft:
-    """A leader whose log begins behind index 5."""
+    """A leader whose log begins after index 5."""
     log = RaftLog(5, 1, [entry(1)])
     core = Raft("1", Config(frozenset("123")), log, HardState(1, ""), lambda n: 0, SETTINGS)
     leader(core)
@@ -139,7 +139,7 @@ def snapshotted() -> Raft:
 
 
 def test_flow_a_follower_behind_the_log_gets_a_snapshot() -> None:
-    """Once; meanwhile nothing else is sent to it; afterwards it goes on behind the snapshot."""
+    """Once; meanwhile nothing else is sent to it; afterwards it continues after the snapshot."""
     core = snapshotted()
     core.step(Message(Kind.APPEND_REPLY, "3", "1", core.term, index=6, reject=True, hint=2, log_term=0))
     assert drive(core).snapshots == ["3"]
@@ -154,7 +154,7 @@ def test_flow_a_follower_behind_the_log_gets_a_snapshot() -> None:
 
 
 def test_flow_a_snapshot_that_failed_is_tried_again_after_a_heartbeat() -> None:
-    """Not at once, and not never."""
+    """It is retried, but not immediately."""
     core = snapshotted()
     core.step(Message(Kind.APPEND_REPLY, "3", "1", core.term, index=6, reject=True, hint=0, log_term=0))
     drive(core)
@@ -164,7 +164,7 @@ def test_flow_a_snapshot_that_failed_is_tried_again_after_a_heartbeat() -> None:
     assert drive(core).snapshots == ["3"]
 
 
-def test_flow_a_restored_peer_goes_on_behind_its_snapshot() -> None:
+def test_flow_a_restored_peer_continues_after_its_snapshot() -> None:
     """It acknowledges the snapshot's index and applies nothing that is in it."""
     core = follower(term=3, terms=[1, 1])
     core.restored(10, 3, Config(frozenset("123")), "2")

@@ -10,7 +10,7 @@ from .cores import ELECTION, Network, ack, drive, entry, leader, raft
 
 
 def test_3_10_leadership_goes_to_a_peer_that_is_up_to_date() -> None:
-    """The prior leader sends a TimeoutNow request: the target stands at once, in the next term,
+    """The prior leader sends a TimeoutNow request: the target campaigns at once, in the next term,
     although everybody hears the old leader.
     """
     net = Network.of(3)
@@ -39,7 +39,7 @@ def test_3_10_a_target_that_lags_is_caught_up_first() -> None:
     assert net.cores["3"].log.entries_from(2, 1000)[:2] == (entry(1, b"a"), entry(1, b"b"))
 
 
-def test_3_10_no_proposals_meanwhile_and_an_end() -> None:
+def test_3_10_a_transfer_blocks_proposals_until_it_times_out() -> None:
     """The prior leader stops accepting new client requests; if leadership transfer does not
     complete after about an election timeout, the prior leader aborts the transfer.
     """
@@ -59,8 +59,8 @@ def test_3_10_no_proposals_meanwhile_and_an_end() -> None:
 
 
 @pytest.mark.parametrize("target", ["1", "4", "9", ""], ids=["itself", "a learner", "a stranger", "nobody"])
-def test_3_10_only_to_another_voter(target: str) -> None:
-    """Anything else is passed over and holds up nothing."""
+def test_3_10_leadership_is_transferred_only_to_another_voter(target: str) -> None:
+    """Any other target is ignored, and blocks no proposals."""
     core = leader(raft(learners="4"))
     core.transfer(target)
     assert drive(core).kinds(Kind.TIMEOUT_NOW) == []

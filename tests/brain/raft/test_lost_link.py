@@ -7,7 +7,7 @@ from brain.raft import Kind, Message, Role
 from .cores import ELECTION, SETTINGS, Network, drive, follower, raft, ticks
 
 
-def test_a_follower_that_loses_its_leader_stands_within_a_few_ticks() -> None:
+def test_a_follower_that_loses_its_leader_campaigns_within_a_few_ticks() -> None:
     """A process that died takes its connections with it: nobody waits out the whole timeout."""
     core = follower(term=2)
     core.unreachable("3")
@@ -18,7 +18,7 @@ def test_a_follower_that_loses_its_leader_stands_within_a_few_ticks() -> None:
     assert core.role is Role.PRE_CANDIDATE
 
 
-def test_a_cut_link_disturbs_nobody_who_hears_the_leader() -> None:
+def test_a_lost_link_does_not_disrupt_peers_that_hear_the_leader() -> None:
     """Only those who have lost it themselves grant the pre-vote; one heartbeat ends the doubt."""
     core = follower(term=2)
     asked = Message(Kind.PRE_VOTE, "3", "1", 3, index=9, log_term=9)

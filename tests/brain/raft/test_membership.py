@@ -12,7 +12,7 @@ from .cores import ELECTION, SETTINGS, Network, ack, candidate, drive, entry, fo
 
 
 def change(net: Network, lead: Raft, config: Config) -> None:
-    """Propose a configuration and let it go through."""
+    """Propose a configuration and let it commit."""
     lead.propose_config(config)
     net.settle()
     net.tick(2, lead.id)
@@ -38,7 +38,7 @@ def test_4_1_the_latest_configuration_in_the_log_is_in_force() -> None:
     assert core.role is Role.LEADER
 
 
-def test_4_1_a_configuration_that_is_cut_from_the_log_is_no_longer_in_force() -> None:
+def test_4_1_a_configuration_that_is_truncated_from_the_log_is_no_longer_in_force() -> None:
     """The server falls back to the one before it, of the log or of the snapshot."""
     one, two, three = Config(frozenset("123")), Config(frozenset("1234")), Config(frozenset("12345"))
     core = follower(term=1)
@@ -81,7 +81,7 @@ def test_4_1_a_snapshot_carries_the_configuration_of_its_index() -> None:
 
 
 def test_4_1_an_installed_snapshot_brings_its_configuration() -> None:
-    """One in the log behind it stays in force if the log goes on from the snapshot, and only then."""
+    """A later one in the log stays in force if the log continues from the snapshot, and only then."""
     own, sent = Config(frozenset("1234")), Config(frozenset("12345"))
     core = follower(terms=[1, 1, 1], term=1)
     core.step(Message(Kind.APPEND, "2", "1", 1, 3, 1, entries=(config_entry(1, own),)))
@@ -93,8 +93,8 @@ def test_4_1_an_installed_snapshot_brings_its_configuration() -> None:
     assert core.config_at(9) == sent
 
 
-def test_4_2_1_a_learner_gets_the_log_and_has_no_say() -> None:
-    """New servers ... as non-voting members: replicated to, not counted, never standing."""
+def test_4_2_1_a_learner_gets_the_log_and_has_no_vote() -> None:
+    """New servers ... as non-voting members: replicated to, not counted, never campaigning."""
     net = Network.of(3)
     lead = net.elect("1")
     learner = raft("4", [])
@@ -216,7 +216,7 @@ def test_4_3_a_new_leader_finishes_the_change() -> None:
     assert all(net.cores[name].config == Config(frozenset("234")) for name in "234")
 
 
-def test_4_3_leaving_a_joint_configuration_is_never_refused_for_lack_of_room() -> None:
+def test_4_3_leaving_a_joint_configuration_is_never_refused_by_the_uncommitted_limit() -> None:
     """The limit on uncommitted bytes is for clients; the second half of a change must get through."""
     small = Settings(heartbeat_ticks=1, election_ticks=10, uncommitted_bytes_max=100)
     core = leader(raft(voters="12", outgoing="123", settings=small))
@@ -244,7 +244,7 @@ def test_4_3_replacing_a_voter_is_one_step() -> None:
     assert net.commands("1") == net.commands("4") == [b"a"], "4 is a voter: with the leader a majority"
 
 
-def test_a_removal_of_the_past_deposes_nobody_who_was_added_again() -> None:
+def test_an_old_removal_does_not_depose_a_leader_that_was_added_again() -> None:
     """Both entries are in the log; only the newer one is in force."""
     out, back = Config(frozenset("23")), Config(frozenset("123"))
     log = RaftLog(

@@ -9,7 +9,7 @@ from brain.raft import Kind, Message, Role
 from .cores import ELECTION, Network, drive, established, follower, leader, raft, ticks
 
 
-def test_9_6_a_peer_that_was_cut_off_does_not_disturb() -> None:
+def test_9_6_a_partitioned_peer_does_not_disrupt_the_leader() -> None:
     """A partitioned server will not be able to increase its term, since it can't receive permission
     from a majority of the cluster.  It comes back as a follower of the same leader.
     """
@@ -40,7 +40,7 @@ def test_9_6_a_pre_vote_changes_nothing_at_those_that_grant_it() -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.VOTE, Kind.PRE_VOTE])
-def test_9_6_whoever_hears_a_leader_grants_nothing(kind: int) -> None:
+def test_9_6_a_peer_that_hears_a_leader_grants_no_vote(kind: int) -> None:
     """Servers do not grant their votes ... if they have received a heartbeat from a valid leader:
     until an election time has passed; the term in the request does not count either.
     """
@@ -84,7 +84,7 @@ def test_9_6_a_leader_without_a_quorum_steps_down() -> None:
         assert core.role is role, answering
 
 
-def test_9_6_a_leader_that_is_cut_off_is_replaced_and_its_writes_with_it() -> None:
+def test_9_6_a_partitioned_leader_is_replaced_and_its_writes_are_discarded() -> None:
     """What it took meanwhile was never committed; afterwards all logs are the new leader's."""
     net = Network.of(3)
     old = net.elect("1")

@@ -56,7 +56,7 @@ def test_6_4_a_late_acknowledgement_of_an_earlier_round_does_not_count() -> None
     assert drive(core).reads == []
 
 
-def test_6_4_who_confirmed_last_is_asked_alone_and_the_others_a_tick_later() -> None:
+def test_6_4_the_last_quorum_is_asked_first_and_the_others_a_tick_later() -> None:
     """A majority is enough; one that falls silent costs a tick, not the read."""
     core = leader(raft(settings=Settings(heartbeat_ticks=4, election_ticks=20)))
     ack(core, "2", "3")
@@ -77,7 +77,7 @@ def test_6_4_who_confirmed_last_is_asked_alone_and_the_others_a_tick_later() -> 
     assert {m.to for m in drive(core).kinds(Kind.HEARTBEAT)} == {"2"}, "who was quick this time"
 
 
-def test_6_4_those_who_were_quick_are_no_majority_of_other_members() -> None:
+def test_6_4_the_last_quorum_is_not_reused_after_a_membership_change() -> None:
     """After a change of members everybody is asked again."""
     core = established(voters="12345")
     core.read(1)
@@ -90,7 +90,7 @@ def test_6_4_those_who_were_quick_are_no_majority_of_other_members() -> None:
     assert {m.to for m in drive(core).kinds(Kind.HEARTBEAT)} == set(core.progress)
 
 
-def test_6_4_the_point_of_a_read_is_the_commit_index_when_it_began() -> None:
+def test_6_4_the_read_index_is_the_commit_index_when_the_read_began() -> None:
     """The leader saves its current commit index: what is committed during the round is not needed."""
     core = established()
     core.propose([b"a"])

@@ -116,7 +116,7 @@ def test_5_3_a_follower_applies_what_it_learns_is_committed_in_order(commit: int
 
 
 def test_5_3_a_heartbeat_commits_no_further_than_the_log() -> None:
-    """The mark in it may be beyond what this follower has."""
+    """Its commit index may be beyond what this follower has."""
     core = follower(terms=[1])
     core.step(Message(Kind.HEARTBEAT, "2", "1", 1, commit=9))
     assert core.log.commit == 1
@@ -167,7 +167,7 @@ def test_5_3_conflicting_entries_are_replaced(
 
 
 def test_5_3_a_committed_entry_is_never_replaced() -> None:
-    """An old message that speaks of decided indexes is answered with what is decided."""
+    """A stale append below the commit index is answered with the commit index."""
     core = follower(term=2, terms=[1, 1, 1])
     core.step(Message(Kind.HEARTBEAT, "2", "1", 2, commit=3))
     drive(core)
@@ -188,7 +188,7 @@ FIGURE_7 = {
 
 
 @pytest.mark.parametrize("terms", FIGURE_7.values(), ids=FIGURE_7)
-def test_5_3_the_leader_brings_any_follower_into_line(terms: list[int]) -> None:
+def test_5_3_the_leader_repairs_the_log_of_any_follower(terms: list[int]) -> None:
     """Figure 3.6 (7 in the paper): missing entries, additional ones, or both, over several terms."""
     lead = raft("1", terms=[1, 1, 1, 4, 4, 5, 5, 6, 6, 6], term=7)
     behind = raft("2", terms=terms, term=7)
@@ -198,7 +198,7 @@ def test_5_3_the_leader_brings_any_follower_into_line(terms: list[int]) -> None:
     assert log_terms(behind) == log_terms(lead) == log_terms(third) == [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 8]
 
 
-def test_5_3_one_refusal_per_conflicting_term() -> None:
+def test_5_3_one_rejection_per_conflicting_term() -> None:
     """The AppendEntries RPC will be required for each term with conflicting entries, rather than one
     RPC per entry: a thousand of them are repaired in a handful of messages.
     """

@@ -195,7 +195,7 @@ def test_an_agent_follows_no_secrets() -> None:
         fleet = _fleet(world, agents=1)
         fleet.do("secret.set", name="db", value=VALUE)
         follow = FromAgent("a1", AgentFollow(1, SECRETS + b"db", None, 1, 100))
-        assert "follows none" in str(_answer(world, fleet.machines[0].host.desk, follow))
+        assert "but not watch them" in str(_answer(world, fleet.machines[0].host.desk, follow))
 
 
 @pytest.mark.parametrize("kept", [True, False])
