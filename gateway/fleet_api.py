@@ -1,7 +1,7 @@
 """fleet's HTTP API, ``/fleet/v1`` (and ``/v1-alpha``), compatible with fleetctl 1.0.
 
 A request is one or two of the operators' verbs, asked of this host's control actor.  Everybody may
-read states and machines; units are for those who use the host's Unix socket, as fleetctl does, or show a token.
+read states and machines; units need the host's Unix socket, which fleetctl uses, or a token (``policy.py``).
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Stops:
 
     fleet's agents took a moment to carry out an order, and ``fleetctl restart`` 1.0 relies on that: it orders
     ``loaded``, waits until the unit is ``launched``, and only then orders ``launched``.  Where the first state has
-    changed by its first look, it waits for ever.
+    changed by its first poll, it waits forever.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
@@ -120,7 +120,7 @@ class FleetRequest:
     def _body(self) -> Any:
         request = self.request
         if request.header("content-type").split(";")[0].strip().lower() != "application/json":
-            raise HttpError(415, "Content-Type is to be application/json")
+            raise HttpError(415, "Content-Type must be application/json")
         if len(request.body) > BODY_MAX:
             raise HttpError(413, f"more than {BODY_MAX} bytes")
         try:
@@ -225,14 +225,14 @@ class FleetRequest:
         """JSON Patch of metadata: all operations are checked before the first is done."""
         body = self._body()
         if not isinstance(body, list) or not body:
-            raise HttpError(400, "a list of operations")
+            raise HttpError(400, "the body must be a list of operations")
         changes: dict[str, dict[str, str]] = {}
         for operation in body:
             machine, key, value = _operation(operation)
             changes.setdefault(machine, {})[key] = value
         unknown = changes.keys() - {row["id"] for row in await self._ask("machine.list")}
         if unknown:
-            raise HttpError(400, f"no machine has the id {', '.join(sorted(unknown))}")
+            raise HttpError(400, f"unknown machine id {', '.join(sorted(unknown))}")
         for machine in sorted(changes):
             await self._ask("machine.metadata", machine=machine, metadata=changes[machine])
         return 204, None
@@ -322,7 +322,7 @@ def _pairs(content: str) -> list[tuple[str, str, str]]:
 def _content(options: Any) -> str:
     """A unit file of fleet's options, in their order."""
     if not isinstance(options, list) or not options:
-        raise HttpError(400, "options is a list of section, name and value")
+        raise HttpError(400, "options must be a list of section, name and value")
     lines: list[str] = []
     section = None
     for option in options:
@@ -336,7 +336,7 @@ def _content(options: Any) -> str:
             any("\n" in text or "\r" in text for text in (option["section"], option["name"]))
             or "]" in option["section"]
         ):
-            raise HttpError(400, "a section or a name is one line")
+            raise HttpError(400, "a section or a name must be one line")
         if option["section"] != section:
             section = option["section"]
             lines += ([""] if lines else []) + [f"[{section}]"]
@@ -347,9 +347,7 @@ def _content(options: Any) -> str:
     except ValueError as error:
         raise HttpError(400, str(error)) from None
     if len(unitfile_pairs) != len(options):
-        raise HttpError(
-            400, "these options make no unit file: a value may not begin a line with a comment, or end with a backslash"
-        )
+        raise HttpError(400, "invalid options: a value may not begin a line with a comment, or end with a backslash")
     return content
 
 
@@ -359,7 +357,7 @@ def _continued(value: str) -> str:
 
 
 def _operation(operation: Any) -> tuple[str, str, str]:
-    """(machine, key, value) of a JSON Patch operation; an empty value takes the key away."""
+    """(machine, key, value) of a JSON Patch operation; an empty value removes the key."""
     if not isinstance(operation, dict):
         raise HttpError(400, "an operation has op, path and value")
     kind, path, value = operation.get("op"), operation.get("path"), operation.get("value")
@@ -373,7 +371,7 @@ def _operation(operation: Any) -> tuple[str, str, str]:
     if isinstance(value, dict):  # as fleet's code had it
         value = value.get("value")
     if not isinstance(value, str) or not value:
-        raise HttpError(400, f"{kind} {path}: value is a string that is not empty")
+        raise HttpError(400, f"{kind} {path}: value must be a non-empty string")
     return parts[1], parts[3], value
 
 

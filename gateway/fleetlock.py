@@ -27,7 +27,7 @@ BODY_MAX = 16 * 1024
 
 
 class LockRequest:
-    """One request."""
+    """One request to take or release the lock."""
 
     def __init__(self, control: Address, request: Request) -> None:
         self._control = control

@@ -1,4 +1,4 @@
-"""The members of the cluster as etcd shows them, and changes of them in its words."""
+"""The members of the cluster as etcd shows them, and changes of membership with etcd's errors."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def update(members: list[Member], member: Member, urls: list[str]) -> ChangeConf
 
 
 def removal(members: list[Member], member: Member) -> ChangeConfig:
-    """Take a member out, unless it is the last that votes."""
+    """Remove a member, unless it is the last that votes."""
     voters = [m for m in members if not m.learner]
     if voters == [member]:
         raise MemberError(

@@ -1,6 +1,6 @@
 """Relays HTTP requests of agents over the transport to a voter's gateway.
 
-A request travels whole, with its head; the answer comes back as the bytes that the door
+A request travels whole, with its head; the answer comes back as the bytes that the gateway
 wrote, piece by piece as the agent asks for them.  Such a request never has an
 administrator's rights here: at an agent's socket one administers that machine only.
 """
@@ -28,12 +28,12 @@ from .http.server import HttpServer
 RELAYED_MAX, RELAYED_EACH_MAX = 20_000, 2_000
 #: Bytes of an answer that are handed over at once.
 PIECE_BYTES_MAX = 4 * 1024 * 1024
-#: Longest wait for the next piece, and after how many seconds without a question a request is given up.
+#: Longest wait for the next piece, and after how many seconds without a poll a request is canceled.
 WAIT_S_MAX, ABANDONED_S = 20.0, 40.0
 
 
 class RelayError(ArgosyError):
-    """A request of an agent is not taken; ``code`` is stable."""
+    """A request of an agent is refused; ``code`` is stable."""
 
     code = "relay"
 
@@ -77,16 +77,16 @@ class RelayBody:
 @wire(48)
 @dataclass(frozen=True, slots=True)
 class RelayClose:
-    """Ask: give it up, the client is gone."""
+    """Ask: cancel a request whose client is gone."""
 
     number: int
 
 
-class _Far:
+class _RelayedConnection:
     """Stands in for a connection: buffers the answer until the agent fetches it."""
 
     def __init__(self, relay: Relay, held: Bytes, agent: str, number: int) -> None:
-        """``held``: the bytes that the door keeps for its clients."""
+        """``held``: the gateway's budget of bytes."""
         self._relay = relay
         self.caller = Caller()
         self.bytes = held
@@ -98,7 +98,7 @@ class _Far:
         self.waiting = bytearray()
         self.is_over = False
         self.asker: Promise | None = None
-        self.patience: Timer | None = None
+        self.poll_timer: Timer | None = None
         self.used = 0.0
 
     @property
@@ -138,11 +138,11 @@ class _Far:
         self._relay.count(self)
 
     def answer(self) -> None:
-        """Return what is there."""
+        """Reply to the agent's pending poll with what is buffered."""
         asker, self.asker = self.asker, None
-        if self.patience is not None:
-            self.patience.cancel()
-            self.patience = None
+        if self.poll_timer is not None:
+            self.poll_timer.cancel()
+            self.poll_timer = None
         if asker is None:
             return
         piece = bytes(self.waiting[:PIECE_BYTES_MAX])
@@ -156,55 +156,58 @@ class _Far:
 
 
 class Relay(Actor):
-    """See the module docstring.  Runs on voters."""
+    """Runs on voters: passes agents' requests to the gateway, and buffers the answers until they are fetched."""
 
     def __init__(self, server: Callable[[], HttpServer], is_agent: Callable[[str], bool]) -> None:
-        """``server``: gives the door's; ``is_agent``: whether a machine is one of this cluster (still)."""
+        """``server``: returns the gateway's; ``is_agent``: whether a machine still belongs to this cluster."""
         super().__init__()
         self._server = server
         self._is_agent = is_agent
-        self._open: dict[int, _Far] = {}
+        self._open: dict[int, _RelayedConnection] = {}
         self._number = 0
 
     def on_start(self) -> None:
         """Cancel requests that no agent asks for any more."""
         self._number = self.actor_inbox.incarnation << 32
-        self.every(ABANDONED_S / 4, self._give_up)
+        self.every(ABANDONED_S / 4, self._drop_abandoned)
 
     def on_stop(self) -> None:
-        """The agent no longer fetches the answers."""
-        for far in list(self._open.values()):
-            self.drop(far)
+        """Cancel all requests."""
+        for relayed in list(self._open.values()):
+            self.drop(relayed)
 
     def on_failure(self, *_: object) -> None:
-        """The next life knows nothing of them."""
+        """Cancel all requests; the next incarnation does not know them."""
         self.on_stop()
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Promise | None:
         message, agent = envelope.message, envelope.agent
         if not self._is_agent(agent):
-            raise RelayError(f"machine {agent} is no agent of this cluster")
+            raise RelayError(f"machine {agent} is not an agent of this cluster")
         if isinstance(message, RelayOpen):
             return self._begin(agent, message)
-        far = self._open.get(message.number) if isinstance(message, RelayMore | RelayBody | RelayClose) else None
-        if far is None or far.agent != agent:
+        relayed = self._open.get(message.number) if isinstance(message, RelayMore | RelayBody | RelayClose) else None
+        if relayed is None or relayed.agent != agent:
             raise RelayError("no request of this agent has that number")
-        far.used = self.now()
+        relayed.used = self.now()
         if isinstance(message, RelayMore):
-            return self._ask(far, message.wait_ms / 1000)
+            return self._ask(relayed, message.wait_ms / 1000)
         if isinstance(message, RelayBody):
-            self._take(far, message)
+            self._take(relayed, message)
         else:
-            self.drop(far)
+            self.drop(relayed)
         return None
 
     def _begin(self, agent: str, message: RelayOpen) -> Promise:
-        if len(self._open) >= RELAYED_MAX or sum(far.agent == agent for far in self._open.values()) >= RELAYED_EACH_MAX:
+        if (
+            len(self._open) >= RELAYED_MAX
+            or sum(relayed.agent == agent for relayed in self._open.values()) >= RELAYED_EACH_MAX
+        ):
             raise RelayError(f"relayed_max: {RELAYED_EACH_MAX} requests of one agent, {RELAYED_MAX} of all")
-        texts = (message.method, message.path, message.query)
+        strings = (message.method, message.path, message.query)
         pairs = [tuple(pair) for pair in message.headers]
-        if not all(type(text) is str for text in texts) or type(message.body) is not bytes:
+        if not all(type(text) is str for text in strings) or type(message.body) is not bytes:
             raise RelayError("a request has a method, a path, a query and a body")
         if len(message.body) > BODY_BYTES_MAX or not all(
             len(p) == 2 and type(p[0]) is type(p[1]) is bytes for p in pairs
@@ -213,47 +216,47 @@ class Relay(Actor):
         head_bytes = sum(len(name) + len(value) for name, value in pairs)
         if len(pairs) > HEADERS_MAX or head_bytes > HEAD_BYTES_MAX:
             raise RelayError(f"head_bytes_max: {HEAD_BYTES_MAX} bytes in {HEADERS_MAX} headers")
-        # an agent of version 0.1.0 sends along by which name it was called, which this host cannot know
+        # an agent of version 0.1.0 forwards the Host header, which names the agent and not this host
         headers = {name: value for name, value in pairs if name != b"host"}
         self._number += 1
-        far = self._open[self._number] = _Far(self, self._server().bytes, agent, self._number)
-        far.used = self.now()
-        request = far.request
-        request.take_over(*texts, headers, message.body, bool(message.is_open), bool(message.keep_alive))
+        relayed = self._open[self._number] = _RelayedConnection(self, self._server().bytes, agent, self._number)
+        relayed.used = self.now()
+        request = relayed.request
+        request.take_over(*strings, headers, message.body, bool(message.is_open), bool(message.keep_alive))
         request.head_bytes = head_bytes
-        if not self.count(far):
+        if not self.count(relayed):
             raise RelayError(f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients")
-        # an open body says nothing before its first piece, which comes only when the agent knows the number
-        promise = self._ask(far, 0.0 if message.is_open else WAIT_S_MAX)
+        # reply at once for an open body: the agent needs the number to send its first piece
+        promise = self._ask(relayed, 0.0 if message.is_open else WAIT_S_MAX)
         self._server().take(request)
-        self.hand(far)
+        self.hand(relayed)
         return promise
 
-    def _ask(self, far: _Far, wait: float) -> Promise:
-        far.answer()  # of two questions only the later counts
-        promise = far.asker = Promise()
-        if far.waiting or far.is_over:
-            far.answer()
-            self.count(far)
+    def _ask(self, relayed: _RelayedConnection, wait: float) -> Promise:
+        relayed.answer()  # a new poll replaces the previous one
+        promise = relayed.asker = Promise()
+        if relayed.waiting or relayed.is_over:
+            relayed.answer()
+            self.count(relayed)
         else:
-            far.patience = self.after(min(max(wait, 0.0), WAIT_S_MAX), far.answer)
+            relayed.poll_timer = self.after(min(max(wait, 0.0), WAIT_S_MAX), relayed.answer)
         return promise
 
-    def _take(self, far: _Far, message: RelayBody) -> None:
-        request = far.request
+    def _take(self, relayed: _RelayedConnection, message: RelayBody) -> None:
+        request = relayed.request
         if request.unread is None or not request.open or type(message.data) is not bytes:
             return
         request.unread += message.data
         request.open = bool(message.more)
         if len(request.unread) > UNREAD_BYTES_MAX:
-            self.drop(far)
+            self.drop(relayed)
         else:
-            self.hand(far)
-            self.count(far)
+            self.hand(relayed)
+            self.count(relayed)
 
-    def hand(self, far: _Far) -> None:
+    def hand(self, relayed: _RelayedConnection) -> None:
         """Pass new parts of an open body to the handler."""
-        request = far.request
+        request = relayed.request
         if request.held or request.on_body is None or request.unread is None:
             return
         data, more = bytes(request.unread), request.open
@@ -261,35 +264,35 @@ class Relay(Actor):
             request.unread.clear()
             self._server().hand(request, data, more)
 
-    def drop(self, far: _Far) -> None:
-        """The client has gone."""
-        far.is_over = True
-        far.waiting.clear()
-        self.forget(far)
-        if far.asker is not None:
-            far.asker.fail(RelayError("the answer was not fetched in time"))
-        if far.request.on_close is not None:
-            far.request.on_close()
+    def drop(self, relayed: _RelayedConnection) -> None:
+        """Cancel a request."""
+        relayed.is_over = True
+        relayed.waiting.clear()
+        self.forget(relayed)
+        if relayed.asker is not None:
+            relayed.asker.fail(RelayError("the answer was not fetched in time"))
+        if relayed.request.on_close is not None:
+            relayed.request.on_close()
 
-    def forget(self, far: _Far) -> None:
-        """It is answered."""
-        if self._open.pop(far.number, None) is not None:
-            far.bytes.add(far.client, -far.counted)
+    def forget(self, relayed: _RelayedConnection) -> None:
+        """Release a finished request."""
+        if self._open.pop(relayed.number, None) is not None:
+            relayed.bytes.add(relayed.client, -relayed.counted)
 
-    def count(self, far: _Far) -> bool:
+    def count(self, relayed: _RelayedConnection) -> bool:
         """Report the buffered bytes of a request; False if it exceeds the limit and is canceled."""
-        if far.number not in self._open:
+        if relayed.number not in self._open:
             return False
-        request = far.request
-        kept = request.head_bytes + len(request.body) + request.open_bytes + len(far.waiting)
-        far.bytes.add(far.client, kept - far.counted)
-        far.counted = kept
-        if far.bytes.is_spent(far.client, kept):
-            self.drop(far)
+        request = relayed.request
+        kept = request.head_bytes + len(request.body) + request.open_bytes + len(relayed.waiting)
+        relayed.bytes.add(relayed.client, kept - relayed.counted)
+        relayed.counted = kept
+        if relayed.bytes.is_spent(relayed.client, kept):
+            self.drop(relayed)
             return False
         return True
 
-    def _give_up(self) -> None:
-        for far in list(self._open.values()):
-            if far.asker is None and self.now() - far.used > ABANDONED_S:
-                self.drop(far)
+    def _drop_abandoned(self) -> None:
+        for relayed in list(self._open.values()):
+            if relayed.asker is None and self.now() - relayed.used > ABANDONED_S:
+                self.drop(relayed)

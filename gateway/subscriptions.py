@@ -24,12 +24,12 @@ T = TypeVar("T")
 #: Steps of jobs in one turn of the loop, and seconds that they may take.
 STEPS_PER_TURN, TURN_S = 200, 0.005
 #: Bytes of history that are delivered to a reader at a time, and events that are searched for them.
-PIECE_BYTES, LOOKED_THROUGH_MAX = 1024 * 1024, 500
+PIECE_BYTES, EVENTS_SEARCHED_MAX = 1024 * 1024, 500
 #: Bytes of events that wait to be matched with watchers; beyond that, events are read from history.
 EVENTS_BYTES_MAX = 16 * 1024 * 1024
 #: Events that wait for readers, counted once per range; beyond that, no further events are matched.
 EVENTS_WAITING_MAX = 100_000
-#: Watches, long polls and locks that wait, of all clients of a door.
+#: Watches, long polls and locks that wait, of all clients of a gateway.
 GATEWAY_WATCHES_MAX = 20_000
 #: Seconds to wait for a leader before a watch "from now" is refused.
 NOW_S_MAX = 5.0
@@ -46,14 +46,14 @@ class Turns:
     """Jobs take turns, one step each, for a few milliseconds; then the loop does other work."""
 
     def __init__(self, after: Callable[[float, Callable[[], None]], object], now: Callable[[], float]) -> None:
-        """``after(seconds, action)``: the door's; ``now``: monotonic seconds."""
+        """``after(seconds, action)``: sets a timer; ``now``: monotonic seconds."""
         self._after = after
         self._now = now
         self._jobs: OrderedDict[Job, None] = OrderedDict()
         self._due = False
 
     def add(self, job: Job) -> None:
-        """Queue a job; one that is queued already keeps its place."""
+        """Queue a job; one that is queued already keeps its position."""
         self._jobs[job] = None
         if not self._due:
             self._due = True
@@ -91,20 +91,20 @@ class Batch:
 
 
 class Reader(Protocol):
-    """Receives the events of a feed, on the event loop's thread."""
+    """Receives the events of a subscription, on the event loop's thread."""
 
     def watching(self, revision: int) -> None:
         """The watch has started, with the store at ``revision``.  Called once."""
 
     def take(self, batch: Batch) -> bool:
-        """Take events of whole revisions; False pauses the feed until :meth:`WatchSubscription.resume`."""
+        """Take events of whole revisions; False pauses the subscription until :meth:`WatchSubscription.resume`."""
 
     def lost(self, error: BaseException) -> None:
-        """The feed has ended; with code ``compacted`` if history does not reach back far enough."""
+        """The subscription has ended; with code ``compacted`` if history does not reach back far enough."""
 
 
 class EventSource(Protocol):
-    """What feeds need from the gateway."""
+    """What subscriptions need from the gateway."""
 
     subscriptions: WatchSubscriptions
     turns: Turns
@@ -123,15 +123,15 @@ class EventSource(Protocol):
 
 
 class _Range:
-    """The feeds on one range that have caught up."""
+    """The subscriptions on one range that have caught up."""
 
-    __slots__ = ("_batch", "_events", "_feeds", "_last", "_left", "feeds", "key", "number")
+    __slots__ = ("_batch", "_events", "_last", "_left", "_owner", "key", "number", "subscriptions")
 
-    def __init__(self, feeds: WatchSubscriptions, number: int, key: tuple[bytes, bytes | None]) -> None:
-        self._feeds = feeds
+    def __init__(self, owner: WatchSubscriptions, number: int, key: tuple[bytes, bytes | None]) -> None:
+        self._owner = owner
         self.number = number
         self.key = key
-        self.feeds: dict[WatchSubscription, None] = {}
+        self.subscriptions: dict[WatchSubscription, None] = {}
         self._last = 0  # latest revision received
         self._events: list[Event] = []  # for the next round
         self._batch = Batch([])  # of this round
@@ -142,41 +142,41 @@ class _Range:
         if event.revision > self._last:
             self._last = event.revision
             self._events.append(event)
-            self._feeds.waiting += 1
+            self._owner.waiting += 1
 
-    def told_up_to(self, revision: int) -> int:
-        """The revision up to which all feeds have received everything; ``revision``: what was matched so far."""
+    def delivered_up_to(self, revision: int) -> int:
+        """The revision up to which everything was delivered; ``revision``: what was matched so far."""
         waiting = self._batch.events if self._left else self._events
         return waiting[0].revision - 1 if waiting else revision
 
     def step(self) -> bool:
-        """Deliver the events to one feed."""
+        """Deliver the events to one subscription."""
         if not self._left:
             self._batch, self._events = Batch(self._events), []
-            self._left = list(reversed(self.feeds))
+            self._left = list(reversed(self.subscriptions))
         if self._left:
             self._left.pop().deliver(self._batch)
         if not self._left:
-            self._feeds.waiting -= len(self._batch.events)
+            self._owner.waiting -= len(self._batch.events)
             self._batch = Batch([])
         return bool(self._left or self._events)
 
 
-class _Subscription:
-    """A subscription to all keys."""
+class _StoreWatch:
+    """The gateway's watch over all keys in the store."""
 
-    __slots__ = ("_feeds",)
+    __slots__ = ("_owner",)
 
-    def __init__(self, feeds: WatchSubscriptions) -> None:
-        self._feeds = feeds
+    def __init__(self, owner: WatchSubscriptions) -> None:
+        self._owner = owner
 
     def offer(self, message: Watched) -> bool:
         """Take events from the Raft peer; False ends the watch."""
-        return self._feeds.hear(self, message.events)
+        return self._owner.receive(self, message.events)
 
 
 class WatchSubscriptions:
-    """All feeds of a gateway."""
+    """All subscriptions of a gateway."""
 
     def __init__(self, source: EventSource) -> None:
         self._source = source
@@ -187,114 +187,114 @@ class WatchSubscriptions:
         self._next = 0
         self._events: deque[Event] = deque()  # received, and not matched with watchers yet
         self._bytes = 0  # size of these events
-        self._heard = 0  # the revision up to which events were received
-        self._subscription: _Subscription | None = None  # None while there is no subscription
-        self._watch = 0  # the store's number of the subscription; 0 until it is known
-        self._store: Store | None = None  # of the Raft peer's present incarnation
+        self._received_up_to = 0  # the revision up to which events were received
+        self._store_watch: _StoreWatch | None = None  # None while there is none
+        self._watch_number = 0  # the store's number of that watch; 0 until it is known
+        self._store: Store | None = None  # of the Raft peer's current incarnation
         self._early: list[WatchSubscription] = []  # that wait until the store is up
         self.waiting = 0  # events, for each range that they are in
 
     def __len__(self) -> int:
         return len(self._all)
 
-    def add(self, feed: WatchSubscription) -> bool:
-        """Count a feed; False if there are too many."""
-        if len(self._all) >= GATEWAY_WATCHES_MAX and feed not in self._all:
+    def add(self, subscription: WatchSubscription) -> bool:
+        """Count a subscription; False if there are too many."""
+        if len(self._all) >= GATEWAY_WATCHES_MAX and subscription not in self._all:
             return False
-        self._all.add(feed)
+        self._all.add(subscription)
         return True
 
-    def remove(self, feed: WatchSubscription) -> None:
-        """Stop counting a feed."""
-        self._all.discard(feed)
+    def remove(self, subscription: WatchSubscription) -> None:
+        """Stop counting a subscription."""
+        self._all.discard(subscription)
 
     def store(self) -> Store | None:
         """The store to read history from; None while the Raft peer starts."""
         store = self._source.store()
         return store if store is self._store else None
 
-    def wait(self, feed: WatchSubscription) -> None:
-        """Open the feed once the Raft peer runs."""
-        self._early.append(feed)
+    def wait(self, subscription: WatchSubscription) -> None:
+        """Open the subscription once the Raft peer runs."""
+        self._early.append(subscription)
 
-    # -- feeds that have caught up -----------------------------------------------------------------
+    # -- subscriptions that have caught up ---------------------------------------------------------
 
-    def join(self, feed: WatchSubscription, key: tuple[bytes, bytes | None]) -> _Range:
-        """Deliver live events of a range to a feed."""
+    def join(self, subscription: WatchSubscription, key: tuple[bytes, bytes | None]) -> _Range:
+        """Deliver live events of a range to a subscription."""
         found = self._ranges.get(key)
         if found is None:
             self._next += 1
             found = self._ranges[key] = self._numbers[self._next] = _Range(self, self._next, key)
             self._hub.add(self._next, *key)
-        found.feeds[feed] = None
-        if self._subscription is None and not self._events:
-            self._heard = self._source.store().revision
+        found.subscriptions[subscription] = None
+        if self._store_watch is None and not self._events:
+            self._received_up_to = self._source.store().revision
             self._subscribe()
         return found
 
-    def leave(self, feed: WatchSubscription, joined: _Range) -> None:
-        """Stop delivering live events to a feed."""
-        del joined.feeds[feed]
-        if not joined.feeds:
+    def leave(self, subscription: WatchSubscription, joined: _Range) -> None:
+        """Stop delivering live events to a subscription."""
+        del joined.subscriptions[subscription]
+        if not joined.subscriptions:
             del self._ranges[joined.key], self._numbers[joined.number]
             self._hub.remove(joined.number)
 
     @property
-    def told_up_to(self) -> int:
+    def delivered_up_to(self) -> int:
         """The revision up to which events were matched with watchers."""
-        return self._events[0].revision - 1 if self._events else self._heard
+        return self._events[0].revision - 1 if self._events else self._received_up_to
 
     # -- the watch over all keys -------------------------------------------------------------------
 
     def renew(self) -> None:
         """The Raft peer was restarted: watch again from the last known revision."""
         self._store = self._source.store()
-        self._heard = min(self.told_up_to, self._store.revision)
+        self._received_up_to = min(self.delivered_up_to, self._store.revision)
         self._events.clear()
         self._bytes = 0
         early, self._early = self._early, []
-        for feed in early:
-            feed.open()
+        for subscription in early:
+            subscription.open()
         if self._ranges:
             self._subscribe()
 
     def _subscribe(self) -> None:
-        subscription = self._subscription = _Subscription(self)
-        self._watch = 0
-        watch = Watch(b"", b"", self._heard + 1, subscription, PIECE_BYTES)
-        self._source.ask_peer(watch, lambda answer, error: self._subscribed(subscription, answer, error))
+        store_watch = self._store_watch = _StoreWatch(self)
+        self._watch_number = 0
+        watch = Watch(b"", b"", self._received_up_to + 1, store_watch, PIECE_BYTES)
+        self._source.ask_peer(watch, lambda answer, error: self._subscribed(store_watch, answer, error))
 
-    def _subscribed(self, subscription: _Subscription, answer: Any, error: BaseException | None) -> None:
-        if subscription is not self._subscription:
+    def _subscribed(self, store_watch: _StoreWatch, answer: Any, error: BaseException | None) -> None:
+        if store_watch is not self._store_watch:
             if error is None:
                 self._source.tell(Unwatch(answer.watch))
         elif error is None:
-            self._watch = answer.watch
+            self._watch_number = answer.watch
             if not answer.watch:  # this was a piece of history: the next one is requested after its delivery
-                self._subscription = None
+                self._store_watch = None
                 self._source.turns.add(self)
         elif isinstance(error, ArgosyError):  # otherwise the peer has crashed, and publishes when it is up again
-            self._subscription = None
+            self._store_watch = None
             self._read_separately()
 
     def _read_separately(self) -> None:
-        """The subscription was refused: each feed reads on from history by itself."""
+        """The store refused the watch: each subscription continues from history by itself."""
         for joined in list(self._ranges.values()):
-            for feed in list(joined.feeds):
-                feed.read_on(self._heard + 1)
+            for subscription in list(joined.subscriptions):
+                subscription.read_history(self._received_up_to + 1)
 
-    def hear(self, subscription: _Subscription, events: list[Event]) -> bool:
-        """Receive events; False ends the subscription."""
-        if subscription is not self._subscription:
+    def receive(self, store_watch: _StoreWatch, events: list[Event]) -> bool:
+        """Receive events; False ends the store's watch."""
+        if store_watch is not self._store_watch:
             return False
         for event in events:
             self._events.append(event)
             self._bytes += bytes_of(event)
-        self._heard = events[-1].revision
+        self._received_up_to = events[-1].revision
         self._source.turns.add(self)
-        if self._watch and (self._bytes > EVENTS_BYTES_MAX or not self._ranges):
-            self._subscription = None
-        return self._subscription is not None
+        if self._watch_number and (self._bytes > EVENTS_BYTES_MAX or not self._ranges):
+            self._store_watch = None
+        return self._store_watch is not None
 
     def step(self) -> bool:
         """Find the watchers of the next event."""
@@ -304,7 +304,7 @@ class WatchSubscriptions:
             for number, parts in self._hub.match([event]).items():
                 self._numbers[number].add(parts[0])
                 self._source.turns.add(self._numbers[number])
-        if not self._events and self._ranges and self._subscription is None:
+        if not self._events and self._ranges and self._store_watch is None:
             self._subscribe()
         return bool(self._events)
 
@@ -320,7 +320,7 @@ class WatchSubscription:
         self._range = (key, end)
         self._reader = reader
         self._joined: _Range | None = None  # None until it has caught up
-        self._started = False  # the reader was told
+        self._started = False  # the reader was notified
         self._paused = False
         self.next = start  # the first revision that the reader has not had
         self.closed = False
@@ -357,7 +357,7 @@ class WatchSubscription:
             self._source.turns.add(self)
 
     def close(self) -> None:
-        """End the feed."""
+        """End the subscription."""
         self.closed = True
         self._source.subscriptions.remove(self)
         self._leave()
@@ -368,13 +368,13 @@ class WatchSubscription:
             self._source.subscriptions.leave(self, joined)
 
     @property
-    def told_up_to(self) -> int:
+    def delivered_up_to(self) -> int:
         """The revision up to which the reader has had everything."""
         if self._joined is None:
             return self.next - 1
-        return max(self.next - 1, self._joined.told_up_to(self._source.subscriptions.told_up_to))
+        return max(self.next - 1, self._joined.delivered_up_to(self._source.subscriptions.delivered_up_to))
 
-    def read_on(self, revision: int) -> None:
+    def read_history(self, revision: int) -> None:
         """Read history instead of live events, from ``revision`` on, or from where the reader is if that is later."""
         self._leave()
         self.next = max(self.next, revision)
@@ -384,15 +384,15 @@ class WatchSubscription:
         """Continue in the history, then switch to live events."""
         if self.closed or self._paused or self._joined is not None:
             return False
-        feeds = self._source.subscriptions
-        store = feeds.store()
+        subscriptions = self._source.subscriptions
+        store = subscriptions.store()
         if store is None:
-            feeds.wait(self)
+            subscriptions.wait(self)
             return False
         try:
             if refusal := self._source.quarantine():
                 raise ReplicaError(CORRUPT, refusal)
-            events = store.events_from(self.next, LOOKED_THROUGH_MAX)
+            events = store.events_from(self.next, EVENTS_SEARCHED_MAX)
         except (ReplicaError, StoreError) as error:
             self._end_with(error)
             return False
@@ -403,7 +403,7 @@ class WatchSubscription:
             return False
         if events and self.next <= store.revision:  # revision 1 has no event
             return True
-        self._joined = feeds.join(self, self._range)
+        self._joined = subscriptions.join(self, self._range)
         return False
 
     def _read(self, events: list[Event]) -> list[Event]:

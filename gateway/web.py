@@ -1,8 +1,8 @@
-"""The web page of a host: the fleet at a look, in a browser; it shows and changes nothing.
+"""The web page of a host: a read-only overview of the fleet.
 
 The page is three files beside this module, and asks for what it shows once a second.  Reading is
-for everybody who reaches the door, as with fleet's API; with authentication on, for its users.
-Logs and contents of units are not shown here: they may hold what is nobody else's business.
+for everybody who reaches the port, as with fleet's API; with authentication on, for its users.
+Logs and contents of units are not shown here: they may hold secrets.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from .backend import Backend
 from .http.request import Request
 from .v2.keys import identify
 
-#: Seconds for which one look serves all who ask.
-LOOK_S = 0.5
+#: Seconds for which one overview is served to all clients.
+OVERVIEW_S = 0.5
 #: Rows of units in one answer; those in trouble come first.
 ROWS_MAX = 1000
 #: Events that the page gets at once.
 EVENTS_MAX = 100
-#: Parts of a look, and the verbs that give them.
+#: Parts of the overview, and the verbs that give them.
 PARTS = {
     "cluster": "cluster.status",
     "machines": "machine.list",
@@ -53,7 +53,7 @@ _HEADERS = {
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-cache",
 }
-#: What of a unit's row the page shows; ages and process ids would make every look another one.
+#: What of a unit's row the page shows; ages and process ids would make every overview differ.
 _SHOWN = (
     "unit",
     "machine",
@@ -75,8 +75,8 @@ def is_page(path: str) -> bool:
     return path == "/" or path.startswith("/ui/")
 
 
-def picture(parts: dict[str, Any]) -> dict[str, Any]:
-    """What the page shows, of the answers to all :data:`PARTS`; None where one was not had."""
+def overview_of(parts: dict[str, Any]) -> dict[str, Any]:
+    """What the page shows, from the answers to all :data:`PARTS`; an answer is None if its command failed."""
     units = parts["units"] or []
     order = sorted(units, key=_urgency)
     counts = Counter(map(_counted_as, units))
@@ -112,7 +112,7 @@ class OverviewCache:
     """The last overview of the fleet, and the clients that wait for the next one."""
 
     def __init__(self, control: Address, now: Callable[[], float]) -> None:
-        """``control``: whom operators ask."""
+        """``control``: the control actor."""
         self._control = control
         self._now = now
         self._taken = float("-inf")
@@ -120,8 +120,8 @@ class OverviewCache:
         self._waiting: list[Callable[[bytes, str], None]] = []
 
     def get(self, then: Callable[[bytes, str], None]) -> None:
-        """``then(body, tag)``: the JSON of :func:`picture`, and what changes with it."""
-        if self._now() - self._taken < LOOK_S:
+        """``then(body, tag)``: the JSON of :func:`overview_of`, and its ETag."""
+        if self._now() - self._taken < OVERVIEW_S:
             then(self._body, self._tag)
             return
         self._waiting.append(then)
@@ -140,7 +140,7 @@ class OverviewCache:
         return take
 
     def _done(self, parts: dict[str, Any]) -> None:
-        self._body = json.dumps(picture(parts), separators=(",", ":")).encode()
+        self._body = json.dumps(overview_of(parts), separators=(",", ":")).encode()
         self._tag = f'"{hashlib.sha256(self._body).hexdigest()[:32]}"'
         self._taken = self._now()
         waiting, self._waiting = self._waiting, []
@@ -168,7 +168,7 @@ class PageRequest:
         """Authenticate the client, then handle the request."""
         request = self.request
         if request.method not in ("GET", "HEAD"):
-            self._text(405, "the page shows and changes nothing: GET and HEAD are accepted", {"Allow": "GET, HEAD"})
+            self._text(405, "the page is read-only: only GET and HEAD are accepted", {"Allow": "GET, HEAD"})
             return
         identify(self._page.backend, request, self._identified)
 
@@ -188,7 +188,7 @@ class PageRequest:
         elif path == "/ui/v1/unit":
             self._unit()
         else:
-            self._text(404, "there is no such page; / is the one there is")
+            self._text(404, "no such page; the web page is at /")
 
     def _overview(self, body: bytes, tag: str) -> None:
         if self.request.header("if-none-match") == tag:
@@ -197,7 +197,7 @@ class PageRequest:
             self.request.answer(200, body, headers={**_HEADERS, "ETag": tag})
 
     def _events(self) -> None:
-        """``?since=REVISION``: what happened after it; without it the near past."""
+        """``?since=REVISION``: what happened after it; without it the latest events."""
         since = self._argument("since")
         if since and not (since.isdigit() and len(since) < 20):
             self._text(400, f"since: {since[:40]!r} is not a revision")

@@ -9,7 +9,7 @@ from ..http.request import Request
 
 
 def token_of(request: Request) -> str:
-    """The access token that a request shows (``Authorization: Bearer ...``); empty without one."""
+    """The access token of a request (``Authorization: Bearer ...``); empty without one."""
     scheme, _, token = request.header("authorization").partition(" ")
     token = token.strip()
     return token if scheme.lower() == "bearer" and token.startswith(f"{TOKEN_PREFIX}.") else ""

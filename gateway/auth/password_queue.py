@@ -28,7 +28,7 @@ class _Check:
 
 
 class PasswordQueue:
-    """See the module docstring; one check at a time."""
+    """Runs one password check at a time, taking turns between clients and between their user names."""
 
     def __init__(self, run: Run) -> None:
         self._run = run

@@ -1,6 +1,6 @@
 """Authenticates units by their tokens, and limits them to the keys that ``Keys=`` names.
 
-A token is good while the unit is placed on the machine that made it, and until its next start there.
+A token is valid while the unit is placed on the machine that made it, and until its next start there.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ UNITS_KEPT_MAX = 10_000
 
 
 class UnitTokens:
-    """Looks into this host's copy of the store."""
+    """Checks tokens against this host's copy of the store."""
 
     def __init__(self, store: Callable[[], Store]) -> None:
         self._store = store
@@ -34,23 +34,23 @@ class UnitTokens:
             return None
         machine, unit = named
         live, where = self._store().live, f"{machine}/{unit}".encode()
-        place, state = live.get(PLACES + where), live.get(STATES + where)
+        placement, state = live.get(PLACES + where), live.get(STATES + where)
         alive = live.get(key_of(ALIVE, machine))
-        if place is None or state is None or alive is None:
+        if placement is None or state is None or alive is None:
             return None
         record = json.loads(state.value)
-        if record["fence"] != place.create or not unit_identity.is_token(token, record.get("token_hash")):
+        if record["fence"] != placement.create or not unit_identity.is_token(token, record.get("token_hash")):
             return None
-        return _grants_of(machine, unit, place.value, alive.value)
+        return _grants_of(machine, unit, placement.value, alive.value)
 
 
 @lru_cache(UNITS_KEPT_MAX)
-def _grants_of(machine: str, unit: str, place: bytes, alive: bytes) -> tuple[Grant, ...]:
+def _grants_of(machine: str, unit: str, placement: bytes, alive: bytes) -> tuple[Grant, ...]:
     """The rights from ``Keys=`` of a placed unit, in the form of etcd's roles."""
     about = json.loads(alive)
     here = parser.MachineSpecifiers(machine, about["name"], about["boot_id"])
     try:
-        spec, _ = parser.load(unit, json.loads(place)["content"], here)
+        spec, _ = parser.load(unit, json.loads(placement)["content"], here)
     except ValueError:  # it does not run there either
         return ()
     found: list[Grant] = []

@@ -25,7 +25,7 @@ from .password_queue import PasswordQueue, Run
 
 logger = logging.getLogger("argosy.access")
 
-#: Seconds that a token is good for.
+#: Seconds that a token is valid for.
 TOKEN_S: Final = 300
 #: Verified credentials remembered.
 VERIFIED_MAX: Final = 10_000
@@ -45,7 +45,7 @@ def verify_password(password: str, stored: str) -> bool:
     """Whether it is the password; costs 50 ms, so never on the loop."""
     kind, _, rest = stored.partition("$")
     salt, _, digest = rest.partition("$")
-    has_password = kind == "scrypt"  # who has none is not told apart by the time that the answer takes
+    has_password = kind == "scrypt"  # a user without a password takes as long, so timing reveals nothing
     found = hashlib.scrypt(
         password.encode()[:PASSWORD_BYTES_MAX],
         salt=bytes.fromhex(salt) if has_password else bytes(16),
@@ -70,7 +70,7 @@ class Access:
     """Looks up users in this host's replica and verifies passwords in a separate thread."""
 
     def __init__(self, store: Callable[[], Store], run: Run, now: Callable[[], float]) -> None:
-        """``store``: this host's copy; ``run(work, then)``: work elsewhere, then back here."""
+        """``store``: this host's copy; ``run(work, then)``: runs work in a thread, then calls back on the loop."""
         self._store = store
         self.queue = PasswordQueue(run)
         self._now = now
@@ -90,13 +90,13 @@ class Access:
             try:
                 self._state = auth.state_of(store)
             except (ValueError, KeyError, TypeError, AttributeError):
-                logger.critical("the book of users cannot be read: nobody is let in")
+                logger.critical("the users and roles cannot be read: all requests are refused")
                 self._state = AuthState(enabled=True)
             self._mod = mod
         return self._state
 
     def roles(self, user: str | None) -> list[str]:
-        """The user of a request; without a name, the guest if that role exists."""
+        """The roles of a user; for an anonymous caller, the guest role if it exists."""
         state = self.state()
         if user is None:
             return [auth.GUEST] if auth.GUEST in state.roles else []
@@ -144,7 +144,7 @@ class Access:
                 except Exception:  # the others are answered all the same
                     logger.exception("a request could not be answered after its password was checked")
 
-        # names that nobody has take turns as one: there is no end of them
+        # unknown names share one turn, because there can be any number of them
         user = name if name in self.state().users else ""
         self.queue.add(client, user, lambda: verify_password(password, stored), done)
 
@@ -173,7 +173,7 @@ class Access:
         return user if known and int(expires) >= self._now() else None
 
     def _entry(self, user: str) -> str:
-        """What changes with the user's password, and with the user: a token ends with it."""
+        """A fingerprint of the user's password hash; a token is invalid once it changes."""
         return hashlib.sha256(self.state().users[user].hash.encode()).hexdigest()[:16]
 
     def _sign(self, text: str) -> str:

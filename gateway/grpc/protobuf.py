@@ -1,4 +1,4 @@
-"""etcd's v3 messages in protobuf, made from the table of them, and the way to the gateway's JSON.
+"""etcd's v3 messages in protobuf, built from their table, and their conversion to and from the gateway's JSON.
 
 No generated code: the classes are built once from :data:`MESSAGES`, in a pool of their own.
 """
@@ -77,7 +77,7 @@ def _spell(value: Any, entries: Iterator[int]) -> Any:
     return [_spell(item, entries) for item in bounded(value, entries)]
 
 
-#: Message -> its fields that are no messages and no lists, and the others with their kinds.
+#: Message -> its fields that are neither messages nor lists, and the others with their kinds.
 _PLAIN: Final = {
     name: tuple(field for field, (_, kind) in fields.items() if not isinstance(kind, (str, Many)))
     for name, fields in MESSAGES.items()
@@ -109,5 +109,5 @@ def _fields(name: str, message: Message, depth: int, entries: Iterator[int]) -> 
 
 
 def from_document(name: str, document: Any) -> Message:
-    """What the JSON gateway answered, as a message; raises :class:`BadMessage`."""
+    """An answer in the JSON gateway's spelling, as a message; raises :class:`BadMessage`."""
     return CLASSES[name](**read_given(name, document))

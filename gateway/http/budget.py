@@ -11,11 +11,11 @@ from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
 
-#: Bytes of requests and unread answers that one door keeps for all of its clients.
+#: Bytes of requests and unread answers that one gateway buffers for all of its clients.
 GATEWAY_BYTES_MAX = 256 * 1024 * 1024
 #: Bytes that a client may always have here, whatever the others keep.
 SMALL_BYTES: Final = 16 * 1024
-#: How many times what is left the clients of one address may have: alone they get 94 % of everything, and one that
+#: One address may use this multiple of what is still free: alone it gets 94 % of everything, and one that
 #: takes all it can get leaves the rest to others (dynamic thresholds, Choudhury and Hahne 1998).
 SHARE: Final = 16
 
@@ -28,7 +28,7 @@ class Shares:
         self._of: dict[str, int] = {}
 
     def add(self, client: str, size: int) -> None:
-        """An address has so much more, or less."""
+        """Add to what an address uses; ``size`` may be negative."""
         self.kept += size
         own = self._of.get(client, 0) + size
         if own:
@@ -37,7 +37,7 @@ class Shares:
             self._of.pop(client, None)
 
     def has_share(self, client: str, most: int) -> bool:
-        """Whether an address may not have more, when there is ``most`` for all."""
+        """Whether an address has used up its share of a total of ``most``."""
         return self._of.get(client, 0) >= SHARE * (most - self.kept)
 
 
@@ -65,7 +65,7 @@ class Deadlines(Generic[T]):
         self._begun.move_to_end(client)
 
     def end(self, client: T) -> None:
-        """It owes nothing any more."""
+        """Stop the time of a client."""
         self._begun.pop(client, None)
 
     def late(self, now: float) -> Iterator[T]:

@@ -1,6 +1,6 @@
 """Identifies the sender of a request: the user of a Unix socket, and the web site in a browser.
 
-Applications reach the TCP doors, and nobody is known there.  Whoever operates the fleet uses the
+Applications reach the TCP ports, where callers are anonymous.  Operators of the fleet use the
 host's Unix socket.  A browser lets any web site send requests to any address, also to loopback:
 :func:`foreign` tells those apart by their ``Host`` and ``Origin``.
 """
@@ -19,7 +19,7 @@ from typing import Final
 
 from kernel.host_port import host_of
 
-#: Longest ``Host``, in characters: a name of DNS and a port.
+#: Longest ``Host``, in characters: a DNS name and a port.
 HOST_CHARS_MAX: Final = 260
 #: ``struct ucred``: process, user and group.
 _CREDENTIALS: Final = struct.Struct("iII")
@@ -36,7 +36,7 @@ class Caller:
 
 
 def caller_of(transport: asyncio.BaseTransport) -> Caller:
-    """The user of a Unix socket (``SO_PEERCRED``, unix(7)); None for other connections."""
+    """The user of a Unix socket (``SO_PEERCRED``, unix(7)); anonymous for other connections."""
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
         return Caller()

@@ -17,21 +17,21 @@ from .stream import Stream
 
 logger = logging.getLogger("argosy.http")
 
-#: Connections one door serves, and which part of this process's descriptors they may take: the others are for the
+#: Connections one server accepts, and which part of this process's descriptors they may take: the others are for the
 #: log, the transport and the units.
 CONNECTIONS_MAX, DESCRIPTORS_PART = 20_000, 0.55
-#: Seconds in which the head of a request that has begun must be whole.
+#: Seconds in which the head of a request that has begun must be complete.
 HEAD_S_MAX: Final = 10.0
 #: Seconds in which so many further bytes of a body, or its end, must come.
 BODY_S_MAX, BODY_BYTES_LEAST = 60.0, 16 * 1024
 #: Seconds that a connection may be open without a request; clients in use close theirs after 90 s or less.
 IDLE_S_MAX: Final = 300.0
-#: Seconds between two looks at whether a client that is not read has hung up.
-LOOK_S: Final = 5.0
+#: Seconds between two checks whether a client has disconnected while reading is paused.
+POLL_S: Final = 5.0
 #: Seconds in which a client must read some of what is left when its connection is to be closed.
 LEAVE_S_MAX: Final = 30.0
-#: Connections that are looked at to find one that can be closed for another of the same address.
-LOOKS_MAX: Final = 100
+#: Connections that are examined to find one that can be closed for another of the same address.
+CANDIDATES_MAX: Final = 100
 
 
 class Client(Protocol):
@@ -41,10 +41,10 @@ class Client(Protocol):
     client: str  # see client_of
 
     def expire(self) -> None:
-        """It has had no request for long, or others need the room."""
+        """Close the connection because it is idle, or to make room for another."""
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
 
 
 class Http1Client(Client, Protocol):
@@ -56,8 +56,8 @@ class Http1Client(Client, Protocol):
     def late(self) -> None:
         """The client did not send its request in time."""
 
-    def look(self) -> None:
-        """It has not been read for a while: find out whether it has hung up."""
+    def poll(self) -> None:
+        """Reading has been paused for a while: find out whether the client has disconnected."""
 
     def leave(self) -> None:
         """The client had time to read the rest of its answer."""
@@ -66,7 +66,7 @@ class Http1Client(Client, Protocol):
 class Clients:
     """All connections of a server, with their limits.
 
-    Requests to ``streams`` whose body comes in chunks are handed over before their body is whole.
+    Requests to ``streams`` whose body comes in chunks are handed over before their body is complete.
     """
 
     def __init__(self, dispatch: Callable[[Request], None], streams: frozenset[str] = frozenset()) -> None:
@@ -78,21 +78,21 @@ class Clients:
         self._unflushed: list[Http1Client] = []
         self.cut_off = 0
         self.bytes = Bytes()
-        #: Whom the door waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
+        #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[Http1Client] = Deadlines(HEAD_S_MAX)
         self.bodies: Deadlines[Http1Client] = Deadlines(BODY_S_MAX)
         self.unfinished: Deadlines[Stream] = Deadlines(BODY_S_MAX)
         self.idle: Deadlines[Client] = Deadlines(IDLE_S_MAX)
-        #: Whom it does not read for now, and who has still to read what is left.
-        self.paused: Deadlines[Http1Client] = Deadlines(LOOK_S)
+        #: Connections whose reading is paused, and closing ones whose client has not read everything.
+        self.paused: Deadlines[Http1Client] = Deadlines(POLL_S)
         self.leaving: Deadlines[Http1Client] = Deadlines(LEAVE_S_MAX)
         self.files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         self.connections_max = min(CONNECTIONS_MAX, int(self.files_max * DESCRIPTORS_PART))
-        #: What answers streams of HTTP/2; None: connections that begin so are refused.
+        #: Serves HTTP/2 streams; if None, HTTP/2 connections are refused.
         self.streams_of_http2: Callable[[Stream], None] | None = None
 
     def take(self, request: Request) -> None:
-        """Hand one over; a fault in what answers it is one refused request, and no more."""
+        """Dispatch a request; a defect in its handler fails only this request."""
         try:
             self.dispatch(request)
         except Exception:
@@ -137,7 +137,7 @@ class Clients:
         for idler in self.idle.late(now):
             idler.expire()
         for connection in self.paused.late(now):
-            connection.look()
+            connection.poll()
         for connection in self.leaving.late(now):
             connection.leave()
 
@@ -152,19 +152,19 @@ class Clients:
         return True
 
     def left(self, connection: Client) -> None:
-        """It is closed."""
+        """Forget a closed connection."""
         if connection in self.connections:
             self.connections.remove(connection)
             self.clients.add(connection.client, -1)
 
     def _make_room(self, client: str | None) -> bool:
-        """Close the connection that has asked for nothing for longest, or one with half a request.
+        """Close the connection that has been idle for longest, or one with half a request.
 
-        ``client``: whose; None: anybody's.
+        ``client``: the address whose connections are candidates; None for all.
         """
         candidates: tuple[Deadlines[Any], ...] = (self.idle, self.heads, self.bodies)
         for due in candidates:
-            for connection in islice(due, LOOKS_MAX):
+            for connection in islice(due, CANDIDATES_MAX):
                 if client in (None, connection.client):
                     due.end(connection)
                     connection.expire()

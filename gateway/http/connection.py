@@ -24,25 +24,25 @@ logger = logging.getLogger("argosy.http")
 
 #: Largest request body, in bytes (etcd's limit for forms).
 BODY_BYTES_MAX: Final = 10 * 1024 * 1024
-#: Bytes of headers and URL of one request, where each header counts as so many more (as in HTTP/2).
+#: Bytes of headers and URL of one request, and the overhead that each header adds to them (as in HTTP/2).
 HEAD_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
 READ_BYTES_PER_TURN: Final = 16 * 1024
 #: Requests that may wait on one connection.
 PIPELINE_MAX: Final = 64
-#: Bytes that may wait for a slow reader of a stream before it is told to wait, and before it is cut off.
+#: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
 STREAM_BYTES_FULL: Final = 1024 * 1024
 STREAM_BYTES_MAX: Final = 64 * 1024 * 1024
-#: Bytes of an open body that may wait until whoever answers takes them.
+#: Bytes of an open body that may wait until the handler takes them.
 UNREAD_BYTES_MAX: Final = 1024 * 1024
 #: Seconds in which a client may read the answer to a request that it is still sending.
 LINGER_S_MAX: Final = 2.0
-#: What a client reads whose connection is one too many.
-_NO_ROOM: Final = (
+#: The response to a connection beyond the limit.
+_TOO_MANY_CONNECTIONS: Final = (
     b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"
     b"Content-Type: text/plain; charset=utf-8\r\n\r\n"
-    b"connections_max: this door serves as many connections as it can\n"
+    b"connections_max: the server has reached its limit of connections\n"
 )
 
 
@@ -57,7 +57,7 @@ class Connection(asyncio.Protocol):
         self._request: Request | None = None
         self._url = b""
         self._head_bytes = self._headers = 0
-        self._silent = 0  # bytes of a header or a trailer that the parser keeps until its end
+        self._buffered_header = 0  # bytes of a header or a trailer that the parser keeps until its end
         self._has_head = False  # the request that is being read
         self._is_whole = True  # likewise
         self._body = bytearray()  # after its first piece, which is in the request
@@ -66,14 +66,14 @@ class Connection(asyncio.Protocol):
         self._active: Request | None = None
         self._refused = False
         self._first = b""  # what may become the preface of HTTP/2
-        self._unread = b""  # came and waits to be parsed
+        self._unread = b""  # received, and not parsed yet
         self._unsent = b""  # small answers that wait for the end of this turn of the loop
         self._is_reading = False
         self._is_paused = False
         self._will_read = False  # in another turn of the loop
         self._held = 0  # bytes of requests that wait for their end or for an answer
-        self._counted = 0  # bytes that the door knows of
-        self._due: Deadlines[Any] | None = None  # for what the client has limited time
+        self._counted = 0  # bytes that are counted in the server's budget
+        self._due: Deadlines[Any] | None = None  # the time limit that is running
         self._due_since: tuple[Request | None, int] = (None, 0)
         self._left_bytes = 0  # to send before it is closed
         self._is_behind = False  # the client reads more slowly than it is answered
@@ -87,7 +87,7 @@ class Connection(asyncio.Protocol):
         self.client = client_of(transport)
         transport.set_write_buffer_limits(SMALL_BYTES, SMALL_BYTES // 4)
         if not self._clients.admit(self):
-            transport.write(_NO_ROOM)
+            transport.write(_TOO_MANY_CONNECTIONS)
             transport.close()
             return
         self._settle()
@@ -117,7 +117,7 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         self._is_reading = True
-        while self._unread and not self._is_crowded:
+        while self._unread and not self._should_pause:
             data, self._unread = self._unread[:READ_BYTES_PER_TURN], self._unread[READ_BYTES_PER_TURN:]
             self._parse(data)
             if self._is_whole or not self._has_head:  # a body is read to its end
@@ -142,17 +142,17 @@ class Connection(asyncio.Protocol):
             else:
                 self._refuse(400, f"not HTTP/1.1: {error}")
             return
-        is_silent = not self._is_whole and before == (self._request, self._head_bytes, self._body_bytes)
-        self._silent = self._silent + len(data) if is_silent else 0
-        if self._silent > HEAD_BYTES_MAX:
+        is_buffering = not self._is_whole and before == (self._request, self._head_bytes, self._body_bytes)
+        self._buffered_header = self._buffered_header + len(data) if is_buffering else 0
+        if self._buffered_header > HEAD_BYTES_MAX:
             self._refuse(431, f"head_bytes_max: {HEAD_BYTES_MAX} bytes of URL and headers")
 
     @property
-    def _is_crowded(self) -> bool:
+    def _should_pause(self) -> bool:
         """Whether enough was read for now: the rest waits in the client's socket."""
         if self._refused:
             return False
-        if self._active is None:  # who does not read its answers is not read either
+        if self._active is None:  # stop reading from a client that does not read its answers
             return self.full
         is_ahead = self._request is not self._active and self._body_bytes > READ_BYTES_PER_TURN
         return self._active.held or bool(self._waiting) or is_ahead
@@ -161,11 +161,11 @@ class Connection(asyncio.Protocol):
         """Resume or pause reading, restart the time limit, and count buffered bytes."""
         if self._is_reading or self._transport.is_closing():
             return
-        is_crowded = self._is_crowded
-        if self._unread and not (is_crowded or self._will_read):
+        should_pause = self._should_pause
+        if self._unread and not (should_pause or self._will_read):
             self._will_read = True
             self._loop.call_soon(self._read)
-        pause = not self._refused and (is_crowded or self._will_read)
+        pause = not self._refused and (should_pause or self._will_read)
         if pause != self._is_paused:
             self._is_paused = pause
             if pause:
@@ -173,7 +173,7 @@ class Connection(asyncio.Protocol):
             else:
                 self._transport.resume_reading()
         self._await_client()
-        if not (self._held or self._silent or self._unread or self._counted):
+        if not (self._held or self._buffered_header or self._unread or self._counted):
             return
         if self._clients.bytes.is_spent(self.client, self._count()):
             self._refuse(503, f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients")
@@ -203,7 +203,7 @@ class Connection(asyncio.Protocol):
     def _count(self) -> int:
         """Report the bytes that are buffered for this client; returns those of its requests."""
         unsent = self._transport.get_write_buffer_size() if self._is_behind else 0
-        asked = self._held + self._silent + len(self._unread)
+        asked = self._held + self._buffered_header + len(self._unread)
         if not self._refused:
             asked += self._active.open_bytes if self._active is not None else 0
             asked += self._request.open_bytes if self._request not in (None, self._active) else 0
@@ -213,19 +213,24 @@ class Connection(asyncio.Protocol):
 
     @property
     def full(self) -> bool:
-        """Whether the client is so far behind that a stream is to wait for it."""
+        """Whether the client is so far behind that a stream should wait for it."""
         return self._is_behind and self._transport.get_write_buffer_size() > STREAM_BYTES_FULL
 
     def late(self) -> None:
         """The client did not send its request in time."""
         self._due = None
         if self._has_head:
-            self._refuse(408, f"body_s_max: {BODY_BYTES_LEAST} bytes of a body, or its end, in {BODY_S_MAX:g} s")
+            self._refuse(
+                408, f"body_s_max: {BODY_BYTES_LEAST} bytes of a body, or its end, must arrive in {BODY_S_MAX:g} s"
+            )
         else:
-            self._refuse(408, f"head_s_max: the head of a request is to be whole in {HEAD_S_MAX:g} s")
+            self._refuse(408, f"head_s_max: the head of a request must arrive in {HEAD_S_MAX:g} s")
 
-    def look(self) -> None:
-        """Whether the client has hung up cannot be read while nothing is read: ask the kernel."""
+    def poll(self) -> None:
+        """Ask the kernel whether the client has disconnected: while reading is paused, the loop does not notice.
+
+        The socket exists: a transport without TLS keeps it until :meth:`connection_lost`, which ends this time limit.
+        """
         self._due = None
         poll = select.poll()
         poll.register(self._transport.get_extra_info("socket").fileno(), select.POLLRDHUP)
@@ -244,7 +249,7 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
 
     def expire(self) -> None:
-        """It has had no request for long, or others need the room."""
+        """Close the connection because it is idle, or to make room for another."""
         self.close()
 
     def _become_http2(self, data: bytes) -> None:
@@ -252,7 +257,7 @@ class Connection(asyncio.Protocol):
         assert clients.streams_of_http2 is not None
         if self._due is not None:
             self._due.end(self)
-        heir = Http2(
+        successor = Http2(
             self._transport,
             self.caller,
             clients.streams_of_http2,
@@ -262,9 +267,9 @@ class Connection(asyncio.Protocol):
             clients.idle,
         )
         clients.connections.remove(self)
-        clients.connections.add(heir)
-        self._transport.set_protocol(heir)
-        heir.data_received(data[len(PREFACE) :])
+        clients.connections.add(successor)
+        self._transport.set_protocol(successor)
+        successor.data_received(data[len(PREFACE) :])
 
     def pause_writing(self) -> None:
         self._is_behind = True
@@ -297,18 +302,18 @@ class Connection(asyncio.Protocol):
     def _refuse(self, status: int, text: str) -> None:
         self._refused = True
         self._waiting.clear()
-        self._unread, self._held, self._silent = b"", 0, 0
+        self._unread, self._held, self._buffered_header = b"", 0, 0
         self._body = bytearray()
         if self._request is not None:
             self._request.release()
         active, self._active = self._active, None
         if active is not None and active.on_close is not None:
             active.on_close()
-        if active is not None and active.begun:  # an answer in the midst of another one says nothing
+        if active is not None and active.begun:  # an error cannot be sent in the middle of another answer
             self.close()
             return
         request = Request(self)
-        request.open = True  # whatever else it wanted
+        request.open = True  # the rest of the request is discarded
         self._active = request
         request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8")
 
@@ -398,7 +403,7 @@ class Connection(asyncio.Protocol):
             self._queue(request)
             return
         request.open = False
-        if request in self._waiting:  # it came whole before its turn
+        if request in self._waiting:  # it was complete before its turn
             request.body, request.unread = bytes(request.unread), None
             self._held += len(request.body)
         else:
@@ -491,10 +496,10 @@ class Connection(asyncio.Protocol):
             self._take(self._waiting.popleft())
 
     def _linger(self) -> None:
-        """Pass over what still comes of a request that is answered: hanging up could destroy the answer on its way."""
+        """Discard the rest of an answered request; closing now could reset the connection and lose the answer."""
         self._refused = True
         self._waiting.clear()
-        self._unread, self._held, self._silent = b"", 0, 0
+        self._unread, self._held, self._buffered_header = b"", 0, 0
         self.flush()
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)

@@ -102,7 +102,7 @@ def unpadded(flags: int, payload: bytes) -> bytes:
     if not flags & PADDED:
         return payload
     if not payload or payload[0] >= len(payload):
-        raise Http2Error(Code.PROTOCOL_ERROR, "padding without an end")
+        raise Http2Error(Code.PROTOCOL_ERROR, "padding longer than the payload")
     return payload[1 : len(payload) - payload[0]]
 
 
@@ -114,10 +114,10 @@ def settings(values: dict[int, int]) -> bytes:
 def read_settings(payload: bytes) -> dict[int, int]:
     """Settings by their numbers, the last value of each; raises :class:`Http2Error`."""
     if len(payload) % _SETTING.size:
-        raise Http2Error(Code.FRAME_SIZE_ERROR, "settings that are not whole")
+        raise Http2Error(Code.FRAME_SIZE_ERROR, "truncated settings")
     given = dict(_SETTING.iter_unpack(payload))
     if given.get(INITIAL_WINDOW_SIZE, 0) > WINDOW_MAX:
         raise Http2Error(Code.FLOW_CONTROL_ERROR, "a window that is too large")
     if given.get(ENABLE_PUSH, 0) > 1 or not 2**14 <= given.get(MAX_FRAME_SIZE, 2**14) < 2**24:
-        raise Http2Error(Code.PROTOCOL_ERROR, "a setting with a value that it may not have")
+        raise Http2Error(Code.PROTOCOL_ERROR, "a setting with an invalid value")
     return given

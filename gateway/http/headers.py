@@ -34,7 +34,7 @@ _PSEUDO: Final = frozenset({b":method", b":scheme", b":path", b":authority"})
 
 
 class Head(NamedTuple):
-    """The headers of one request, which requests share that have the same: read only."""
+    """The headers of one request; read only, because requests with the same headers share them."""
 
     fields: dict[bytes, bytes]
     entries: int
@@ -100,18 +100,18 @@ class HeaderDecoder:
         if index:
             name = self._table.get_by_index(index)[0]
         else:
-            name, at = _text(block, at)
+            name, at = _string(block, at)
             if _NAME.fullmatch(name) is None:
-                raise Http2Error(Code.PROTOCOL_ERROR, f"no header has the name {name[:80]!r}")
-        value, at = _text(block, at)
+                raise Http2Error(Code.PROTOCOL_ERROR, f"invalid header name {name[:80]!r}")
+        value, at = _string(block, at)
         if _VALUE.fullmatch(value) is None:
-            raise Http2Error(Code.PROTOCOL_ERROR, f"no header has the value {value[:80]!r}")
+            raise Http2Error(Code.PROTOCOL_ERROR, f"invalid header value {value[:80]!r}")
         return (name, value), at
 
     def _resize(self, block: bytes, at: int, is_late: bool) -> int:
         size, at = _integer(block, at, 0x1F)
         if is_late or size > _TABLE_BYTES_MAX:
-            raise Http2Error(Code.COMPRESSION_ERROR, "the table's size may not change so")
+            raise Http2Error(Code.COMPRESSION_ERROR, "invalid dynamic table size update")
         self._table.maxsize = size
         self._has_changed = True
         return at
@@ -132,13 +132,13 @@ def _integer(block: bytes, at: int, most: int) -> tuple[int, int]:
     raise Http2Error(Code.COMPRESSION_ERROR, "a number in the headers is too large")
 
 
-def _text(block: bytes, at: int) -> tuple[bytes, int]:
+def _string(block: bytes, at: int) -> tuple[bytes, int]:
     """A string (section 5.2), and where it ends."""
     is_huffman = block[at] & 0x80
     size, at = _integer(block, at, 0x7F)
     end = at + size
     if end > len(block):
-        raise Http2Error(Code.COMPRESSION_ERROR, "the headers end within a text")
+        raise Http2Error(Code.COMPRESSION_ERROR, "the headers end within a string")
     text = block[at:end]
     return (decode_huffman(text) if is_huffman else text), end
 
@@ -150,18 +150,18 @@ def _checked(headers: Headers) -> dict[bytes, bytes]:
     for at, (name, _) in enumerate(headers):
         if name.startswith(b":"):
             if at != pseudo or name not in _PSEUDO:
-                raise Http2Error(Code.PROTOCOL_ERROR, f"{name!r} may not be here")
+                raise Http2Error(Code.PROTOCOL_ERROR, f"{name!r} is not allowed here")
             pseudo += 1
         elif name in _OF_CONNECTION:
-            raise Http2Error(Code.PROTOCOL_ERROR, f"HTTP/2 does not have {name!r}")
+            raise Http2Error(Code.PROTOCOL_ERROR, f"HTTP/2 does not allow {name!r}")
     if pseudo != sum(name in fields for name in _PSEUDO):
         raise Http2Error(Code.PROTOCOL_ERROR, "a pseudo-header is given twice")
     is_connect = fields.get(b":method") == b"CONNECT"
     if b":method" not in fields or is_connect == (b":scheme" in fields) or is_connect == bool(fields.get(b":path")):
-        raise Http2Error(Code.PROTOCOL_ERROR, "a request has a method, a scheme and a path")
+        raise Http2Error(Code.PROTOCOL_ERROR, "a request must have a method, a scheme and a path")
     hosts = {value for name, value in headers if name in (b":authority", b"host")}
     if len(hosts) != 1:
-        raise Http2Error(Code.PROTOCOL_ERROR, "a request is for one host")
+        raise Http2Error(Code.PROTOCOL_ERROR, "a request must name exactly one host")
     if fields.get(b"te", b"trailers").lower() != b"trailers":
         raise Http2Error(Code.PROTOCOL_ERROR, "te can only be trailers")
     return fields

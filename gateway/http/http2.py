@@ -1,7 +1,7 @@
 """HTTP/2 for gRPC (RFC 9113): reads and writes the frames of a connection, and each stream gets a handler.
 
 What a client may make this hold is bounded: streams, headers, what was not taken yet, and what it
-does not read.  So is the work for frames that ask for nothing, and what is done in one turn of the
+does not read.  So is the work for frames without a request, and what is done in one turn of the
 loop.  Everything of one turn leaves in one write.
 """
 
@@ -26,14 +26,14 @@ STREAMS_MAX: Final = 10_000
 HEADERS_MAX: Final = 200
 #: Bytes that a client may send on all streams before they are taken.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
-#: Bytes that were taken before the client is told: a part of the window, so that there is always room for a message.
+#: Bytes that are taken before a window update: a part of the window, so that there is always room for a message.
 STREAM_TAKEN, CONNECTION_TAKEN = STREAM_WINDOW // 4, CONNECTION_WINDOW // 4
-#: Seconds in which a client may read the last bytes of a connection that is closed, and why it is when it broke a rule.
+#: Seconds in which a client may read the last bytes of a closed connection, and the reason for a protocol error.
 LEAVE_S_MAX, LINGER_S_MAX = 10.0, 2.0
-#: Credit of a connection for frames that ask for nothing: at most, gained a second, and for each message or so many
+#: Credit of a connection for frames without a request: its maximum, its gain per second, and per message or so many
 #: bytes that are sent.  Beyond it the connection is closed with ENHANCE_YOUR_CALM.
 CREDIT_MAX, CREDIT_PER_S, CREDIT_PER_MESSAGE, MESSAGE_BYTES = 4000.0, 400.0, 4.0, 1024
-#: What a stream costs that the client takes back: 1000 at once, and 100 a second (CVE-2023-44487).
+#: What a stream costs that the client resets: 1000 at once, and 100 a second (CVE-2023-44487).
 RESET_COST: Final = 4.0
 #: What SETTINGS cost for each open stream, whose window they may change.
 SETTINGS_COST_PER_STREAM: Final = 0.1
@@ -63,7 +63,7 @@ class Http2(Link):
     ) -> None:
         """``serve`` gives a new stream its handler, before anything else; ``left`` is called at the end.
 
-        ``held``, ``unfinished`` and ``idle`` are the door's: its bytes, requests that are not whole, and
+        ``held``, ``unfinished`` and ``idle`` belong to the server: its byte budget, incomplete requests, and
         connections without a request.
         """
         super().__init__(caller, client_of(transport), held)
@@ -75,19 +75,19 @@ class Http2(Link):
         self._loop = asyncio.get_running_loop()
         self._unread = b""  # frames that wait for another turn, or for their end
         self._is_behind = False  # the client reads more slowly than it is answered
-        self._counted = 0  # bytes that the door knows of, besides those of streams
+        self._counted = 0  # bytes counted in the server's budget, besides those of streams
         self._resting = False
         self._refused = False
         self._credit, self._credit_at = CREDIT_MAX, self._loop.time()
         self._left_in_turn = 0  # frames
         self._decoder = HeaderDecoder()
-        self._head = bytearray()  # of a request whose headers go on in another frame
+        self._head = bytearray()  # of a request whose headers continue in another frame
         self._head_of = self._head_flags = self._head_bytes = 0  # its stream and flags, and what its frames take
         self._last = 0  # the newest stream of the client
         self._streams: dict[int, Stream] = {}
         self._new: list[Stream] = []  # of this turn
         self._behind: OrderedDict[int, Stream] = OrderedDict()  # wait for the connection's window or the socket
-        self._room, self._untold = CONNECTION_WINDOW, 0  # as of a stream
+        self._room, self._unannounced = CONNECTION_WINDOW, 0  # as of a stream
         self._window = self._first_window = frames.WINDOW  # of the connection, and of a new stream
         self._payload_max = frames.PAYLOAD_BYTES_MAX
         self._out: list[bytes] = []  # frames of this turn
@@ -140,7 +140,7 @@ class Http2(Link):
             self._left_in_turn -= 1
             self._take(kind, flags, number, data[at + frames.HEAD_BYTES : end])
             if self._credit < 0:
-                raise Http2Error(Code.ENHANCE_YOUR_CALM, "too many frames that ask for nothing")
+                raise Http2Error(Code.ENHANCE_YOUR_CALM, "too many frames without a request")
             at = end
         self._unread = data[at:]
         return False
@@ -159,7 +159,7 @@ class Http2(Link):
     def _count(self) -> None:
         """Report the bytes that this connection buffers in addition to those of its streams."""
         unsent = self._transport.get_write_buffer_size() if self._is_behind else 0
-        stays = self._head_bytes + unsent  # until the client goes on
+        stays = self._head_bytes + unsent  # until the client continues
         kept = len(self._unread) + stays
         if kept != self._counted:
             self.bytes.add(self.client, kept - self._counted)
@@ -168,8 +168,8 @@ class Http2(Link):
             self._loop.call_soon(self._transport.abort)
 
     def _refuse(self, code: int) -> None:
-        """Send the reason, and pass over what still comes: hanging up could destroy the reason on its way."""
-        self._say_goodbye(code)
+        """Send the reason, and discard further input; closing now could reset the connection and lose the reason."""
+        self._send_goaway(code)
         self._refused = True
         self._unread = b""
         self._head_bytes = 0
@@ -183,7 +183,7 @@ class Http2(Link):
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)
 
-    def _say_goodbye(self, code: int) -> None:
+    def _send_goaway(self, code: int) -> None:
         self._out.append(frame(frames.GOAWAY, 0, 0, self._last.to_bytes(4) + code.to_bytes(4)))
         self._flush()
 
@@ -219,13 +219,13 @@ class Http2(Link):
     def expire(self) -> None:
         """It has been idle for too long: the client may ask again on another connection."""
         if not self._refused:
-            self._say_goodbye(Code.NO_ERROR)
+            self._send_goaway(Code.NO_ERROR)
         self.close()
 
     # -- frames ------------------------------------------------------------------------------------
 
     def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        """One frame; raises :class:`Http2Error`.  What asks for nothing takes from the credit."""
+        """One frame; raises :class:`Http2Error`.  Frames without a request cost credit."""
         if self._head_of and (kind != frames.CONTINUATION or number != self._head_of):
             raise Http2Error(Code.PROTOCOL_ERROR, "a frame between those of one request's headers")
         if kind == frames.DATA:
@@ -260,7 +260,7 @@ class Http2(Link):
         self._room -= size
         if self._room < 0:
             raise Http2Error(Code.FLOW_CONTROL_ERROR, "more bytes than the connection's window")
-        if stream is None:  # answered already, or given up
+        if stream is None:  # answered already, or reset
             self._credit -= 1.0
             self._make_room(size)
             return
@@ -268,7 +268,7 @@ class Http2(Link):
         if stream.room < 0:
             raise Http2Error(Code.FLOW_CONTROL_ERROR, "more bytes than the stream's window")
         if stream.is_whole:
-            raise Http2Error(Code.STREAM_CLOSED, "a body goes on after its end")
+            raise Http2Error(Code.STREAM_CLOSED, "data after the end of a stream")
         payload = frames.unpadded(flags, payload)
         if len(payload) < size:
             self.acknowledge(stream, size - len(payload))
@@ -278,7 +278,7 @@ class Http2(Link):
             self._end(stream)
 
     def _on_headers(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        """Headers, which may go on in other frames."""
+        """Headers, which may continue in other frames."""
         if kind == frames.HEADERS:
             payload = frames.unpadded(flags, payload)
             if flags & frames.WITH_PRIORITY:
@@ -288,7 +288,7 @@ class Http2(Link):
                 return
             self._head_of, self._head_flags = number, flags
         elif not self._head_of:
-            raise Http2Error(Code.PROTOCOL_ERROR, "headers go on that have not begun")
+            raise Http2Error(Code.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
         else:
             self._credit -= 1.0
         self._head += payload
@@ -308,10 +308,10 @@ class Http2(Link):
             return
         stream = self._known(number)
         trailers = self._decoder.fields(block)
-        if stream is None:  # answered already, or given up
+        if stream is None:  # answered already, or reset
             self._credit -= RESET_COST
         elif not is_end or stream.is_whole or any(name.startswith(b":") for name, _ in trailers):
-            raise Http2Error(Code.PROTOCOL_ERROR, "headers that are no trailers, in the middle of a request")
+            raise Http2Error(Code.PROTOCOL_ERROR, "headers that are not trailers, in the middle of a request")
         else:
             self._end(stream)
 
@@ -341,7 +341,7 @@ class Http2(Link):
     def _on_window(self, number: int, grown: int) -> None:
         """The client takes more bytes, of one stream or of all."""
         if not grown:
-            raise Http2Error(Code.PROTOCOL_ERROR, "a window that does not grow")
+            raise Http2Error(Code.PROTOCOL_ERROR, "a window update of zero")
         if not number:
             self._window += grown
             if self._window > frames.WINDOW_MAX:
@@ -448,23 +448,23 @@ class Http2(Link):
         if stream.closed:  # then this was done for all of it
             return
         self._make_room(size)
-        stream.untold += size
-        if stream.untold >= STREAM_TAKEN and not stream.is_whole:
-            self._send(frame(frames.WINDOW_UPDATE, 0, stream.number, stream.untold.to_bytes(4)))
-            stream.room += stream.untold
-            stream.untold = 0
+        stream.unannounced += size
+        if stream.unannounced >= STREAM_TAKEN and not stream.is_whole:
+            self._send(frame(frames.WINDOW_UPDATE, 0, stream.number, stream.unannounced.to_bytes(4)))
+            stream.room += stream.unannounced
+            stream.unannounced = 0
 
     def _make_room(self, size: int) -> None:
-        self._untold += size
-        if self._untold >= CONNECTION_TAKEN:
-            self._send(frame(frames.WINDOW_UPDATE, 0, 0, self._untold.to_bytes(4)))
-            self._room += self._untold
-            self._untold = 0
+        self._unannounced += size
+        if self._unannounced >= CONNECTION_TAKEN:
+            self._send(frame(frames.WINDOW_UPDATE, 0, 0, self._unannounced.to_bytes(4)))
+            self._room += self._unannounced
+            self._unannounced = 0
 
     def _forget(self, stream: Stream) -> None:
         if not stream.closed:
             stream.closed = True
-            self._make_room(STREAM_WINDOW - stream.room - stream.untold)  # what nobody has taken
+            self._make_room(STREAM_WINDOW - stream.room - stream.unannounced)  # what nobody has taken
             self.kept -= stream.kept
             self.bytes.add(self.client, -(stream.least + stream.kept + stream.waiting))
             self._streams.pop(stream.number, None)

@@ -47,7 +47,7 @@ class HttpError(Exception):
 
 
 class Connection(Protocol):
-    """The client's connection, or what stands for it."""
+    """The client's connection, or the relay's substitute for it."""
 
     caller: Caller
     client: str  # see client_of
@@ -111,7 +111,7 @@ class Request:
         self.on_body: Callable[[bytes, bool], None] | None = None
         self.unread: bytearray | None = None
         self.held = False
-        #: What whoever answers has taken of an open body and still keeps.
+        #: The part of an open body that the handler has taken and still buffers.
         self.taken: bytes | bytearray = b""
 
     def header(self, name: str) -> str:
@@ -183,7 +183,7 @@ class Request:
         is_open: bool,
         keep_alive: bool,
     ) -> None:
-        """Become a request that was received elsewhere."""
+        """Fill in a request that an agent has received."""
         self.method, self.path, self.query, self._headers = method, path, query, headers
         self.keep_alive, self.open = keep_alive, is_open
         self.body, self.unread = (b"", bytearray(body)) if is_open else (body, None)
@@ -220,7 +220,7 @@ class Request:
         return 0 if self.unread is None else len(self.unread) + len(self.taken)
 
     def release(self) -> None:
-        """It is answered: keep nothing of it, however long the connection stays."""
+        """Free the memory of an answered request, however long its connection stays open."""
         self.body, self.taken, self._headers, self.head_bytes = b"", b"", {}, 0
         if self.unread is not None:
             self.unread.clear()

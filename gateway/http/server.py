@@ -13,16 +13,16 @@ from .clients import Clients
 from .connection import Connection
 from .request import Request
 
-#: Connections that wait to be accepted: a part of the descriptors as well, for they are accepted all at once.
+#: Connections that wait to be accepted: also limited to a part of the descriptors, as all are accepted at once.
 BACKLOG_MAX, BACKLOG_PART = 1024, 0.1
-#: Seconds between two looks at who is late.
+#: Seconds between two checks of the time limits.
 TICK_S: Final = 1.0
 
 
 class HttpServer(Clients):
     """Listens, and hands requests to ``dispatch``.
 
-    Requests to ``streams`` whose body comes in chunks are handed over before their body is whole.
+    Requests to ``streams`` whose body comes in chunks are handed over before their body is complete.
     """
 
     def __init__(self, dispatch: Callable[[Request], None], streams: frozenset[str] = frozenset()) -> None:

@@ -11,13 +11,13 @@ from .caller import Caller
 from .frames import Code
 from .headers import Headers
 
-#: Bytes that each stream takes here, and bytes of a request that these include.
+#: Memory that is counted for each stream, and the bytes of a request that this includes.
 STREAM_BYTES, SMALL_BYTES = 8 * 1024, 2 * 1024
 #: Bytes that a client may send on one stream before they are taken.
 STREAM_WINDOW: Final = 1024 * 1024
-#: Bytes that wait for a slow client before streams are told, and before it is cut off.
+#: Bytes that wait for a slow client before streams pause, and before it is cut off.
 WAITING_BYTES_FULL, WAITING_BYTES_MAX = 1024 * 1024, 64 * 1024 * 1024
-#: Bytes of requests that are not whole yet, of all streams of a connection.
+#: Bytes of requests that are not complete yet, of all streams of a connection.
 KEPT_BYTES_MAX = 64 * 1024 * 1024
 
 
@@ -28,7 +28,7 @@ class Handler(Protocol):
         """Bytes of the body; :meth:`Stream.taken` makes room for as many more."""
 
     def ended(self) -> None:
-        """The body is whole."""
+        """The body is complete."""
 
     def drained(self) -> None:
         """The client has read what was written."""
@@ -41,7 +41,7 @@ class Link(ABC):
     """What a stream needs of its connection."""
 
     def __init__(self, caller: Caller, client: str, held: Bytes) -> None:
-        """``held``: the bytes of all clients of the door."""
+        """``held``: the bytes of all clients of the server."""
         self.caller = caller
         self.client = client  # see client_of
         self.bytes = held
@@ -84,7 +84,7 @@ class Stream:
         "number",
         "room",
         "stays_open",
-        "untold",
+        "unannounced",
         "waiting",
         "window",
     )
@@ -99,10 +99,10 @@ class Stream:
         self.handler: Handler = None  # type: ignore[assignment]
         self.window = window
         self.room = STREAM_WINDOW  # bytes that the client may send
-        self.untold = 0  # bytes that were taken since it was told so
+        self.unannounced = 0  # bytes that were taken since the last window update
         self.waiting = 0  # bytes that were written and not sent
-        self.least = STREAM_BYTES + size  # that it takes here
-        self.kept = 0  # bytes of the request that whoever answers keeps
+        self.least = STREAM_BYTES + size  # memory that the stream occupies even when it buffers nothing
+        self.kept = 0  # bytes of the request that the handler buffers
         self.is_whole = False  # the request
         self.closed = False
         self.stays_open = False  # whether the client may take its time with the rest of the request
@@ -157,7 +157,7 @@ class Stream:
             self._connection.pump(self)
 
     def cancel(self, code: int) -> None:
-        """Give it up."""
+        """Reset the stream."""
         if not self.closed:
             self._connection.reset(self, code)
 

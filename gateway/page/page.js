@@ -36,25 +36,25 @@ function toneOf(unit) {
 const TIMERS = ":timers"; // no machine has such a name
 const MACHINE_TONES = { ready: "ok", draining: "busy", drained: "busy", rebooting: "busy", unknown: "busy", lost: "bad" };
 
-function inTrouble(look) { return (look.counts.failing || 0) + (look.counts.failed || 0) + (look.counts.waiting || 0); }
+function inTrouble(overview) { return (overview.counts.failing || 0) + (overview.counts.failed || 0) + (overview.counts.waiting || 0); }
 
-function withProblems(look) { return look.machines.filter((m) => m.problems.length).length; }
+function withProblems(overview) { return overview.machines.filter((m) => m.problems.length).length; }
 
-function facts(look) {
-  const c = look.cluster, active = look.counts.active || 0, completed = look.counts.completed || 0;
+function facts(overview) {
+  const c = overview.cluster, active = overview.counts.active || 0, completed = overview.counts.completed || 0;
   const rows = c ? [
     ["cluster", c.name.slice(0, 8), ""], ["leader", c.leader || "none", c.leader ? "" : "bad"], ["term", c.term, ""], ["revision", c.revision, ""],
     ["quorum", c.quorum_margin < 0 ? (c.members.some((m) => m.cannot_write) ? "too few voters can write" : "lost") : `tolerates ${c.quorum_margin} more`, c.quorum_margin < 0 ? "bad" : c.quorum_margin ? "ok" : "busy"],
   ] : [["cluster", "does not answer", "bad"]];
-  rows.push(["units", `${look.up} of ${look.wanted} up` + (completed ? `, ${completed} completed` : ""), look.up >= look.wanted ? "ok" : "busy"]);
-  const ailing = withProblems(look);
+  rows.push(["units", `${overview.up} of ${overview.wanted} up` + (completed ? `, ${completed} completed` : ""), overview.up >= overview.wanted ? "ok" : "busy"]);
+  const ailing = withProblems(overview);
   if (ailing) rows.push(["machines with problems", ailing, "bad"]);
   each($("facts"), rows, (row) => row[0], (row) => make("div", {}, make("dt", {}, row[0]), make("dd")), (node, row) => {
     put(node.lastChild, String(row[1]));
     node.lastChild.className = row[2];
   });
-  const failing = inTrouble(look), resting = (look.counts.inactive || 0) + completed;
-  const parts = [["ok", active], ["busy", look.units_in_all - active - failing - resting], ["bad", failing], ["off", resting]];
+  const failing = inTrouble(overview), resting = (overview.counts.inactive || 0) + completed;
+  const parts = [["ok", active], ["busy", overview.units_in_all - active - failing - resting], ["bad", failing], ["off", resting]];
   each($("bar"), parts, (part) => part[0], (part) => make("span", { class: part[0] }), (node, part) => { node.style.flexGrow = part[1]; });
 }
 
@@ -70,11 +70,11 @@ function units(node, rows) {
   });
 }
 
-function machines(look) {
+function machines(overview) {
   const words = $("find").value.trim().toLowerCase();
   const hit = (text) => text.toLowerCase().includes(words);
   const at = new Map();
-  for (const unit of look.units) {
+  for (const unit of overview.units) {
     if (words && !hit(unit.unit) && !hit(unit.machine)) continue;
     const isTimer = unit.unit.endsWith(".timer"), place = isTimer ? TIMERS : unit.machine;
     if (!unit.machine && !unit.waits && (!isTimer || unit.desired === "inactive")) continue;
@@ -82,7 +82,7 @@ function machines(look) {
   }
   const isFine = (unit) => Number(toneOf(unit) !== "bad");
   for (const rows of at.values()) rows.sort((a, b) => isFine(a) - isFine(b) || a.unit.localeCompare(b.unit, undefined, { numeric: true }));
-  const rows = look.machines.filter((m) => !words || hit(m.name) || at.has(m.name));
+  const rows = overview.machines.filter((m) => !words || hit(m.name) || at.has(m.name));
   if (at.has("")) rows.unshift({ name: "nowhere", place: "", note: "waiting for a machine", tone: "bad", metadata: {} });
   if (at.has(TIMERS)) rows.push({ name: "timers", place: TIMERS, note: "run by the leader", tone: "ok", metadata: {} });
   each($("machines"), rows, (m) => m.id || m.name, () => make("article", {},
@@ -91,7 +91,7 @@ function machines(look) {
     const tone = problems.length ? "bad" : m.id ? MACHINE_TONES[m.state] || "off" : m.tone;
     each(list, [...new Set(problems)], (text) => text, () => make("li"), put);
     card.className = tone;
-    const leads = look.cluster && m.id && look.cluster.leader === m.name;
+    const leads = overview.cluster && m.id && overview.cluster.leader === m.name;
     put(head.children[0], m.name);
     put(head.children[1], m.state || ""); head.children[1].className = `tag ${tone}`;
     put(head.children[2], !m.id ? m.note : leads ? "★ leader" : m.voter ? "voter" : m.role);
@@ -101,15 +101,15 @@ function machines(look) {
   });
 }
 
-function notes(look) {
+function notes(overview) {
   const rows = [];
-  if (look.trouble.length) rows.push({ key: "t", text: `Not answered just now: ${look.trouble.join(", ")}`, tone: "bad" });
-  if (look.units_in_all > look.units.length) rows.push({ key: "n", text: `${look.units.length} of ${look.units_in_all} units are shown, those in trouble first` });
-  for (const lock of look.locks) {
+  if (overview.trouble.length) rows.push({ key: "t", text: `Not answered just now: ${overview.trouble.join(", ")}`, tone: "bad" });
+  if (overview.units_in_all > overview.units.length) rows.push({ key: "n", text: `${overview.units.length} of ${overview.units_in_all} units are shown, those in trouble first` });
+  for (const lock of overview.locks) {
     for (const held of lock.holders) rows.push({ key: `l${lock.group}${held.machine}`, text: `Lock ${lock.group}: ${held.machine} holds it (${held.reason || "no reason given"})`, tone: held.overdue ? "bad" : "busy" });
     if (lock.queue.length) rows.push({ key: `q${lock.group}`, text: `Lock ${lock.group}: ${lock.queue.length} wait` });
   }
-  for (const rollout of look.rollouts) rows.push({ key: `r${rollout.unit}`, text: `Rollout of ${rollout.unit}, ${rollout.phase}: ${rollout.changed} of ${rollout.targets}`, value: rollout.changed, max: rollout.targets });
+  for (const rollout of overview.rollouts) rows.push({ key: `r${rollout.unit}`, text: `Rollout of ${rollout.unit}, ${rollout.phase}: ${rollout.changed} of ${rollout.targets}`, value: rollout.changed, max: rollout.targets });
   const box = $("notes");
   if (rows.length && !box.firstChild) box.append(make("h2", {}, "Under way"), make("div"));
   if (!rows.length) { box.replaceChildren(); return; }
@@ -120,10 +120,10 @@ function notes(look) {
   });
 }
 
-function show(look) {
-  seen = look;
-  facts(look); machines(look); notes(look);
-  document.title = look.trouble.length || inTrouble(look) || withProblems(look) ? "⚠ Argosy" : "Argosy";
+function show(overview) {
+  seen = overview;
+  facts(overview); machines(overview); notes(overview);
+  document.title = overview.trouble.length || inTrouble(overview) || withProblems(overview) ? "⚠ Argosy" : "Argosy";
 }
 
 async function ask(path, headers = {}) {
@@ -133,7 +133,7 @@ async function ask(path, headers = {}) {
   return answer;
 }
 
-async function look() {
+async function refresh() {
   const answer = await ask("/ui/v1/overview", tag ? { "If-None-Match": tag } : {});
   answered = performance.now();
   if (answer) { tag = answer.headers.get("ETag") || ""; show(await answer.json()); return true; }
@@ -181,7 +181,7 @@ function age() {
 
 async function run() {
   try {
-    if (await look() || since === null) await events();
+    if (await refresh() || since === null) await events();
   } catch { /* the age of the last answer says it */ }
   age();
   setTimeout(run, document.hidden ? 5 * ASK_MS : ASK_MS);

@@ -10,7 +10,7 @@ from . import cluster, users
 from .call import AdminCall, PlainError
 from .keys import REFUSED, identify
 
-#: What etcd says is allowed, in its order.
+#: The ``Allow`` header of each resource, in etcd's order.
 _ALLOW = {"machines": "GET,HEAD", "members": "GET,POST,DELETE,PUT", "stats": "GET", "auth": "GET,PUT,DELETE"}
 _ADMIN: dict[tuple[str, str], Callable[[AdminCall, list[str]], None]] = {
     ("machines", "GET"): cluster.machines,
@@ -26,7 +26,7 @@ _ADMIN: dict[tuple[str, str], Callable[[AdminCall, list[str]], None]] = {
 
 
 class AdminRequest(AdminCall):
-    """Finds what a request asks for."""
+    """Authenticates, authorizes and routes one request."""
 
     def run(self) -> None:
         """Authenticate the client, then handle the request."""

@@ -16,11 +16,11 @@ from .keys import Keys
 logger = logging.getLogger("argosy.gateway")
 
 #: Paths whose answers do not name the cluster.
-_NAMELESS = ("/v2/machines", "/v2/stats")
+_WITHOUT_CLUSTER_ID = ("/v2/machines", "/v2/stats")
 
 
 class PlainError(Exception):
-    """Answered in plain text."""
+    """An error that is answered in plain text."""
 
     def __init__(self, status: int, text: str, allow: str = "") -> None:
         super().__init__(text)
@@ -43,7 +43,7 @@ class AdminCall:
 
     def headers(self) -> dict[str, str]:
         """Headers of an answer; most of them name the cluster."""
-        if self.request.path.startswith(_NAMELESS):
+        if self.request.path.startswith(_WITHOUT_CLUSTER_ID):
             return dict(self.backend.cors)
         return {**self.backend.cors, "X-Etcd-Cluster-Id": self.backend.cluster_id}
 
@@ -72,7 +72,7 @@ class AdminCall:
         self.backend.ask_peer(message, done)
 
     def json_body(self, reads: str) -> dict[str, Any]:
-        """The object in the body; ``reads``: what it is about, since etcd words its refusals differently."""
+        """The object in the body; ``reads``: the resource, since etcd words its refusals differently."""
         content = self.request.header("content-type").split(";")[0].strip()
         if reads == "members" and content != "application/json":
             raise HttpError(415, f"Bad Content-Type {content}, accept application/json")

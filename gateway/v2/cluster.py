@@ -44,7 +44,7 @@ def members_get(call: AdminCall, rest: list[str]) -> None:
 
 
 def members_post(call: AdminCall, rest: list[str]) -> None:
-    """Add one."""
+    """``POST /v2/members``: add a member."""
     urls = call.json_body("members").get("peerURLs") or []
     if rest or type(urls) is not list or not all(type(url) is str for url in urls):
         raise HttpError(400, 'a member to add is {"peerURLs": [URL]}')
@@ -58,9 +58,9 @@ def members_post(call: AdminCall, rest: list[str]) -> None:
 
 
 def members_put(call: AdminCall, rest: list[str]) -> None:
-    """Change peer URLs."""
+    """``PUT /v2/members/ID``: change a member's peer URLs."""
     if len(rest) != 1:
-        _not_on_all(call)
+        _method_not_allowed(call)
         return
     urls = call.json_body("members").get("peerURLs") or []
     if type(urls) is not list or not all(type(url) is str for url in urls):
@@ -68,13 +68,13 @@ def members_put(call: AdminCall, rest: list[str]) -> None:
     _change(call, rest, lambda found, member: members.update(found, member, urls))
 
 
-def _not_on_all(call: AdminCall) -> None:
+def _method_not_allowed(call: AdminCall) -> None:
     headers = {**call.headers(), "X-Content-Type-Options": "nosniff"}
     call.request.answer(405, b"Method Not Allowed\n", "text/plain; charset=utf-8", headers)
 
 
 def members_delete(call: AdminCall, rest: list[str]) -> None:
-    """Take one out."""
+    """``DELETE /v2/members/ID``: remove a member."""
     _change(call, rest, members.removal)
 
 
@@ -82,7 +82,7 @@ def _change(
     call: AdminCall, rest: list[str], change: Callable[[list[members.Member], members.Member], ChangeConfig]
 ) -> None:
     if len(rest) != 1:
-        _not_on_all(call)
+        _method_not_allowed(call)
         return
 
     def go(status: ReplicaStatus) -> None:

@@ -59,7 +59,7 @@ class Form:
     """Query and body of one request, merged; the first value of a name wins."""
 
     def __init__(self, query: str, body: bytes, content_type: str) -> None:
-        """``body``: of a PUT or POST only; etcd does not look into that of another method."""
+        """``body``: of a PUT or POST only; etcd ignores the body of other methods."""
         self._values: dict[str, str] = {}
         try:
             if body and content_type.startswith("application/x-www-form-urlencoded"):
@@ -79,7 +79,7 @@ class Form:
             if broken is not None:
                 raise ValueError(f'invalid URL escape "{text[broken.start() : broken.start() + 3]}"')
             pairs = parse_qsl(text, True, errors="surrogateescape")
-        else:  # nothing is quoted: most forms are so
+        else:  # nothing is quoted: as in most forms
             pairs = []
             for pair in text.split("&") if "&" in text else [text]:
                 if pair:
@@ -105,7 +105,7 @@ class Form:
         return self._values.get(name, "")
 
     def flag(self, name: str, quoted: bool = True) -> bool:
-        """A boolean as Go reads it; absent is false, and empty is none."""
+        """A boolean as Go reads it; absent is false, and empty is invalid."""
         value = self._values.get(name)
         if value is None:
             return False
@@ -117,7 +117,7 @@ class Form:
         raise FormError(209, f"invalid value for {shown}")
 
     def number(self, name: str, error: int) -> int:
-        """An unsigned number; absent is 0, and empty is none."""
+        """An unsigned number; absent is 0, and empty is invalid."""
         value = self._values.get(name)
         if value is None:
             return 0
@@ -268,7 +268,7 @@ def outcome_json(outcome: Outcome, now_ms: int, no_value: bool) -> dict[str, Any
 
 
 def outcome_body(outcome: Outcome, log_time_ms: Callable[[], int], no_value: bool) -> bytes:
-    """:func:`outcome_json` as bytes; what most writes answer is put together by hand and needs no time."""
+    """:func:`outcome_json` as bytes; the answer to most writes is rendered by hand, without the log's time."""
     node, prev = outcome.node, outcome.prev
     plain = node.value is not None and not node.expires and (prev is None or not prev.expires)
     if no_value or not plain or (prev is not None and prev.value is None):
@@ -311,8 +311,8 @@ def outcome_status(outcome: Outcome) -> int:
 def error_json(number: int, cause: str, index: int) -> dict[str, Any]:
     """etcd's error body."""
     message = MESSAGES.get(number) or MESSAGES_FORM.get(number, "")
-    told = {"cause": cause} if cause else {}
-    return {"errorCode": number, "message": message, **told, "index": index}
+    with_cause = {"cause": cause} if cause else {}
+    return {"errorCode": number, "message": message, **with_cause, "index": index}
 
 
 # -- watching ------------------------------------------------------------------------------------
@@ -342,7 +342,7 @@ def watch_events(event: Event, path: str, recursive: bool, now_ms: int) -> Itera
             if note.prev_dir is not None:
                 out["prevNode"] = node_json(Node(note.path, None, *note.prev_dir), now_ms)
             elif note.action == "set" and event.changes and event.changes[0].prev is not None:
-                was = event.changes[0].prev  # a file that the directory has taken the place of
+                was = event.changes[0].prev  # a file that the directory has replaced
                 out["prevNode"] = node_json(Node(note.path, was.value, was.create, was.mod, was.expires), now_ms)
             yield out
         return

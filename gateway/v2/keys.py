@@ -52,7 +52,7 @@ _NO_FORM: Final = Form("", b"", "")
 
 
 def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
-    """``then(known, user)``: who asks by Basic authentication; nobody in particular is known too."""
+    """``then(known, user)``: the result of Basic authentication; an anonymous caller is known, with no user."""
     needed = backend.access.state().enabled and not request.caller.administrator
     header = request.header("authorization") if needed else ""
     if not header:
@@ -142,7 +142,7 @@ class KeysRequest:
             reads = request.method in ("GET", "HEAD")
             if not known or not (self._is_open or self._allowed(user, READ if reads else WRITE, key)):
                 raise FormError(110, CLOSED if known and self.backend.policy.needs_token(request, user) else REFUSED)
-            if not reads and self._is_locksmiths(key):
+            if not reads and self._touches_protected_lock(key):
                 raise FormError(110, LOCKSMITH)
             if reads:
                 self._get()
@@ -153,7 +153,7 @@ class KeysRequest:
         except UnicodeEncodeError:
             self.refuse(210, "the key is not UTF-8", 0)
 
-    def _is_locksmiths(self, key: bytes) -> bool:
+    def _touches_protected_lock(self, key: bytes) -> bool:
         """Whether a change of a key, or of what is below it, could touch locksmith's record."""
         touches = key.startswith(SEMAPHORES) or SEMAPHORES.startswith(key + b"/")
         return touches and self.backend.policy.protects_lock(self.request, SEMAPHORES)
@@ -288,7 +288,7 @@ class _WatchRequest:
         return [convert.dumps(one) for one in shown]
 
     def lost(self, error: BaseException) -> None:
-        """History does not reach back so far."""
+        """End the watch with its error, usually that the history was compacted."""
         if code_of(error) != "compacted":
             if self._begun:
                 self._request.end()

@@ -17,7 +17,7 @@ from .keys import REQUEST_S_MAX, TOO_MANY_PASSWORDS
 
 
 def auth_get(call: AdminCall, rest: list[str]) -> None:
-    """The existing ones."""
+    """Show whether authentication is enabled, or users or roles."""
     state = call.backend.access.state()
     if rest == ["enable"]:
         call.reply({"enabled": state.enabled})
@@ -49,7 +49,7 @@ def _user_json(call: AdminCall, state: auth.AuthState, name: str) -> dict[str, A
 
 
 def auth_put(call: AdminCall, rest: list[str]) -> None:
-    """Enable, or make or change a user or role."""
+    """Enable authentication, or create or change a user or role."""
     if rest == ["enable"]:
         state = call.backend.access.state()
         if state.enabled:
@@ -106,7 +106,7 @@ def _put_user(call: AdminCall, name: str, given: dict[str, Any]) -> None:
             changes.append(commands.user_add(name, digest, result))
         elif password:
             changes.append(commands.user_set_password(name, digest))
-        if exists and (grant or revoke):  # v2 looks whether a role exists only when it is used
+        if exists and (grant or revoke):  # v2 checks whether a role exists only when it is used
             changes.append(commands.user_set_roles(name, result))
         created = not exists and not roles  # etcd says 200 for one that is created with roles
         _commit(
@@ -164,7 +164,7 @@ def _put_role(call: AdminCall, name: str, given: dict[str, Any]) -> None:
 
 
 def auth_delete(call: AdminCall, rest: list[str]) -> None:
-    """Disable, or remove a user or role."""
+    """Disable authentication, or delete a user or role."""
     state = call.backend.access.state()
     if rest == ["enable"]:
         if not state.enabled:

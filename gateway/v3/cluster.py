@@ -112,9 +112,9 @@ def status(call: Call, _: Message) -> None:
 
 
 def alarm(call: Call, m: Message) -> None:
-    """``/maintenance/alarm``: they come and go by themselves, so only asking has an effect."""
+    """``/maintenance/alarm``: alarms are raised and cleared automatically, so only listing them has an effect."""
     if not ALARM_ACTION.name(m["action"]):
-        raise V3Error(Grpc.INVALID_ARGUMENT, f"action is one of {', '.join(ALARM_ACTION.names)}")
+        raise V3Error(Grpc.INVALID_ARGUMENT, f"action must be one of {', '.join(ALARM_ACTION.names)}")
     if m["action"]:
         call.need_right(Right.OPERATE)
 
@@ -127,7 +127,7 @@ def alarm(call: Call, m: Message) -> None:
 
 
 def defragment(call: Call, _: Message) -> None:
-    """``/maintenance/defragment``: nothing fragments, so it is done."""
+    """``/maintenance/defragment``: the store does not fragment, so there is nothing to do."""
     call.exchange.answer_document({})
 
 
@@ -141,7 +141,7 @@ def hash_all(call: Call, _: Message) -> None:
 def hash_kv(call: Call, m: Message) -> None:
     """``/maintenance/hashkv``: the rolling hash at a revision that is still known."""
 
-    def look(store: Store) -> tuple[int, int, int]:
+    def read(store: Store) -> tuple[int, int, int]:
         store.check_revision(max(0, m["revision"]))
         if store.is_now(m["revision"]):
             return store.revision, store.hash, store.compact_revision
@@ -151,7 +151,7 @@ def hash_kv(call: Call, m: Message) -> None:
     def done(found: tuple[int, int, int]) -> None:
         call.reply(found[0], hash=found[1], **lean(compact_revision=found[2]))
 
-    call.query(look, done, serializable=True)
+    call.query(read, done, serializable=True)
 
 
 def transfer_leadership(call: Call, m: Message) -> None:
@@ -183,7 +183,7 @@ def snapshot(call: Call, _: Message) -> None:
             so_far.update(filling)
             return so_far.digest()
 
-        def go_on() -> None:
+        def send_pieces() -> None:
             nonlocal left
             while left and not call.exchange.full:
                 piece = pieces.popleft() if pieces else seal(size, digest)
@@ -194,8 +194,8 @@ def snapshot(call: Call, _: Message) -> None:
             if not left:
                 call.exchange.end()
 
-        call.exchange.on_drain(go_on)
-        go_on()
+        call.exchange.on_drain(send_pieces)
+        send_pieces()
 
     call.ask(Save(), done)
 

@@ -18,7 +18,7 @@ from .messages import COMPARED, PERMISSION, RESULT, TARGET
 REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
 #: Seconds that a lease lives at least, and at most.
 LEASE_TTL_S_MIN, LEASE_TTL_S_MAX = 2, 9_000_000_000
-#: How etcd words the refusals that it has, too.
+#: etcd's messages for the errors that it has too.
 SENTENCES: Final = {
     "key_not_found": "etcdserver: key not found",
     "lease_not_found": "etcdserver: requested lease not found",
@@ -84,7 +84,7 @@ _CODE_NAMES: dict[int, str] = {
 
 
 class V3Error(ArgosyError):
-    """A refusal at the v3 and gRPC doors: gRPC's code, and a sentence that is etcd's own where it has one."""
+    """An error of the v3 API: gRPC's code, and etcd's own message where it has one."""
 
     def __init__(self, grpc: int, text: str) -> None:
         super().__init__(text)
@@ -103,7 +103,7 @@ def refusal(code: str) -> V3Error:
 
 
 def auth_error(sentence: str) -> V3Error:
-    """One of etcd's sentences about users and roles."""
+    """One of etcd's errors about users and roles."""
     return V3Error(_AUTH_CODES.get(sentence, Grpc.FAILED_PRECONDITION), f"etcdserver: {sentence}")
 
 
@@ -130,7 +130,7 @@ def end_of(range_end: bytes) -> bytes | None:
 
 
 def need_key(key: bytes) -> bytes:
-    """A key must not be empty; Argosy's own cannot be written."""
+    """Return the key; raises :class:`V3Error` if it is empty."""
     if not key:
         raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: key is not provided")
     return key
@@ -142,7 +142,7 @@ def options_of(m: dict[str, Any]) -> Options:
     if not target:
         raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: invalid sort option")
     order = {0: "" if target == "key" else "ascend", 1: "ascend", 2: "descend"}.get(m["sort_order"], "")
-    if not order:  # an order that nobody knows is that of the keys
+    if not order:  # an unknown order sorts by key
         target = "key"
     return Options(
         max(0, m["revision"]),
@@ -314,7 +314,7 @@ def _branch(asked: dict[str, Any], result: dict[str, Any], at: list[int], revisi
 def event_answers(
     event: Event, key: bytes, end: bytes | None, no_put: bool, no_delete: bool, prev: bool
 ) -> list[dict[str, Any]]:
-    """What a watcher of [key, end) sees of a revision; Argosy's own keys are not there."""
+    """What a watcher of [key, end) sees of a revision; Argosy's own keys are hidden."""
     out = []
     for change in event.changes:
         name = change.key

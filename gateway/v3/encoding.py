@@ -1,8 +1,8 @@
 """The JSON of etcd's v3 gateway: validates requests and encodes answers.
 
-Bytes are base64, 64-bit numbers are texts going out and texts or numbers coming in, fields
+Bytes are base64, 64-bit numbers are strings going out and strings or numbers coming in, fields
 have their snake_case name going out and either spelling coming in, and whatever is zero or
-empty is left out.  Unknown fields are passed over, as the gateway passes them over.
+empty is left out.  Unknown fields are ignored, as in etcd.
 """
 
 from __future__ import annotations
@@ -87,13 +87,13 @@ def read_given(message: str, value: Any) -> dict[str, Any]:
 
 
 def _read(message: str, value: Any, depth: int, entries: Iterator[int] | None) -> dict[str, Any]:
-    """``entries``: numbers those of lists in a request, whose messages are whole; None for an answer."""
+    """``entries`` counts the list items of a request, which gets all of its fields; None for an answer."""
     if depth > JSON_DEPTH_MAX:
         raise BadMessage(f"the message nests deeper than {JSON_DEPTH_MAX}")
     if value is None:
         value = {}
     if type(value) is not dict:
-        raise BadMessage(f"a {message} message is an object, not {_kind_of(value)}")
+        raise BadMessage(f"a {message} message must be an object, not {_kind_of(value)}")
     kinds, names = _KINDS[message], _NAMES[message]
     out: dict[str, Any] = {}
     if entries is not None:
@@ -105,7 +105,7 @@ def _read(message: str, value: Any, depth: int, entries: Iterator[int] | None) -
             continue
         out[name] = _field(name, kinds[name], given, depth, entries)
     if entries is not None and message in CHOICES and sum(part is not None for part in out.values()) > 1:
-        raise BadMessage(f"a {message} message has one of {', '.join(kinds)}, not several")
+        raise BadMessage(f"a {message} message must have one of {', '.join(kinds)}, not several")
     return out
 
 
@@ -133,17 +133,17 @@ def _field(name: str, kind: Any, given: Any, depth: int, entries: Iterator[int] 
         return _read(kind, given, depth + 1, entries)
     if isinstance(kind, Many):
         if type(given) is not list:
-            raise BadMessage(f"{name} is a list, not {_kind_of(given)}")
+            raise BadMessage(f"{name} must be a list, not {_kind_of(given)}")
         return [_field(name, kind.of, item, depth, entries) for item in bounded(given, entries)]
     if isinstance(kind, Enum):
         return _enum(name, kind, given)
     if type(given) is not kind:
-        raise BadMessage(f"{name} is a {kind.__name__}, not {_kind_of(given)}")
+        raise BadMessage(f"{name} must be a {kind.__name__}, not {_kind_of(given)}")
     if kind is str:
         try:
             given.encode()
         except UnicodeEncodeError:
-            raise BadMessage(f"{name} is not text in UTF-8") from None
+            raise BadMessage(f"{name} is not valid UTF-8") from None
     return given
 
 
@@ -157,7 +157,7 @@ def bounded(items: Iterable[Any], entries: Iterator[int] | None) -> Iterator[Any
 
 def _kind_of(given: Any) -> str:
     """The type of a wrong value; its content may be a password."""
-    kinds = {dict: "an object", list: "a list", str: "text", bool: "true or false", type(None): "null"}
+    kinds = {dict: "an object", list: "a list", str: "a string", bool: "true or false", type(None): "null"}
     return kinds.get(type(given), "a number")
 
 
@@ -166,12 +166,12 @@ def _enum(name: str, kind: Enum, given: Any) -> int:
         return kind.names.index(given)
     if type(given) is int and -(2**31) <= given < 2**31:  # proto3: what it means is for the server to say
         return given
-    raise BadMessage(f"{name} is one of {', '.join(kind.names)}, not {json.dumps(given)[:40]}")
+    raise BadMessage(f"{name} must be one of {', '.join(kind.names)}, not {json.dumps(given)[:40]}")
 
 
 def _bytes(name: str, given: Any) -> bytes:
     if type(given) is not str:
-        raise BadMessage(f"{name} is base64, not {_kind_of(given)}")
+        raise BadMessage(f"{name} must be base64, not {_kind_of(given)}")
     text = given.replace("\n", "").replace("\r", "")
     try:
         return base64.b64decode(text, validate=True)
@@ -186,7 +186,7 @@ def _int(name: str, kind: Any, given: Any) -> int:
         given = int(given) if _NUMBER.fullmatch(given) else None
     low, high = _BOUNDS[kind]
     if type(given) is not int or not low <= given < high:
-        raise BadMessage(f"{name} is a whole number from {low} to {high - 1}")
+        raise BadMessage(f"{name} must be a whole number from {low} to {high - 1}")
     return given
 
 

@@ -68,7 +68,7 @@ class LargeRange:
         return self._call.exchange.encode_items("kvs", [pair_answer(key, item, self._keys_only) for key, item in pairs])
 
     def fail(self, error: Exception) -> None:
-        """The answer is an error."""
+        """Answer with an error."""
         if not isinstance(error, StoreError):
             logger.error("a range could not be read", exc_info=error)
             error = V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered")

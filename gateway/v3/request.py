@@ -66,7 +66,7 @@ class V3Request(Call):
         key, end, options = convert.need_key(m["key"]), convert.end_of(m["range_end"]), convert.options_of(m)
         self.need(auth.READ, key, end)
 
-        def look(store: Store) -> tuple[int, Found | None]:
+        def read_store(store: Store) -> tuple[int, Found | None]:
             return store.revision, None if kv.is_large(store, key, end, options) else kv.find(store, key, end, options)
 
         def done(answer: tuple[int, Found | None]) -> None:
@@ -76,7 +76,7 @@ class V3Request(Call):
             elif end is not None:
                 self.backend.large_reads.add(LargeRange(self, key, end, options, m["keys_only"]))
 
-        self.query(look, done, m["serializable"])
+        self.query(read_store, done, m["serializable"])
 
     def put(self, m: Message) -> None:
         """``/kv/put``."""
@@ -126,9 +126,9 @@ class V3Request(Call):
             self.propose(commands.client_txn(compares, success, failure), done, grows=_has_put(txn))
 
     def compaction(self, m: Message) -> None:
-        """``/kv/compaction``; to revision 0 it does nothing, and may, where nothing was compacted yet."""
+        """``/kv/compaction``; revision 0 does nothing, and is accepted only if nothing was compacted yet."""
 
-        def looked(compacted: int) -> None:
+        def checked(compacted: int) -> None:
             if compacted:
                 raise convert.refusal("compacted")
             self.reply()
@@ -138,7 +138,7 @@ class V3Request(Call):
         if m["revision"]:
             self.propose(commands.compact(m["revision"]), lambda _: self.reply())
         else:
-            self.query(lambda store: max(store.compacted, store.compact_revision), looked)
+            self.query(lambda store: max(store.compacted, store.compact_revision), checked)
 
     # -- leases --------------------------------------------------------------------------------
 
@@ -148,7 +148,7 @@ class V3Request(Call):
         if ttl > convert.LEASE_TTL_S_MAX:
             raise convert.refusal("lease_ttl")
         if lease < 0:
-            raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: the ID of a lease is not negative here")
+            raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: the ID of a lease must not be negative")
 
         def done(_: Any) -> None:
             self.reply(**lean(ID=lease, TTL=ttl))
@@ -166,12 +166,12 @@ class V3Request(Call):
                 raise convert.refusal("lease_not_found")
             self.reply(result["revision"])
 
-        def looked(keys: list[bytes]) -> None:
+        def checked(keys: list[bytes]) -> None:
             for key in keys:
                 self.need(auth.WRITE, key)
             self.propose(commands.client_lease_revoke([lease]), done)
 
-        self.query(lambda store: _lease_keys(store, lease), looked)
+        self.query(lambda store: _lease_keys(store, lease), checked)
 
     def lease_keepalive(self, messages: Messages) -> None:
         """``/lease/keepalive``: an answer for every message."""
@@ -190,9 +190,9 @@ class V3Request(Call):
             shown = [b64(key) for key in keys] if m["keys"] else []
             self.reply(**lean(ID=lease, TTL=left_ms // 1000, grantedTTL=granted_ms // 1000, keys=shown))
 
-        def looked(found: list[bytes]) -> None:
+        def checked(found: list[bytes]) -> None:
             keys.extend(found)
-            if any(key.startswith(OWN_PREFIX) for key in keys):  # a machine's: not there for clients
+            if any(key.startswith(OWN_PREFIX) for key in keys):  # a machine's lease is hidden from clients
                 done([-1, 0])
                 return
             for key in keys if m["keys"] else []:
@@ -202,15 +202,15 @@ class V3Request(Call):
             else:
                 done([-1, 0])
 
-        self.query(lambda store: _lease_keys(store, lease), looked)
+        self.query(lambda store: _lease_keys(store, lease), checked)
 
     def lease_leases(self, _: Message) -> None:
         """``/lease/leases``."""
 
-        def look(store: Store) -> list[int]:
+        def read_store(store: Store) -> list[int]:
             return [lease for lease in sorted(store.leases) if not store.is_own_lease(lease)]
 
-        self.query(look, lambda found: self.reply(**lean(leases=[lean(ID=lease) for lease in found])))
+        self.query(read_store, lambda found: self.reply(**lean(leases=[lean(ID=lease) for lease in found])))
 
     # -- watching ------------------------------------------------------------------------------
 

@@ -1,6 +1,6 @@
 """etcd's ``Lock`` and ``Election`` services: the oldest key below a name owns it.
 
-A claim is a key ``NAME/LEASE`` bound to a lease; its creation revision is its place in the
+A claim is a key ``NAME/LEASE`` bound to a lease; its creation revision is its position in the
 queue, and a fencing token.  It holds when nobody older is left.
 """
 
@@ -20,7 +20,7 @@ from . import convert
 from .call import Call
 from .encoding import lean
 
-#: Seconds that a claim lives which came without a lease.
+#: Seconds of the lease that is granted for a claim without one.
 OWN_LEASE_S = 60
 
 
@@ -39,7 +39,7 @@ class Campaign:
         self.created = 0
 
     def start(self) -> None:
-        """Take a place in the queue."""
+        """Join the queue."""
         call = self._call
         prefix = self._name + b"/"
         call.need(auth.WRITE, prefix, prefix_end(prefix))
@@ -54,7 +54,7 @@ class Campaign:
 
     def _claim(self) -> None:
         if self._hung_up:
-            self._give_up()
+            self._withdraw()
             return
         self.key = b"%b/%x" % (self._name, self.lease)
         if self.key.startswith(OWN_PREFIX):
@@ -65,11 +65,11 @@ class Campaign:
 
     def _claimed(self, result: Any) -> None:
         if self._hung_up:
-            self._give_up()
+            self._withdraw()
             return
         _, item = result["responses"][-1].items[0]
         self.created = item.create
-        if item.value != self._value:  # an earlier claim under this lease: it goes on with the new value
+        if item.value != self._value:  # an earlier claim under this lease: it continues with the new value
             held = [commands.created_at(self.key, self.created)]
             put = commands.put_leased(self.key, self._value, self.lease)
             self._call.propose(commands.client_txn(held, [put]), lambda _: self.check(), grows=True)
@@ -100,9 +100,9 @@ class Campaign:
         self._call.query(read, seen)
 
     def refuse(self, error: BaseException) -> None:
-        """It cannot wait here."""
+        """Withdraw the claim, because the request cannot wait on this member."""
         self._call.exchange.on_close(None)
-        self._give_up()
+        self._withdraw()
         self._call.exchange.refuse(convert.error_of(error))
 
     def _gone(self) -> None:
@@ -110,9 +110,9 @@ class Campaign:
         self._hung_up = True
         self._call.backend.queues.leave(self._name, self.key)
         if self.key:
-            self._give_up()
+            self._withdraw()
 
-    def _give_up(self) -> None:
+    def _withdraw(self) -> None:
         if self._own_lease:
             self._call.backend.tell(Propose(commands.client_lease_revoke([self.lease])))
         elif self.key:
@@ -130,7 +130,7 @@ class Observe:
         self._subscription = WatchSubscription(call.backend, prefix, prefix_end(prefix), 0, self)
 
     def start(self) -> None:
-        """From now on."""
+        """Start watching the election."""
         self._call.exchange.on_close(self._subscription.close)
         self._call.exchange.on_drain(self._subscription.resume)
         self._subscription.open()

@@ -30,7 +30,7 @@ class Splitter:
         self.data += data
 
     def next(self) -> bytes | None:
-        """The next document, None until it is whole; raises :class:`BadMessage` and :class:`V3Error`."""
+        """The next document, None until it is complete; raises :class:`BadMessage` and :class:`V3Error`."""
         data = self.data
         if not self._depth:
             blank = _BLANK.match(data)
@@ -50,7 +50,7 @@ class Splitter:
         if sign == b'"':
             self._in_string = not self._in_string
         elif sign == b"\\":
-            self._seen += 1  # whatever it protects
+            self._seen += 1  # skip the escaped character
         elif sign in (b"{", b"["):
             self._depth += 1
             if self._depth > JSON_DEPTH_MAX:

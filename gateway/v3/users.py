@@ -143,7 +143,7 @@ def role_grant(call: Call, m: Message) -> None:
         raise auth_error("permission is not given")
     right = {"READ": "r", "WRITE": "w", "READWRITE": "rw"}.get(PERMISSION.name(perm["permType"]))
     if right is None:
-        raise V3Error(Grpc.INVALID_ARGUMENT, f"permType is one of {', '.join(PERMISSION.names)}")
+        raise V3Error(Grpc.INVALID_ARGUMENT, f"permType must be one of {', '.join(PERMISSION.names)}")
     _commit(call, commands.role_grant(m["name"], right, perm["key"], convert.end_of(perm["range_end"])))
 
 

@@ -1,4 +1,4 @@
-"""The v3 watch stream: several watches on one connection, each message in a chunk of its own."""
+"""The v3 watch stream: several watches in one call."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from .encoding import lean
 from .exchange import Message
 from .stream import Messages
 
-#: Seconds between two words to a watch that asked for progress and has nothing to hear.
+#: Seconds between two progress notifications to a watch that asked for them and has no events.
 PROGRESS_S = 600.0
-#: Watches on one connection; the door's limit is ``feed.GATEWAY_WATCHES_MAX``.
+#: Watches on one connection; the gateway's limit is ``subscriptions.GATEWAY_WATCHES_MAX``.
 CONNECTION_WATCHES_MAX = 5_000
 #: Bytes of events in one message of a watch that takes fragments.
 FRAGMENT_BYTES = 1_500_000
@@ -42,9 +42,9 @@ class _Watch:
         )
 
     def watching(self, revision: int) -> None:
-        """It stands."""
+        """Report that the watch was created."""
         self._stream.send(self.ident, revision, created=True)
-        self._stream.stands()
+        self._stream.creation_ended()
 
     def take(self, batch: Batch) -> bool:
         """Send what the filters let through."""
@@ -86,18 +86,18 @@ class _Watch:
             text = str(convert.error_of(error))
             self._stream.send(self.ident, store.revision, canceled=True, cancel_reason=text)
         else:
-            if not self.subscription.next or self._quiet:  # etcd creates a watch before it looks back
+            if not self.subscription.next or self._quiet:  # etcd creates a watch before it reads the history
                 self._stream.send(self.ident, store.revision, created=True)
             lag = f"the watcher lagged behind at revision {self.subscription.next}: read again, then watch from there"
             behind = "" if self._quiet else lag
             self._stream.send(self.ident, 0, canceled=True, compact_revision=store.first_revision, cancel_reason=behind)
         self._stream.forget(self.ident)
-        self._stream.stands()
+        self._stream.creation_ended()
 
-    def remind(self) -> None:
+    def notify_progress(self) -> None:
         """Send a progress notification if no event was sent for a while."""
         if self._quiet:
-            self._stream.send(self.ident, self.subscription.told_up_to)
+            self._stream.send(self.ident, self.subscription.delivered_up_to)
         self._quiet = True
 
 
@@ -115,7 +115,7 @@ class WatchStream:
         self._creating = False
         self._closed = False
         self._reports = 0  # that were asked for and not sent
-        self._reminding: list[_Watch] = []
+        self._notifying: list[_Watch] = []
         self._stop: Callable[[], None] = lambda: None
 
     def start(self) -> None:
@@ -174,12 +174,12 @@ class WatchStream:
         reports, self._reports = self._reports, 0
         if self._closed:
             return
-        told = [watch.subscription.told_up_to for watch in self._watches.values()]
-        revision = min(told, default=self.backend.store().revision)
+        delivered = [watch.subscription.delivered_up_to for watch in self._watches.values()]
+        revision = min(delivered, default=self.backend.store().revision)
         for _ in range(reports):
             self._call.send(revision, watch_id="-1")
 
-    def stands(self) -> None:
+    def creation_ended(self) -> None:
         """The watch that was being created has an outcome."""
         if self._creating:
             self._creating = False
@@ -228,7 +228,7 @@ class WatchStream:
         self.backend.watches[self._link] += 1
         if watch.progress:
             self._stop()
-            self._stop = self.backend.every(PROGRESS_S, self._remind).cancel
+            self._stop = self.backend.every(PROGRESS_S, self._notify_progress).cancel
         self._creating = True
         watch.subscription.open()
 
@@ -259,17 +259,17 @@ class WatchStream:
         if not self._watches:
             self._stop()
 
-    def _remind(self) -> None:
-        self._reminding = [watch for watch in self._watches.values() if watch.progress]
+    def _notify_progress(self) -> None:
+        self._notifying = [watch for watch in self._watches.values() if watch.progress]
         self.backend.turns.add(self)
 
     def step(self) -> bool:
         """Send a progress notification to a watch."""
-        if self._reminding and not self._closed:
-            watch = self._reminding.pop()
+        if self._notifying and not self._closed:
+            watch = self._notifying.pop()
             if self._watches.get(watch.ident) is watch:
-                watch.remind()
-        return bool(self._reminding) and not self._closed
+                watch.notify_progress()
+        return bool(self._notifying) and not self._closed
 
     def _drained(self) -> None:
         for watch in list(self._watches.values()):

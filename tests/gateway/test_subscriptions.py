@@ -213,7 +213,7 @@ def test_every_reader_receives_every_event_once(data: st.DataObject) -> None:
         patch.setattr(subscriptions, "PIECE_BYTES", data.draw(st.sampled_from([1, 500, 10**9])))
         patch.setattr(subscriptions, "EVENTS_WAITING_MAX", data.draw(st.sampled_from([1, 10**9])))
         patch.setattr(subscriptions, "STEPS_PER_TURN", data.draw(st.integers(1, 5)))
-        patch.setattr(subscriptions, "LOOKED_THROUGH_MAX", data.draw(st.integers(1, 5)))
+        patch.setattr(subscriptions, "EVENTS_SEARCHED_MAX", data.draw(st.integers(1, 5)))
         backend = FakeBackend()
         readers: list[tuple[WatchSubscription, Reader, int, tuple[bytes, bytes | None]]] = []
         changed: dict[int, list[bytes]] = {}
@@ -256,5 +256,5 @@ def test_every_reader_receives_every_event_once(data: st.DataObject) -> None:
             ]
             assert reader.error is None
             assert reader.received == (wanted[: len(reader.received)] if one.closed else wanted)
-            assert one.closed or one.told_up_to >= max(changed, default=1)
+            assert one.closed or one.delivered_up_to >= max(changed, default=1)
         assert backend.subscriptions.waiting == 0

@@ -78,7 +78,7 @@ async def test_held_messages_keep_the_window_closed(server: Server) -> None:
     body = message("LeaseRequest", ID=1) + message("LeaseRequest", ID=2)
     client.write(body, end=True)
     await until(lambda: call._stream.is_whole, "the end of the request")
-    assert (call._stream.untold, call.exhausted) == (0, False)
+    assert (call._stream.unannounced, call.exhausted) == (0, False)
     call.hold(False)
     assert [m["ID"] for m in iter(call.next_message, None)] == [1, 2]
-    assert (call._stream.untold, call.exhausted) == (len(body), True)
+    assert (call._stream.unannounced, call.exhausted) == (len(body), True)

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from gateway.web import LOOK_S, PARTS, ROWS_MAX, OverviewCache, picture
+from gateway.web import OVERVIEW_S, PARTS, ROWS_MAX, OverviewCache, overview_of
 
 from ...answers import Answer
 from ...waiting import wait_until
@@ -197,7 +197,7 @@ def test_concurrent_requests_share_one_snapshot() -> None:
     control.answer()
     cache.get(lambda body, tag: got.append(tag))
     assert len(set(got)) == 1 and len(got) == 4 and not control.asked
-    now[0] += LOOK_S
+    now[0] += OVERVIEW_S
     cache.get(lambda body, tag: got.append(tag))
     assert len(control.asked) == len(PARTS)
 
@@ -220,7 +220,7 @@ def test_unavailable_parts_are_named_and_rows_are_limited() -> None:
         {**row, "unit": "x", "active": "inactive", "sub": "dead", "waits": True},
         {**row, "unit": "z", "health": "failing"},
     ]
-    shown = picture({**dict.fromkeys(PARTS), "units": units})
+    shown = overview_of({**dict.fromkeys(PARTS), "units": units})
     assert shown["trouble"] == ["cluster", "locks", "machines", "rollouts"]
     assert len(shown["units"]) == ROWS_MAX and [unit["unit"] for unit in shown["units"][:2]] == ["x", "z"]
     assert shown["units_in_all"] == ROWS_MAX + 7

@@ -13,7 +13,7 @@ from actors.machine import ENGINE_DOWN
 from actors.operator.conditions import MachineCondition, of_status
 from fleet.records import MACHINES, MachineRecord, key_of
 from fleet.severity import up_and_wanted
-from gateway.web import PARTS, picture
+from gateway.web import PARTS, overview_of
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -184,7 +184,7 @@ def test_a_completed_job_is_not_down_but_a_service_that_exited_is(stage: Stage) 
     rows = stage.fleet.do("unit.list")
     assert {row["unit"] for row in rows if row["completed"]} == {"job.service", "everywhere.service", "timed.service"}
     assert up_and_wanted(rows) == (2, 3), "web and the timer, but not the quitter"
-    shown = picture({**dict.fromkeys(PARTS), "units": rows})
+    shown = overview_of({**dict.fromkeys(PARTS), "units": rows})
     assert (shown["up"], shown["wanted"], shown["counts"]) == (2, 3, {"active": 2, "completed": 6, "inactive": 1})
     unplaced = [s.value for s in _leader(stage).host.system.metrics() if s.name == "argosy_scheduler_unplaced_units"]
     assert unplaced == [0]
