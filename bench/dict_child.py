@@ -23,6 +23,7 @@ from pysyncobj.batteries import ReplDict  # type: ignore[import-untyped]
 import host.process
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import Propose
+from brain import commands
 from host.config import load
 
 from .lab import percentile
@@ -102,7 +103,7 @@ class StoreDict:
         def done(result: object, error: BaseException | None) -> None:
             callback(result, FAIL_REASON.SUCCESS if error is None else FAIL_REASON.REQUEST_DENIED)
 
-        self._peer.ask_back(Propose(["put", key.encode(), value.encode()], bounded=True), done)
+        self._peer.ask_back(Propose(commands.put(key.encode(), value.encode()), bounded=True), done)
 
 
 def serve(shared: Any, is_ready: Callable[[], bool], leads: Callable[[], bool]) -> None:

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
-from brain import snapshot
+from brain import commands, snapshot
 from brain.store import Store
 from cli.provision import local_cluster
 from fleet.records import AGENTS, AgentRecord
@@ -184,7 +184,7 @@ class HollowFleet(ArgosyCluster):
         assert isinstance(store, Store)
         for number in range(self.hollow):
             record = AgentRecord(f"hollow{number}", "127.0.0.1:1")
-            store.apply(0, ["put", AGENTS + machine_id(number).encode(), record.dump()])
+            store.apply(0, commands.put(AGENTS + machine_id(number).encode(), record.dump()))
         path.write_bytes(snapshot.dump(meta, store))
 
     def start_machines(self, say: Callable[[str], None], patience_s: float, is_bare: bool) -> None:

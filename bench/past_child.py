@@ -11,6 +11,7 @@ import sys
 import time
 from pathlib import Path
 
+from brain import commands
 from brain.restore import refound
 from brain.store import Store, StoreError
 from host.membership import Membership
@@ -35,7 +36,7 @@ def main() -> None:
     now = int(time.time() * 1000)
     for number in range(keys):
         value = b"%0*d" % (size, number)
-        result, _ = store.apply(now, ["v2_set", key_of(number), value, None, False])
+        result, _ = store.apply(now, commands.v2_set(key_of(number), value, None, False))
         assert not isinstance(result, StoreError), result
     machine = secrets.token_hex(8)
     name, data = refound(store, machine, (NAME, transport, url))

@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from actors.replica.state import TICK_S, PeerSettings
+from brain import commands
 from brain.keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, HISTORY_REVISIONS_MIN
 from brain.kv import HISTORY_AGE_MS_MIN
 from brain.raft import Settings
@@ -156,21 +157,21 @@ def peer_settings(flags: argparse.Namespace, seeds: dict[str, str]) -> PeerSetti
     return replace(settings, quota_bytes=quota) if quota else settings
 
 
-def history_of(flags: argparse.Namespace) -> list[Any] | None:
+def history_of(flags: argparse.Namespace) -> commands.Command | None:
     """The command that ``--auto-compaction-retention`` stands for; None without it."""
     text, mode = flags.auto_compaction_retention, flags.auto_compaction_mode
     if not text or text == "0":
         return None
     if mode == "revision":
         revisions = _number(flags, "auto-compaction-retention")
-        return ["history", max(revisions, HISTORY_REVISIONS_MIN), HISTORY_AGE_MS]
+        return commands.set_history(max(revisions, HISTORY_REVISIONS_MIN), HISTORY_AGE_MS)
     if mode != "periodic":
         raise HostError(f"--auto-compaction-mode: periodic or revision, not {mode!r}")
     found = re.fullmatch(r"(\d+)(h|m|s|)", text)
     if found is None:
         raise HostError(f"--auto-compaction-retention: {text!r} is not a number of hours, or like 30m or 24h")
     seconds = int(found[1]) * {"h": 3600, "": 3600, "m": 60, "s": 1}[found[2]]
-    return ["history", HISTORY_REVISIONS, max(seconds * 1000, HISTORY_AGE_MS_MIN)]
+    return commands.set_history(HISTORY_REVISIONS, max(seconds * 1000, HISTORY_AGE_MS_MIN))
 
 
 def _founders(flags: argparse.Namespace, own: str) -> dict[str, str]:

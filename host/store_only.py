@@ -14,6 +14,7 @@ from typing import Any
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import PeerSettings
+from brain.commands import Command
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 
@@ -31,7 +32,7 @@ class StoreOnly:
     settings: PeerSettings
     urls: str  # the client URLs that this member advertises, separated by commas
     #: a command of the store that sets how much history it keeps
-    history: list[Any] | None
+    history: Command | None
 
 
 def found(config: HostConfig, folder: Path, founders: dict[str, str], token: str) -> Membership:

@@ -10,13 +10,14 @@ import errno
 import logging
 from collections.abc import Callable
 
+from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
 from kernel.turns import Turns
 
 from ..ports import Ports
 from .identity import Identity
-from .store import StoreAccess, put, unmodified
+from .store import StoreAccess, put
 
 logger = logging.getLogger("argosy.machine")
 
@@ -223,8 +224,8 @@ class MachineLease:
         """
         lease, now = self._new_id(), self._turns.now()
         alive = AliveRecord(self._name, self._boot_id, restarting=True, writes_endpoints=True).dump()
-        steps = [(put(self._alive_key, alive, lease), [unmodified(self._alive_key, self._alive_revision)])]
-        steps += [(put(key, value, lease), [unmodified(key, mod)]) for key, (value, mod) in states.items()]
+        steps = [(put(self._alive_key, alive, lease), [commands.modified_at(self._alive_key, self._alive_revision)])]
+        steps += [(put(key, value, lease), [commands.modified_at(key, mod)]) for key, (value, mod) in states.items()]
         steps += [(put(key, value, lease), []) for key, value in others.items()]
         try:
             await self._store.grant(lease, RESTART_S)
@@ -246,7 +247,7 @@ class MachineLease:
     async def _bind_optional(self, records: dict[bytes, bytes], lease: int) -> None:
         """Bind records to the lease of a restart.  A write that arrives after the next start has no effect."""
         steps = [put(key, value, lease) for key, value in records.items()]
-        is_restarting = unmodified(self._alive_key, self._alive_revision)
+        is_restarting = commands.modified_at(self._alive_key, self._alive_revision)
         try:
             for start in range(0, len(steps), TXN_OPERATIONS_MAX):
                 await self._store.write(steps[start : start + TXN_OPERATIONS_MAX], [is_restarting])

@@ -12,8 +12,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
+from brain import commands
+from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import PLACES, STATES, StateRecord, endpoint_key, key_of, name_in
@@ -23,7 +24,7 @@ from ..store_client import is_refusal
 from ..unit.messages import Placement
 from .endpoints import StoredEndpoints, is_not_allowed
 from .lease import MachineLease
-from .store import BatchWriter, StoreAccess, put, unmodified
+from .store import BatchWriter, StoreAccess, put
 
 logger = logging.getLogger("argosy.machine")
 
@@ -39,9 +40,9 @@ UNITS_PER_WRITE = 40
 KEYS_PER_UNIT_MAX = 4
 
 
-def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[list[Any]]:
+def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
     """The operations of a transaction; None deletes a key."""
-    return [["delete", key] if value is None else put(key, value, lease) for key, value in changes.items()]
+    return [commands.delete(key) if value is None else put(key, value, lease) for key, value in changes.items()]
 
 
 @dataclass(slots=True)
@@ -167,7 +168,7 @@ class UnitStates:
             if not self._may_claim(placement, state):
                 return False
             lease = self._lease.id
-            is_placed = [self._places + unit.encode(), "create", "=", placement.fence]
+            is_placed = commands.created_at(self._places + unit.encode(), placement.fence)
             changes = {**self._withdrawals(unit, {}), key: value}
             endpoints = self._endpoints.changes(unit, None, lease)
             self._claiming.add(unit)
@@ -199,9 +200,9 @@ class UnitStates:
     def _key(self, unit: str) -> bytes:
         return self._prefix + unit.encode()
 
-    def _unmodified(self, key: bytes) -> list[Any]:
+    def _unmodified(self, key: bytes) -> Compare:
         """The condition that a state is still the one written last, or does not exist."""
-        return unmodified(key, self._revisions.get(key, 0))
+        return commands.modified_at(key, self._revisions.get(key, 0))
 
     def _read_revisions(self) -> None:
         """Suspend writing until the outcome of earlier writes has been read."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
+from brain import commands
+from brain.commands import Command, Compare, Operation
 from brain.store import Item, prefix_end
 from kernel.mailbox import Promise
 from kernel.turns import Turns
@@ -18,14 +20,9 @@ WRITE_S = 5.0
 ANSWER_S = 6.0
 
 
-def put(key: bytes, value: bytes, lease: int = 0) -> list[Any]:
+def put(key: bytes, value: bytes, lease: int = 0) -> Operation:
     """An operation that writes a key, bound to a lease if one is given."""
-    return ["put", key, value, lease] if lease else ["put", key, value]
-
-
-def unmodified(key: bytes, revision: int) -> list[Any]:
-    """The condition that a key was last written in this revision; 0: that it does not exist."""
-    return [key, "mod", "=", revision]
+    return commands.put_leased(key, value, lease) if lease else commands.put(key, value)
 
 
 class StoreAccess:
@@ -36,15 +33,15 @@ class StoreAccess:
         self._turns = turns
         self._peer = peer
 
-    async def _commit(self, command: list[Any]) -> Any:
+    async def _commit(self, command: Command) -> Any:
         return await self._turns.ask(self._peer, Propose(command, WRITE_S), ANSWER_S)
 
-    async def write(self, steps: list[list[Any]], conditions: list[list[Any]] | None = None) -> int:
+    async def write(self, steps: list[Operation], conditions: list[Compare] | None = None) -> int:
         """Apply all steps in one transaction; its revision, or 0 if a condition does not hold."""
-        result = await self._commit(["txn", conditions or [], steps, []])
+        result = await self._commit(commands.txn(conditions or [], steps))
         return int(result["revision"]) if result["succeeded"] else 0
 
-    async def report(self, step: list[Any]) -> bool:
+    async def report(self, step: Operation) -> bool:
         """Commit one write, even if this host's copy of the store is damaged; whether that is confirmed."""
         try:
             await self._turns.ask(self._peer, Propose(step, WRITE_S, blind=True), ANSWER_S)
@@ -75,7 +72,7 @@ class StoreAccess:
 
     async def grant(self, lease: int, seconds: float) -> float:
         """Create a lease; returns its TTL in seconds, which in a large fleet is longer than requested."""
-        granted = await self._commit(["lease_grant", lease, int(seconds * 1000)])
+        granted = await self._commit(commands.lease_grant(lease, int(seconds * 1000)))
         return float(granted["ttl_ms"] / 1000)
 
     async def renew(self, lease: int, answer_s: float) -> float:
@@ -85,8 +82,8 @@ class StoreAccess:
 
 
 class _Batch(NamedTuple):
-    steps: list[list[Any]]
-    conditions: list[list[Any]]
+    steps: list[Operation]
+    conditions: list[Compare]
     answers: list[Promise]
 
 
@@ -99,7 +96,7 @@ class BatchWriter:
         self._writes_max = writes_max
         self._open: _Batch | None = None
 
-    async def write(self, steps: list[list[Any]], conditions: list[list[Any]]) -> int:
+    async def write(self, steps: list[Operation], conditions: list[Compare]) -> int:
         """As :meth:`StoreAccess.write`; concurrent calls must write different keys."""
         if self._open is None or len(self._open.answers) == self._writes_max:
             self._open = _Batch([], [], [])
