@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from actors.operator.command import Command
+from actors.operator.verbs import lock as lock_verbs
 from brain import locks
 from kernel.address import Address
 from kernel.errors import code_of, outcome_of
@@ -51,11 +51,10 @@ class LockRequest:
         except ValueError as error:
             self._refuse(400, "decode_error", str(error))
             return
-        args = {"group": client.group, "machine": client.id, "by": locks.FLEET_LOCK}
         if request.path == PATHS[0]:
-            command = Command("lock.acquire", {**args, "reason": "reboot"})
+            command = lock_verbs.ACQUIRE(machine=client.id, group=client.group, by=locks.FLEET_LOCK, reason="reboot")
         else:
-            command = Command("lock.release", {**args, "force": True})
+            command = lock_verbs.RELEASE(machine=client.id, group=client.group, by=locks.FLEET_LOCK, force=True)
         self._control.ask_back(command, lambda value, error: self._asked(client.group, value, error))
 
     def _asked(self, group: str, value: Any, error: BaseException | None) -> None:

@@ -55,7 +55,7 @@ def _from_path(path: str) -> NamedUnit:
     template = os.path.join(folder, f"{name.partition('@')[0]}@{Path(name).suffix}")
     is_instance = "@" in name and name.endswith(names.FILE_SUFFIXES) and os.path.isfile(template)  # as in fleetctl
     if not is_instance:
-        die(f"no unit is called {path!r}: a name has no '/', and there is no such file; see 'argosy unit files'", USAGE)
+        die(f"unknown unit {path!r}: a name has no '/', and there is no such file; see 'argosy unit files'", USAGE)
     return NamedUnit(names.parse_name(name).full)
 
 

@@ -38,13 +38,13 @@ def test_two_applications_in_one_set_survive_the_upgrade_and_a_rollback(tmp_path
             run("unit", "apply", "blog/deploy", **old)
             run("unit", "apply", "billing/deploy", **old)
             assert "--set" in run("unit", "apply", "billing/deploy", "--prune", status=2)
-            assert "no unit is called" in run("unit", "destroy", "n@/srv/blog", status=2)
+            assert "unknown unit" in run("unit", "destroy", "n@/srv/blog", status=2)
 
             run("down", *place, **old)
             run(*up)
             for client in (old, {}):
                 assert "--set" in run("unit", "apply", "billing/deploy", "--prune", status=2, **client)
-                assert "no unit is called" in run("unit", "destroy", "n@/srv/blog", status=2, **client)
+                assert "unknown unit" in run("unit", "destroy", "n@/srv/blog", status=2, **client)
             assert units() == ["billing", "blog", "comments"]
             run("unit", "apply", "billing/deploy", "--set", "billing", "--prune")
             run("unit", "apply", "checkout/deploy", "--prune")

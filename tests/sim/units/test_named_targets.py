@@ -41,13 +41,13 @@ def test_the_client_sends_nothing_for_a_slash_that_is_not_a_file(shell: Shell, t
     shell.relay = lambda verb, args: pytest.fail(f"{verb} was sent")
     for name in ("n@/srv/web", "typo/web.service", "folder/web", "{a/,}web", "web/"):
         refused = shell.run("unit", *command.replace("NAME", name).split(), cwd=tmp_path)
-        assert refused.exit_code == 2 and "no unit is called" in refused.stderr, name
+        assert refused.exit_code == 2 and "unknown unit" in refused.stderr, name
 
 
 @pytest.mark.parametrize("verb", ["destroy", "stop", "unload", "load", "start", "restart"])
 def test_the_host_refuses_a_slash_in_a_name(shell: Shell, verb: str) -> None:
     for name in ("n@/srv/web", "n@/srv/web.service", "{n@/srv,a}/web.service", "{a/,}web"):
-        with pytest.raises(BadRequest, match="no unit is called"):
+        with pytest.raises(BadRequest, match="unknown unit"):
             shell.ask(f"unit.{verb}", {"units": [name]})
     assert [(row["desired"], row["active"]) for row in shell.ask("unit.list", {})] == [("launched", "active")]
 
@@ -55,7 +55,7 @@ def test_the_host_refuses_a_slash_in_a_name(shell: Shell, verb: str) -> None:
 @pytest.mark.parametrize("verb", ["scale", "rollback", "rollout", "cat", "status", "reload"])
 def test_the_host_does_not_take_an_instance_for_a_path(shell: Shell, verb: str) -> None:
     for name in ("n@/srv/web", "n@/srv/web.service", "srv/web"):
-        with pytest.raises(BadRequest, match="no unit is called"):
+        with pytest.raises(BadRequest, match="unknown unit"):
             shell.ask(f"unit.{verb}", {"unit": name, "units": [name], "count": 0})
 
 
@@ -72,7 +72,7 @@ def test_the_host_takes_the_path_of_an_instance_except_to_destroy_it(shell: Shel
         rows = shell.ask(f"unit.{verb}", {"units": ["deploy/api@{1..2}.service"]})
         assert [row["unit"] for row in rows] == ["api@1.service", "api@2.service"]
     for name in ("deploy/api@1.service", "typo/web.service"):
-        with pytest.raises(BadRequest, match="no unit is called"):
+        with pytest.raises(BadRequest, match="unknown unit"):
             shell.ask("unit.destroy", {"units": [name]})
 
 
