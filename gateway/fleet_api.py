@@ -14,7 +14,10 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote
 
+from actors.operator.arguments import UnitFile
 from actors.operator.command import Command
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import unit as unit_verbs
 from fleet.unitfile import names, syntax
 from kernel.address import Address
 from kernel.errors import outcome_of
@@ -29,7 +32,7 @@ from .http.request import HttpError, Request
 PAGE = 100
 #: Bytes of one request.
 BODY_MAX = 1024 * 1024
-_STATES = {"inactive": "unit.unload", "loaded": "unit.load", "launched": "unit.start"}
+_STATES = {"inactive": unit_verbs.UNLOAD, "loaded": unit_verbs.LOAD, "launched": unit_verbs.START}
 #: Seconds for which a unit that was told to stop is still shown as ``launched`` (:class:`Stops`).
 STOP_SHOWN_S = 2.0
 #: Active states of a unit that has not been told to stop yet.
@@ -108,9 +111,8 @@ class FleetRequest:
         body = b"" if answer is None else json.dumps(answer, separators=(",", ":")).encode()
         request.answer(status, body, "application/json" if body else "")
 
-    async def _ask(self, verb: str, **args: object) -> Any:
+    async def _ask(self, command: Command) -> Any:
         """The answer to an operator's command."""
-        command = Command(verb, args)
         message = command if self._is_public else signed(self.request, command)
         try:
             return await Wait[Any](lambda resume: self._api.control.ask_back(message, resume))
@@ -143,10 +145,10 @@ class FleetRequest:
     # -- units -------------------------------------------------------------------------------
 
     async def _units(self) -> Answer:
-        return self._page("units", [self._entity(record) for record in await self._ask("unit.records")])
+        return self._page("units", [self._entity(record) for record in await self._ask(unit_verbs.RECORDS())])
 
     async def _unit(self, name: str) -> Answer:
-        for record in await self._ask("unit.records", units=[name]):
+        for record in await self._ask(unit_verbs.RECORDS(units=[name])):
             return 200, self._entity(record)
         raise HttpError(404, "unit does not exist")
 
@@ -156,7 +158,7 @@ class FleetRequest:
     async def _put(self, name: str) -> Answer:
         """Create or replace a unit (201), or change its desired state (204)."""
         desired, content = _wanted_unit(name, self._body())
-        stored = next(iter(await self._ask("unit.records", units=[name])), None)
+        stored = next(iter(await self._ask(unit_verbs.RECORDS(units=[name]))), None)
         if stored is None and not content:
             raise HttpError(409, "unit does not exist and options field empty")
         same = not content or (stored is not None and _pairs(stored["content"]) == _pairs(content))
@@ -166,18 +168,18 @@ class FleetRequest:
             raise HttpError(400, f"cannot activate template {name!r}")
         before, wanted = stored["desired"] if stored is not None else "inactive", desired or "inactive"
         if not same:
-            file = {"name": name, "content": content}
-            await self._ask("unit.submit", files=[file], replace=True, unload=wanted == "inactive")
+            file = UnitFile(name, content)
+            await self._ask(unit_verbs.SUBMIT(files=[file], replace=True, unload=wanted == "inactive"))
         if wanted != before:
             # a process that was just stopped may still be running
-            verb = "unit.restart" if wanted == "launched" and name in self._api.stops else _STATES[wanted]
-            await self._ask(verb, units=[name], no_block=True)
+            verb = unit_verbs.RESTART if wanted == "launched" and name in self._api.stops else _STATES[wanted]
+            await self._ask(verb(units=[name], no_block=True))
             if before == "launched":
                 self._api.stops.add(name)
         return 204 if same else 201, None
 
     async def _delete(self, name: str) -> Answer:
-        await self._ask("unit.destroy", units=[name], no_block=True)
+        await self._ask(unit_verbs.DESTROY(units=[name], no_block=True))
         return 204, None
 
     # -- states and machines -------------------------------------------------------------------
@@ -206,12 +208,12 @@ class FleetRequest:
                 "systemdActiveState": state["active"],
                 "systemdSubState": state["sub"],
             }
-            for record in await self._ask("unit.records")
+            for record in await self._ask(unit_verbs.RECORDS())
             for state in record["states"]
         ]
 
     async def _machines(self) -> Answer:
-        machines = sorted(await self._ask("machine.list"), key=lambda row: str(row["id"]))
+        machines = sorted(await self._ask(machine_verbs.LIST()), key=lambda row: str(row["id"]))
         return self._page(
             "machines",
             [
@@ -230,11 +232,11 @@ class FleetRequest:
         for operation in body:
             machine, key, value = _operation(operation)
             changes.setdefault(machine, {})[key] = value
-        unknown = changes.keys() - {row["id"] for row in await self._ask("machine.list")}
+        unknown = changes.keys() - {row["id"] for row in await self._ask(machine_verbs.LIST())}
         if unknown:
             raise HttpError(400, f"unknown machine id {', '.join(sorted(unknown))}")
         for machine in sorted(changes):
-            await self._ask("machine.metadata", machine=machine, metadata=changes[machine])
+            await self._ask(machine_verbs.METADATA(machine=machine, metadata=changes[machine]))
         return 204, None
 
     async def _discovery(self) -> Answer:

@@ -17,6 +17,11 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from actors.operator.command import Command
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import deploy as deploy_verbs
+from actors.operator.verbs import lock as lock_verbs
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import unit as unit_verbs
 from fleet.severity import severity, up_and_wanted
 from kernel.address import Address
 from kernel.errors import code_of, outcome_of
@@ -31,13 +36,13 @@ OVERVIEW_S = 0.5
 ROWS_MAX = 1000
 #: Events that the page gets at once.
 EVENTS_MAX = 100
-#: Parts of the overview, and the verbs that give them.
+#: Parts of the overview, and the commands that give them.
 PARTS = {
-    "cluster": "cluster.status",
-    "machines": "machine.list",
-    "units": "unit.list",
-    "locks": "lock.status",
-    "rollouts": "unit.rollouts",
+    "cluster": cluster_verbs.STATUS(),
+    "machines": machine_verbs.LIST(),
+    "units": unit_verbs.LIST(),
+    "locks": lock_verbs.STATUS(),
+    "rollouts": deploy_verbs.ROLLOUTS(),
 }
 _ASSETS = {
     "/": ("index.html", "text/html; charset=utf-8"),
@@ -128,8 +133,8 @@ class OverviewCache:
         if len(self._waiting) > 1:
             return
         parts: dict[str, Any] = {}
-        for name, verb in PARTS.items():
-            self._control.ask_back(Command(verb, {}), self._taker(parts, name))
+        for name, command in PARTS.items():
+            self._control.ask_back(command, self._taker(parts, name))
 
     def _taker(self, parts: dict[str, Any], name: str) -> Callable[[Any, BaseException | None], None]:
         def take(value: Any, error: BaseException | None) -> None:
@@ -202,7 +207,7 @@ class PageRequest:
         if since and not (since.isdigit() and len(since) < 20):
             self._text(400, f"since: {since[:40]!r} is not a revision")
             return
-        self._ask("events", **({"since": int(since)} if since else {"lines": EVENTS_MAX}))
+        self._ask(cluster_verbs.EVENTS(since=int(since)) if since else cluster_verbs.EVENTS(lines=EVENTS_MAX))
 
     def _unit(self) -> None:
         """``?name=UNIT``: why it is where it is, its runs and its moves."""
@@ -216,21 +221,21 @@ class PageRequest:
             def history(past: Any, trouble: BaseException | None) -> None:
                 self._json({**value, "history": past if trouble is None else None})
 
-            self._page.control.ask_back(Command("unit.history", {"unit": name}), history)
+            self._page.control.ask_back(unit_verbs.HISTORY(name), history)
 
-        self._page.control.ask_back(Command("unit.why", {"unit": name}), why)
+        self._page.control.ask_back(unit_verbs.WHY(name), why)
 
     def _argument(self, name: str) -> str:
         return parse_qs(self.request.query).get(name, [""])[0]
 
-    def _ask(self, verb: str, **args: object) -> None:
+    def _ask(self, command: Command) -> None:
         def done(value: Any, error: BaseException | None) -> None:
             if error is not None:
                 self._failed(error)
             else:
                 self._json(value)
 
-        self._page.control.ask_back(Command(verb, args), done)
+        self._page.control.ask_back(command, done)
 
     def _failed(self, error: BaseException) -> None:
         self._text(outcome_of(error).http, str(error) or code_of(error))
