@@ -17,12 +17,12 @@ from .commands import (
     DeleteView,
     GetView,
     Operation,
+    Options,
     PutView,
     TxnView,
     key_of,
     name_of,
 )
-from .commands import Options as Options  # noqa: PLC0414 - part of this module's interface
 from .keyspace import HISTORY_REVISIONS_MIN, OWN_PREFIX, Item, Keyspace, Lease, StoreError, prefix_end
 
 #: Operations, or comparisons, in one level of a transaction.

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from brain import auth, commands
-from brain.commands import Compare, Operation, Operator, Target
-from brain.kv import Found, Options, Pair
+from brain.commands import Compare, Operation, Operator, Options, Target
+from brain.kv import Found, Pair
 from brain.store import OWN_PREFIX, Event, Item, StoreError
 from kernel.errors import OUTCOMES, ArgosyError, Grpc, code_of
 

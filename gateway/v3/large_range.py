@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from itertools import islice
 
 from brain import kv
+from brain.commands import Options
 from brain.image import View
-from brain.kv import Found, Options, Pair
+from brain.kv import Found, Pair
 from brain.store import OWN_PREFIX, StoreError
 from kernel.errors import Grpc
 

@@ -6,7 +6,8 @@ from itertools import chain
 from typing import Protocol
 
 from brain import kv
-from brain.kv import Options, Pair
+from brain.commands import Options
+from brain.kv import Pair
 from brain.store import Store, prefix_end
 from kernel.errors import code_of
 

@@ -8,8 +8,9 @@ import pytest
 
 from brain import loader
 from brain.codec import decode
+from brain.commands import Options
 from brain.keyspace import HISTORY_REVISIONS_MIN, weight
-from brain.kv import Found, Options, find, is_read, read_txn
+from brain.kv import Found, find, is_read, read_txn
 from brain.store import OWN_PREFIX, Store, StoreError
 
 

@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from brain import kv, tree
-from brain.kv import SORT_TARGETS, Options
+from brain.commands import Options
+from brain.kv import SORT_TARGETS
 from gateway.http.caller import Caller
 from gateway.http.request import Request
 from gateway.large_reads import LargeReads
