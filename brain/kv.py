@@ -305,7 +305,8 @@ def check_txn(compares: list[Compare], success: list[Operation], failure: list[O
         raise StoreError("too_many_operations", f"a transaction holds at most {TXN_TOTAL_MAX} on all levels")
     if depth == 1:
         for branch in (success, failure):
-            _writes(branch)
+            if branch:
+                _writes(branch)
     return total
 
 
@@ -339,6 +340,8 @@ def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
         either: set[bytes] = set()
         ranges: _Ranges = []
         for branch in (nested.success, nested.failure):  # only one of the two will run
+            if not branch:
+                continue
             below, deleted = _writes(branch)
             if any(key in puts or _covers(deletions, key) for key in below):
                 raise _written_twice()
