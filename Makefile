@@ -109,7 +109,7 @@ test: debian-test $(INSTALLED_TEST)
 
 test-fast: $(INSTALLED_TEST)
 	$(PYTEST) -n 4 --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
-		tests/actors/replica tests/interface tests/test_tidy.py tests/test_fuzz.py
+		tests/actors tests/runners/units tests/runners/test_fence.py tests/interface tests/test_tidy.py tests/test_fuzz.py
 
 test-all: debian-test $(INSTALLED_TEST)
 	$(PYTEST) -n $(LANES) --dist loadgroup
