@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -141,7 +142,8 @@ def test_status_shows_processes_and_history(cluster: Cluster) -> None:
     cluster.start("tree")
     before = main_pid(cluster, "tree.service")
     shown = cluster.ok("unit", "status", "tree")
-    assert f"sh -c {script}" in shown and "└ sleep 300" in shown and "MiB" in shown, shown
+    assert f"sh -c {script}" in shown and "└ sleep 300" in shown, shown
+    assert re.search(r" [\d.]+M +[\d.]+s ", shown), shown
     os.kill(before, signal.SIGKILL)
     wait_until("it runs again", lambda: main_pid(cluster, "tree.service") != before)
 
