@@ -27,6 +27,7 @@ from host.config import HostConfig
 from host.facts import VERSION
 from host.membership import HostError, Membership, lock_directory
 from host.process import serve
+from kernel._aliases import keep_old_names
 from kernel.host_port import host_of, is_loopback, join_host_port
 
 from .output.terminal import log_to_stderr
@@ -230,3 +231,6 @@ def main() -> None:
         print(f"etcd: {error}", file=sys.stderr)
         raise SystemExit(1) from None
     raise SystemExit(serve(config, folder, membership, mode))
+
+
+keep_old_names(globals())

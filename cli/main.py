@@ -7,6 +7,7 @@ from importlib import import_module
 import click
 
 from fleet.version import VERSION
+from kernel._aliases import keep_old_names
 
 from .output.terminal import protect
 from .session import USAGE, ClientSession
@@ -113,6 +114,8 @@ def main() -> None:
     except BrokenPipeError:
         raise SystemExit(0) from None
 
+
+keep_old_names(globals())
 
 if __name__ == "__main__":
     main()

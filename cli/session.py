@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from actors.operator.command import Command
+from kernel._aliases import keep_old_names
 from kernel.errors import Exit, outcome_of
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.context import Context, ContextError
@@ -183,3 +184,6 @@ def follow(show: Callable[[], None], again: bool, interval: float = 1.0) -> None
 def default_dir() -> str:
     """Where a local cluster lives unless ``--dir`` says otherwise."""
     return os.environ.get("ARGOSY_DIR", ".argosy")
+
+
+keep_old_names(globals())

@@ -16,6 +16,7 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from brain.store import Change, Event, Item, StoreError
+from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from metrics.sample import Sample
 from transport.errors import LinkLostError, RemoteError
@@ -328,3 +329,6 @@ def _event(fields: Any) -> Event:
     if type(revision) is not int:
         raise ValueError("a revision must be an integer")
     return Event(revision, tuple(Change(*unpacked(change), None) for change in changes), None)
+
+
+keep_old_names(globals())

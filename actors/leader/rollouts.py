@@ -41,6 +41,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 from transport.router import Router
 
@@ -314,3 +315,6 @@ def _next_global(wanted: UnitRecord, step: rollout.Step, contents: dict[str, str
     machines, changed = set(following.machines), set(step.change[:CHANGES_MAX])
     machines = machines | changed if step.version == record.new else machines - changed
     return replace(wanted, next=replace(following, machines=tuple(sorted(machines))))
+
+
+keep_old_names(globals())

@@ -18,6 +18,7 @@ from brain.store import Item
 from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerRecord, UnitRecord, key_of, name_in
 from fleet.unitfile import parser, timer
 from fleet.unitfile.timer import Target, TimerSpec
+from kernel._aliases import keep_old_names
 from kernel.actor import Timer
 
 from ..ports import Ports
@@ -158,3 +159,6 @@ class Timers(LeaderActor):
         except NotWritten:
             is_written = False
         self._arm(0.0 if is_written else RETRY_S)
+
+
+keep_old_names(globals())

@@ -40,6 +40,7 @@ from fleet.scheduling.dependencies import Graph
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
+from kernel._aliases import keep_old_names
 
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
 from .stored_units import StoredUnits
@@ -469,3 +470,6 @@ class View:
         """The spec of a unit that belongs on a machine."""
         record = self.units.get(unit)
         return self.specs[unit] if record is not None and record.desired is not Desired.INACTIVE else None
+
+
+keep_old_names(globals())

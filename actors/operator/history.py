@@ -31,6 +31,7 @@ from fleet.records import (
     TimerRecord,
     UnitRecord,
 )
+from kernel._aliases import keep_old_names
 
 Name = Callable[[str], str]
 
@@ -182,3 +183,6 @@ _KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[[str, Any, Any], Desc
     ROLLOUTS: (RolloutRecord.load, _rollout),
     TIMERS: (TimerRecord.load, _timer),
 }
+
+
+keep_old_names(globals())

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterable
 
 from fleet.updates.release import Statement
+from kernel._aliases import keep_old_names
 from kernel.ports import Slots
 from kernel.turns import Turns
 from transport.router import Router
@@ -76,3 +77,6 @@ class Download:
             self.verifying = False
         self.staged, self.progress = image.manifest, ""
         await in_slots(self._turns, self._slots, lambda: self._slots.tidy(published))
+
+
+keep_old_names(globals())

@@ -20,6 +20,7 @@ from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResul
 from fleet.updates import states, waves
 from fleet.updates.release import Statement
 from fleet.updates.states import Decision, Facts, State, Step
+from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
 from kernel.boot_record import BootRecord
 from metrics.sample import Sample
@@ -419,3 +420,6 @@ class Updater(StoreClient):
             if result.result != "failed" or manifest in self._boot.bad or manifest == newest
         ]
         return dict(kept[-RESULTS_MAX:])
+
+
+keep_old_names(globals())

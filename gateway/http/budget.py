@@ -9,6 +9,8 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final, Generic, TypeVar
 
+from kernel._aliases import keep_old_names
+
 T = TypeVar("T")
 
 #: Bytes of requests and unread answers that one gateway buffers for all of its clients.
@@ -76,3 +78,6 @@ class Deadlines(Generic[T]):
     def __iter__(self) -> Iterator[T]:
         """The clients, oldest first."""
         return iter(self._begun)
+
+
+keep_old_names(globals())

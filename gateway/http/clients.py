@@ -9,6 +9,8 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final, Protocol
 
+from kernel._aliases import keep_old_names
+
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
 from .frames import Code
@@ -170,3 +172,6 @@ class Clients:
                     connection.expire()
                     return True
         return False
+
+
+keep_old_names(globals())

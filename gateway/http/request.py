@@ -7,6 +7,8 @@ from typing import Final, Protocol
 
 from mypy_extensions import mypyc_attr
 
+from kernel._aliases import keep_old_names
+
 from .caller import Caller
 
 REASONS: Final = {
@@ -260,3 +262,6 @@ class Request:
     def done(self) -> bool:
         """Whether the answer is complete."""
         return self._answered
+
+
+keep_old_names(globals())

@@ -10,6 +10,7 @@ from actors.replica.messages import Propose, Query
 from brain import auth
 from brain.commands import Command
 from brain.store import Store
+from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, Grpc
 
 from ..backend import Backend
@@ -124,3 +125,6 @@ class Call:
 
 def _denied(reason: str) -> V3Error:
     return V3Error(Grpc.PERMISSION_DENIED, "etcdserver: permission denied" + (f": {reason}" if reason else ""))
+
+
+keep_old_names(globals())

@@ -14,6 +14,7 @@ from brain import auth, commands, kv
 from brain.commands import TxnView
 from brain.kv import Found
 from brain.store import OWN_PREFIX, Store, prefix_end
+from kernel._aliases import keep_old_names
 from kernel.errors import Grpc
 
 from ..members import MemberError
@@ -352,3 +353,6 @@ PATHS: Final[dict[str, Callable[..., None]]] = {
 #: Older spellings that etcd 3.4 still takes.
 ALIASES: Final = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
 PATHS.update({alias: PATHS[path] for alias, path in ALIASES.items()})
+
+
+keep_old_names(globals())

@@ -4,6 +4,7 @@ import errno
 import os
 import time
 
+from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from .losses import FILE_NAME, Losses
@@ -133,3 +134,6 @@ def record_run(folder: str, invocation: str) -> None:
             write_atomically(path, "".join(rows[-RUNS_MAX:]).encode())
     except OSError:
         pass  # a full disk must not stop the unit
+
+
+keep_old_names(globals())

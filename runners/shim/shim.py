@@ -11,6 +11,7 @@ import os
 import select
 import signal
 
+from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from ..fence import Fence, boottime
@@ -521,3 +522,6 @@ class Shim:
                     return
             except BlockingIOError:
                 return
+
+
+keep_old_names(globals())

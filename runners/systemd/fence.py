@@ -12,6 +12,7 @@ import signal
 import sys
 import time
 
+from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from ..fence import KILL_POLL_S, Fence, Stage
@@ -93,3 +94,6 @@ def main() -> None:
     while True:
         ready, _, _ = select.select(relay.readers(), relay.writers(), [], guard.check())
         relay.serve(ready)
+
+
+keep_old_names(globals())

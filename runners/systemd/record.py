@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from fleet.workloads import Ended
+from kernel._aliases import keep_old_names
 
 #: Properties of a service, as systemd reports them.
 Properties = dict[str, Any]
@@ -125,3 +126,6 @@ def read_record(folder: Path, boot_id: str) -> UnitRecord:
     except (OSError, msgspec.DecodeError):
         return UnitRecord(boot_id)
     return record if record.boot_id == boot_id else UnitRecord(boot_id)
+
+
+keep_old_names(globals())

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from fleet.unitfile.execution import Setup
 from fleet.workloads import Process
+from kernel._aliases import keep_old_names
 
 from . import paths
 
@@ -209,3 +210,6 @@ def _resources(setup: Setup) -> list[tuple[str, str]]:
         found.append(("CPUWeight", str(int(limits["cpu_weight"]))))
     found.append(("TasksMax", str(int(limits["tasks_max"])) if "tasks_max" in limits else "infinity"))
     return found
+
+
+keep_old_names(globals())

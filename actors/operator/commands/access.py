@@ -9,6 +9,7 @@ from brain import commands
 from brain.store import Store, prefix_end
 from fleet.records import ACCESS, AUDIT, MACHINES, REFUSALS, Access, AuditEntry, Role, key_of, name_in
 from fleet.version import KNOWS_ROLES, older_voters
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
 from transport.identity import CannotSignError
@@ -162,3 +163,6 @@ async def show_log(call: Call, args: AuditLogArguments) -> AuditLines:
         return AuditLines([AuditEntry.load(value) for _, value in kept], store.revision)
 
     return await call.read(read)
+
+
+keep_old_names(globals())

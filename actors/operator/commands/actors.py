@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, field
 
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 from kernel.system import reported_name
 
@@ -115,3 +116,6 @@ def _message(body: dict[str, Any]) -> Any:
         return _MESSAGES[kind](**{key: value for key, value in body.items() if key != "type"})
     except TypeError as error:
         raise BadRequest(f"{kind}: {error}") from None
+
+
+keep_old_names(globals())

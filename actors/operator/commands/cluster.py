@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from fleet.updates import drift
 from fleet.updates.drift import Drift
+from kernel._aliases import keep_old_names
 
 from ...replica.messages import MemberInfo, ReplicaStatus
 from ..arguments import Arguments
@@ -122,3 +123,6 @@ def _problems(call: Call, status: ReplicaStatus, found: dict[str, MachineConditi
     }
     ordered = sorted(names, key=lambda machine: (machine not in status.info, names[machine]))
     return [ProblemRow(names[machine], text) for machine in ordered for text in found[machine].problems]
+
+
+keep_old_names(globals())

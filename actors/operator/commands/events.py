@@ -7,6 +7,7 @@ from itertools import islice
 from msgspec import Struct
 
 from brain.store import Event, Store, StoreError
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 
 from .. import history
@@ -53,3 +54,6 @@ async def show(call: Call, args: EventsArguments) -> Events:
     if since is None:
         rows = rows[-lines:]
     return Events(rows, end, end < newest)
+
+
+keep_old_names(globals())

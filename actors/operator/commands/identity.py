@@ -14,6 +14,7 @@ from brain.commands import Operation
 from brain.store import Store
 from fleet.records import AGENTS, REMOVED, TOKENS, AgentRecord, JoinToken, key_of
 from fleet.version import VERSION
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 from transport.handshake import AGENT, CLIENT, MACHINE
 from transport.identity import CannotSignError
@@ -196,3 +197,6 @@ async def show_keys(call: Call, args: CertificateArguments) -> dict[str, bytes]:
         raise BadRequest(f"only a voter is given the authority's key; {role} {name} is none")
     authority = _authority(call)
     return {"authorities": authority.certificates, "keys": authority.keys}
+
+
+keep_old_names(globals())

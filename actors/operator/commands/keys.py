@@ -8,6 +8,7 @@ from msgspec.structs import asdict
 from brain import auth, commands
 from brain.store import OWN_PREFIX, Item, Store, prefix_end
 from fleet.records import SECRETS
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 
 from ..call import Call
@@ -158,3 +159,6 @@ async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:
         raise BadRequest("this prefix would delete Argosy's own keys")
     result = await call.change(commands.delete_range(key, prefix_end(key) if args.prefix else None))
     return {"revision": result["revision"], "deleted": result["deleted"]}
+
+
+keep_old_names(globals())

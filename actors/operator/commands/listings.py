@@ -11,6 +11,7 @@ from msgspec.structs import asdict
 from brain.store import Store
 from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, endpoint_key, key_of
 from fleet.unitfile import names
+from kernel._aliases import keep_old_names
 from kernel.errors import Missing
 
 from ...replica.messages import ReplicaError
@@ -284,3 +285,6 @@ async def list_processes(call: Call, args: UnitArguments) -> Any:
     container, pid = (state.container or "", state.pid) if state is not None else ("", 0)
     running = call.host.ports.processes.running
     return await call.actor.outcome(lambda done: running(args.unit, container, pid, lambda found: done(found, None)))
+
+
+keep_old_names(globals())

@@ -12,6 +12,7 @@ from msgspec.structs import asdict, replace
 from brain import commands
 from brain.store import Item, prefix_end
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 
@@ -210,3 +211,6 @@ async def change_orders(call: Call, machine: str, change: Callable[[Orders], Ord
     if not revision:
         raise Failed(f"somebody else changes {call.fleet.machine_name(machine)} right now; try again")
     return revision
+
+
+keep_old_names(globals())

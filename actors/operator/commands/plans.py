@@ -20,6 +20,7 @@ from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRe
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import names, parser
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ...leader.stored_units import StoredUnits, new_record
@@ -331,3 +332,6 @@ def _created(made: ApplyPlan, units: StoredUnits, unit: str) -> UnitRecord:
     template = names.parse(unit).template
     known = units[template].record if template in units else None
     return new_record(made.files.get(unit) or (known.content if known is not None else made.files[template]), known)
+
+
+keep_old_names(globals())

@@ -12,6 +12,7 @@ from brain import commands
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from fleet.unitfile import names
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ..arguments import Arguments, UnitArguments
@@ -194,3 +195,6 @@ def _rollout_name(fleet: FleetMirror, text: str) -> str:
     template = names.parse(unit).template
     is_of_template = fleet.unit(template) is not None and key_of(ROLLOUTS, unit) not in fleet.items(ROLLOUTS)
     return template if is_of_template else unit
+
+
+keep_old_names(globals())

@@ -9,6 +9,7 @@ from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.records import SECRETS, key_of, name_in
 from fleet.unitfile import secrets
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...secret_keys import Encrypt, Export, Import, Rotate
@@ -83,3 +84,6 @@ def _keys(call: Call) -> Any:
     if found is None:
         raise BadRequest("this host keeps keys only: it has no fleet, and no secrets")
     return found
+
+
+keep_old_names(globals())

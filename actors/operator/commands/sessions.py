@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...unit.messages import Enter, Exchange
@@ -70,3 +71,6 @@ def _size(size: tuple[int, int] | None) -> tuple[int, int] | None:
     if size is not None and not all(0 < number <= SIZE_MAX for number in size):
         raise BadRequest(f"a terminal has 1 to {SIZE_MAX} rows and columns, not {size[0]} and {size[1]}")
     return size
+
+
+keep_old_names(globals())

@@ -11,6 +11,7 @@ from brain import commands
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import parser
+from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
 from ...leader.stored_units import StoredUnits, new_record
@@ -258,3 +259,6 @@ def reload_here(call: Call, args: UnitArguments) -> bool:
     """Reload a unit on this machine."""
     call.supervisor(args.unit).tell(Reload())
     return True
+
+
+keep_old_names(globals())

@@ -13,6 +13,7 @@ from brain.commands import Compare, Operation
 from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
@@ -171,3 +172,6 @@ async def with_volumes(call: Call, work: Callable[[Volumes], T]) -> T:
 async def path_here(call: Call, args: VolumeArguments) -> str:
     """The directory of a volume."""
     return await with_volumes(call, lambda volumes: volumes.path(args.volume))
+
+
+keep_old_names(globals())
