@@ -175,7 +175,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
         if record is None:
             template = self[self.source(unit)].record
             if unit.endswith(".timer"):
-                parser.check(unit, template.content)
+                parser.load_timer(unit, template.content)
             else:
                 parser.load_shared(unit, template.content)
             record = new_record(template.content, template)

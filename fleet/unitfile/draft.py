@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from . import names, syntax
+from .dialect import Dialect
 
 #: The instance name for which a template itself is checked: valid as a word, a number and a part of a path.
 ANY_INSTANCE = "1"
@@ -32,9 +33,15 @@ class Draft(Generic[S]):
     name: names.UnitName
     file: str  # for messages
     machine: MachineSpecifiers
+    dialect: Dialect = Dialect.CURRENT
     notes: list[str] = field(default_factory=list)  # remarks that only ``unit verify`` shows
     health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
     has_start_timeout: bool = False
+
+    @property
+    def is_legacy(self) -> bool:
+        """Whether the file must mean what it meant to 0.2.0."""
+        return self.dialect is Dialect.LEGACY
 
     def expand(self, text: str) -> str:
         """A value with its specifiers replaced."""

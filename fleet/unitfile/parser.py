@@ -2,6 +2,9 @@
 
 :func:`load` returns a checked :class:`UnitSpec`, or raises every problem at once.  The store keeps
 the text; each machine derives the spec from it, with its own values of the specifiers.
+
+:func:`check` and :func:`verify` are for files that are submitted, and read them in the current dialect.  The ``load``
+functions are for stored texts, and read each in its own: pass ``dialect.marked(text)`` for the current one.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from typing import Any
 from ..container import keys as container_keys
 from ..container import section as container
 from . import names, native, rules, syntax, timer
+from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, Draft, MachineSpecifiers
 from .dropins import Origins
 from .keys import IGNORED, KEYS
@@ -38,11 +42,11 @@ def content_hash(text: str) -> str:
 
 
 def load(unit: str, text: str, machine: MachineSpecifiers | None = None, file: str = "") -> tuple[UnitSpec, list[str]]:
-    """Check a service's file; returns (spec, warnings).
+    """Read a service's stored text; returns (spec, warnings).
 
     Raises :class:`UnitFileError` with every problem, or ``names.NameError_``.
     """
-    reader = _read(unit, text, machine, file)
+    reader = _read_stored(unit, text, machine, file)
     if reader.problems or not isinstance(reader.draft.spec, UnitSpec):
         raise UnitFileError(reader.problems or [Problem(file or unit, 0, "", "is not a service")])
     return reader.draft.spec, reader.warnings
@@ -68,8 +72,8 @@ def _of_instances(template: str, text: str) -> UnitSpec:
 
 
 def load_timer(unit: str, text: str) -> TimerSpec:
-    """Check a timer's file; raises as :func:`load` does."""
-    reader = _read(unit, text, None, "")
+    """Read a timer's stored text; raises as :func:`load` does."""
+    reader = _read_stored(unit, text, None, "")
     if reader.problems or not isinstance(reader.draft.spec, TimerSpec):
         raise UnitFileError(reader.problems or [Problem(unit, 0, "", "is not a timer")])
     return reader.draft.spec
@@ -81,7 +85,7 @@ def check(unit: str, text: str, file: str = "", origins: Origins | None = None, 
     ``origins``: the files that the text was merged from, for the positions of problems.  ``has_systemd``: it runs
     the units, so its own keys have their effect.
     """
-    reader = _read(unit, text, None, file, origins, has_systemd)
+    reader = _read(unit, text, Dialect.CURRENT, None, file, origins, has_systemd)
     if reader.problems:
         raise UnitFileError(reader.problems)
     return reader.warnings
@@ -92,7 +96,7 @@ def verify(
 ) -> tuple[list[Problem], list[str]]:
     """All problems of a file, and all warnings and remarks; see :func:`check`."""
     try:
-        reader = _read(unit, text, None, file, origins, has_systemd)
+        reader = _read(unit, text, Dialect.CURRENT, None, file, origins, has_systemd)
     except names.NameError_ as error:
         return [Problem(file or unit, 0, "", str(error))], []
     return reader.problems, reader.warnings + reader.draft.notes
@@ -105,17 +109,29 @@ def secret_names(spec: UnitSpec) -> list[str]:
     return list(dict.fromkeys(secret.name for secret in spec.secrets))
 
 
+def _read_stored(unit: str, text: str, machine: MachineSpecifiers | None, file: str) -> _Reader:
+    """Read a text in its dialect.  One that is invalid in the legacy dialect has no earlier meaning to keep."""
+    if dialect_of(text) is Dialect.LEGACY:
+        reader = _read(unit, text, Dialect.LEGACY, machine, file)
+        if not reader.problems:
+            return reader
+    return _read(unit, text, Dialect.CURRENT, machine, file)
+
+
 def _read(
     unit: str,
     text: str,
+    dialect: Dialect,
     machine: MachineSpecifiers | None,
     file: str,
     origins: Origins | None = None,
     has_systemd: bool = False,
 ) -> _Reader:
     name = names.parse(unit)
-    reader = _Reader(name, file or name.full, machine or MachineSpecifiers(), origins or Origins(), has_systemd)
-    parsed = syntax.read(file or name.full, text)
+    spec = TimerSpec(name) if name.suffix == ".timer" else UnitSpec(name)
+    draft = Draft(spec, name, file or name.full, machine or MachineSpecifiers(), dialect)
+    reader = _Reader(draft, origins or Origins(), has_systemd)
+    parsed = syntax.read(draft.file, unmarked(text))
     reader.problems += parsed.problems
     for setting in parsed.settings:
         if len(reader.problems) >= syntax.PROBLEMS_MAX:
@@ -134,11 +150,9 @@ def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
 class _Reader:
     """Fills a spec from the assignments of a file and collects problems."""
 
-    def __init__(
-        self, name: names.UnitName, file: str, machine: MachineSpecifiers, origins: Origins, has_systemd: bool
-    ) -> None:
-        self._is_timer = name.suffix == ".timer"
-        self.draft: Draft[Any] = Draft(TimerSpec(name) if self._is_timer else UnitSpec(name), name, file, machine)
+    def __init__(self, draft: Draft[Any], origins: Origins, has_systemd: bool) -> None:
+        self._is_timer = isinstance(draft.spec, TimerSpec)
+        self.draft = draft
         self._origins = origins
         self._has_systemd = has_systemd
         self._keys: Mapping[str, Mapping[str, Any]] = timer.KEYS if self._is_timer else KEYS
