@@ -15,6 +15,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from ..records import Desired, StateRecord, UnitRecord
 from ..unitfile.spec import UnitSpec
+from .components import components
 
 #: Keys of [Unit] that name other units.
 RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
@@ -35,6 +36,9 @@ class Phase(Enum):
     DONE = "done"
     FAILED = "failed"
     STOPPING = "stopping"
+
+
+_ENDED = (Phase.FAILED, Phase.DONE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +96,42 @@ class Graph:
     after: dict[str, set[str]] = field(default_factory=dict)
     #: by unit, the units that are ordered after it
     followers: dict[str, set[str]] = field(default_factory=dict)
+    #: units to which another one is bound that does not come after them
+    _circular: set[str] = field(default_factory=set, init=False)
 
     def __post_init__(self) -> None:
+        bindings: list[tuple[str, str]] = []
         for unit, spec in self.specs.items():
             if not spec.related or spec.name.is_template:
                 continue
             for other in spec.related.get("Before", ()):
                 self._order(unit, other)
-            for key in ("After", "BindsTo"):  # a unit cannot be up before the one that it is bound to
-                for other in spec.related.get(key, ()):
-                    self._order(other, unit)
+            for other in spec.related.get("After", ()):
+                self._order(other, unit)
+            bindings += [(other, unit) for other in spec.related.get("BindsTo", ()) if other != unit]
+        self._order_bound(bindings)
+
+    def _order_bound(self, bindings: list[tuple[str, str]]) -> None:
+        """Order each unit after the one that it is bound to, unless that closes a cycle.
+
+        In systemd, BindsTo= orders nothing, so a sidekick may come before the unit that it is bound to.
+        """
+        implied = {
+            (first, then) for first, then in bindings if first in self.specs and not self._comes_after(then, first)
+        }
+        if not implied:
+            return
+        for first, then in implied:
+            self._order(first, then)
+        component = components(self.followers, self.after)
+        for first, then in implied:
+            if component[first] == component[then]:
+                self.after[then].remove(first)
+                self.followers[first].remove(then)
+                self._circular.add(first)
+
+    def _comes_after(self, unit: str, other: str) -> bool:
+        return other in self.after.get(unit, ())
 
     def _order(self, first: str, then: str) -> None:
         if first != then and first in self.specs and then in self.specs:
@@ -147,17 +177,23 @@ class Graph:
                 if other not in self.specs:
                     continue
                 now = phase_of(other)
-                ordered = other in self.after.get(unit, ())
                 missing = now in (Phase.OFF, Phase.FAILED) or (now is Phase.DONE and key != "Requires")
-                if missing and (ordered or now is Phase.OFF):
+                if missing and (now is Phase.OFF or key == "BindsTo" or self._comes_after(unit, other)):
                     return Hold(f"{key}={other}, which is {now.value}", blocked=now is not Phase.OFF)
         return waits
 
     def may_stay(self, unit: str, phase_of: Callable[[str], Phase]) -> Hold | None:
-        """Why a unit that is up must stop: a unit that it is bound to is not up."""
+        """Why a unit that is up must stop: a unit that it is bound to is not up.
+
+        A unit that does not come after the other one stays while that starts and stops.
+        """
+        if unit in self._circular and phase_of(unit) in _ENDED:
+            return None  # it keeps its result; otherwise the units would start each other for ever
         for other in self.specs[unit].related.get("BindsTo", ()):
-            if other in self.specs and (now := phase_of(other)) not in (Phase.UP, Phase.UNWELL):
-                return Hold(f"BindsTo={other}, which is {now.value}", blocked=now in (Phase.FAILED, Phase.DONE))
+            if other not in self.specs or (now := phase_of(other)) in (Phase.UP, Phase.UNWELL):
+                continue
+            if now is Phase.OFF or now in _ENDED or self._comes_after(unit, other):
+                return Hold(f"BindsTo={other}, which is {now.value}", blocked=now in _ENDED)
         return None
 
     def must_linger(self, unit: str, stops: Callable[[str], bool]) -> str:

@@ -107,8 +107,39 @@ def test_binds_to_propagates_a_stop() -> None:
         assert (hold is None) is (now in (Phase.UP, Phase.UNWELL))
 
 
+@pytest.mark.parametrize(
+    ("units", "after"),
+    [
+        ({"a": "BindsTo=b.service\nBefore=b.service", "b": ""}, {"b": "a"}),
+        ({"a": "BindsTo=b.service", "b": "After=c.service", "c": "After=a.service"}, {"b": "c", "c": "a"}),
+        ({"a": "BindsTo=b.service", "b": "BindsTo=a.service\nAfter=a.service"}, {"b": "a"}),
+        ({"a": "BindsTo=b.service", "b": "BindsTo=a.service", "c": "BindsTo=a.service"}, {"c": "a"}),
+    ],
+)
+def test_binds_to_orders_units_only_where_that_closes_no_cycle(units: dict[str, str], after: dict[str, str]) -> None:
+    graph = Graph(specs(**units))
+    assert not graph.cycle(graph.specs)
+    assert {unit[0]: "".join(other[0] for other in others) for unit, others in graph.after.items() if others} == after
+
+
+@pytest.mark.parametrize("main", list(Phase))
+def test_a_sidekick_that_comes_first_runs_until_its_unit_has_ended(main: Phase) -> None:
+    graph = Graph(specs(side="BindsTo=main.service\nBefore=main.service", main=""))
+    phases = {"main.service": main, "side.service": Phase.UP}
+    is_held = main in (Phase.OFF, Phase.FAILED, Phase.DONE)
+    assert (graph.may_start("side.service", phases.__getitem__) is not None) is is_held
+    assert (graph.may_stay("side.service", phases.__getitem__) is not None) is is_held
+
+
+def test_units_that_are_bound_to_each_other_do_not_restart_each_other() -> None:
+    graph = Graph(specs(side="BindsTo=main.service\nBefore=main.service", main="BindsTo=side.service"))
+    phases = {"main.service": Phase.FAILED, "side.service": Phase.WAITING}
+    assert graph.may_stay("main.service", phases.__getitem__) is None
+    assert graph.may_start("side.service", phases.__getitem__) == Hold("BindsTo=main.service, which is failed", True)
+
+
 def test_cycles_are_named() -> None:
-    assert Graph(specs(a="After=b.service", b="BindsTo=c.service", c="After=a.service")).cycle(["a.service"]) == [
+    assert Graph(specs(a="After=b.service", b="After=c.service", c="After=a.service")).cycle(["a.service"]) == [
         "a.service",
         "b.service",
         "c.service",

@@ -57,6 +57,27 @@ def test_a_placed_unit_reports_the_dependency_that_it_waits_for(stage: Stage) ->
     stage.until("bad", "sad")
 
 
+def test_a_sidekick_may_come_before_the_unit_that_it_is_bound_to(stage: Stage) -> None:
+    stage.submit(
+        main="Wants=side.service\nAfter=side.service",
+        side="BindsTo=main.service\nBefore=main.service",
+    )
+    stage.do("unit.start", "main")
+    stage.until("main", "side")
+    stage.do("unit.restart", "main")
+    stage.until("main", "side")
+    assert stage.log() == ["+side", "+main", "-main", "-side", "+side", "+main"]
+    stage.end("main")
+    stage.until()
+    stage.world.run(10)
+    assert stage.log()[6:] == ["-main", "-side"]
+    stage.do("unit.start", "main")
+    stage.until("main", "side")
+    stage.do("unit.stop", "main")
+    stage.until()
+    assert stage.log()[8:] == ["+side", "+main", "-main", "-side"]
+
+
 def test_bound_units_follow_their_target(stage: Stage) -> None:
     """It stops when its target fails, and starts when the target does, on whichever machine."""
     stage.submit(web="BindsTo=db.service", db="")
