@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+from bisect import bisect_left
 from calendar import monthrange
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -80,6 +81,25 @@ class Calendar:
                 return found / _SECOND
             base = found  # it rounded to the same float: continue the search
         return None
+
+    def next_tick(self, moment: float, zone: tzinfo | None = None) -> float | None:
+        """As :meth:`next_after`, but a calendar that :attr:`is_periodic` also elapses in a repeated hour."""
+        found = self.next_after(moment, zone)
+        if not self.is_periodic:
+            return found
+        where = zone_named(self.zone) if self.zone else zone
+        change = _next_fold(math.floor(moment), where)
+        if change is None or (found is not None and found < change):
+            return found
+        again = self._elapse_from(change * _SECOND, where)
+        return None if again is None else again / _SECOND
+
+    @property
+    def is_periodic(self) -> bool:
+        """Whether it names a rhythm and not times of day: every hour, or minutes with a step, or more than two."""
+        if all(_first(self.hour, hour, hour) is not None for hour in range(24)):
+            return True
+        return not self.minute or len(self.minute) > 2 or any(span.step for span in self.minute)
 
     def normalized(self) -> str:
         """The expression as ``systemd-analyze calendar`` prints its normalized form."""
@@ -224,6 +244,14 @@ def _gap_end(wall: datetime, zone: tzinfo | None) -> datetime:
         else:
             low = middle
     return _wall(high * _SECOND, zone)
+
+
+def _next_fold(second: int, zone: tzinfo | None) -> int | None:
+    """When the clock is set back, if that will repeat the local time of ``second``; both in seconds."""
+    low, high = second, _instant(_wall(second * _SECOND, zone).replace(fold=1), zone) // _SECOND
+    if high <= low:
+        return None
+    return low + bisect_left(range(low, high), 1, key=lambda at: _wall(at * _SECOND, zone).fold)
 
 
 # --- reading

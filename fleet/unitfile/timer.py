@@ -90,18 +90,18 @@ def next_elapse(spec: TimerSpec, record: TimerRecord, target: Target, now: float
 
 def _calendar_elapse(spec: TimerSpec, calendar: Calendar, base: float, now: float) -> float | None:
     """The next elapse of a calendar after ``base``, with its delay."""
-    elapse = calendar.next_after(base)
+    elapse = calendar.next_tick(base)
     if spec.persistent:
         return None if elapse is None else elapse + _delay(spec, elapse)
     oldest = now - spec.accuracy
     if elapse is not None and elapse < oldest - spec.randomized_delay:
-        elapse = calendar.next_after(oldest - spec.randomized_delay)
+        elapse = calendar.next_tick(oldest - spec.randomized_delay)
     for _ in range(DELAYED_MAX):
         if elapse is None or elapse + _delay(spec, elapse) >= oldest:
             break
-        elapse = calendar.next_after(elapse)
+        elapse = calendar.next_tick(elapse)
     else:
-        elapse = calendar.next_after(oldest)
+        elapse = calendar.next_tick(oldest)
     return None if elapse is None else elapse + _delay(spec, elapse)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from functools import partial
 
 import pytest
@@ -55,6 +56,31 @@ def test_a_calendar_elapses_once_and_then_again_the_next_time() -> None:
     assert next_elapse(daily, record, NEVER_RAN, six + 30) == six, "late, and within the accuracy"
     acted = Record(MIDNIGHT, last=six, fired=six + 30)
     assert next_elapse(daily, acted, NEVER_RAN, six + 30) == six + 86400
+
+
+@pytest.mark.parametrize(
+    ("calendar", "minutes"),
+    [
+        ("*:0/15 Europe/Berlin", list(range(15, 181, 15))),
+        ("hourly Europe/Berlin", [60, 120, 180]),
+        ("00..23:30 Europe/Berlin", [30, 90, 150]),
+        ("02:0/30 Europe/Berlin", [60, 90, 120, 150]),
+        ("2027-10-31 02:00,20,40 Europe/Berlin", [60, 80, 100, 120, 140, 160]),
+        ("02:30 Europe/Berlin", [90]),
+        ("02:00,30 Europe/Berlin", [60, 90]),
+        ("*:0/15 UTC", list(range(15, 181, 15))),
+    ],
+)
+def test_a_rhythm_goes_on_while_clocks_go_back_and_a_time_of_day_elapses_once(
+    calendar: str, minutes: list[int]
+) -> None:
+    """Real minutes from 01:00 on a night in which 02:00 to 03:00 comes twice."""
+    began = datetime.fromisoformat("2027-10-31T01:00+02:00").timestamp()
+    timer, now, found = spec(f"OnCalendar={calendar}"), began, []
+    while (at := next_elapse(timer, Record(began, last=now), NEVER_RAN, now)) and at <= began + 3 * 3600:
+        found.append((at - began) / 60)
+        now = at
+    assert found == minutes
 
 
 def test_a_missed_elapse() -> None:
