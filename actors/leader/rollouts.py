@@ -48,6 +48,7 @@ from transport.router import Router
 from ..operator.verbs import deploy as deploy_verbs
 from ..ports import Ports
 from .leader_actor import LeaderActor, NotWritten, Transaction
+from .scheduler import Unplaced
 from .stored_units import StoredUnits, new_record
 
 logger = logging.getLogger("argosy.rollouts")
@@ -82,6 +83,7 @@ class Rollouts(LeaderActor):
         self._router = router
         self._fetching: set[_Fetch] = set()
         self._fetched: dict[_Fetch, str] = {}  # why a machine cannot have an image; empty if it has it
+        self._unplaced: dict[str, str] = {}  # why units had no machine when the scheduler was last asked
         self._armed = False
         self._last = ""  # the rollout that was written last: the others come first next time
 
@@ -104,9 +106,15 @@ class Rollouts(LeaderActor):
         if (self.items(ROLLOUTS) and self._under_way()) or (item is None and key.startswith(UNITS)):
             self._arm()
 
-    def _poll_again(self) -> None:
-        if self._under_way():
-            self._arm()
+    async def _poll_again(self) -> None:
+        if not self._under_way():
+            self._unplaced = {}
+            return
+        try:
+            self._unplaced = await self.ask(self.system.find("scheduler"), Unplaced(), POLL_S)
+        except Exception:  # it is busy or restarting; the rollout only lacks a reason
+            self._unplaced = {}
+        self._arm()
 
     def _under_way(self) -> dict[str, RolloutRecord]:
         """The rollouts that are not over, by unit or template."""
@@ -179,9 +187,9 @@ class Rollouts(LeaderActor):
             targets = {m: _target(stored[name].record.on(m), states.get(name, {}), m) for m in machines}
         else:
             units = stored.instances(name) if record.kind is RolloutKind.TEMPLATE else [name]
-            targets = {unit: _target(stored[unit].record, states.get(unit, {})) for unit in units}
+            targets = {unit: self._instance(unit, stored[unit].record, states) for unit in units}
         surge = [unit for unit in surge_names(name, record) if unit in stored]
-        beside = {unit: _target(stored[unit].record, states.get(unit, {})) for unit in surge}
+        beside = {unit: self._instance(unit, stored[unit].record, states) for unit in surge}
         is_fetching = record.fetch and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING)
         contents = self._contents(stored, name)
         images = self._images(name, record, targets, contents[record.new]) if is_fetching else {}
@@ -197,6 +205,12 @@ class Rollouts(LeaderActor):
         if step.record.phase is not record.phase:
             logger.info("rollout of %s: %s: %s", name, step.record.phase, step.record.reason)
         return [commands.modified_at(key, item.mod), *guards], [commands.put(key, value), *edits]
+
+    def _instance(self, unit: str, wanted: UnitRecord, states: dict[str, dict[str, Item]]) -> Target:
+        """The state of a unit that runs on one machine."""
+        if wanted.desired is Desired.LAUNCHED and unit not in states and unit in self._unplaced:
+            return Target(wanted.hash, False, reason=f"no machine can take it: {self._unplaced[unit]}", unplaced=True)
+        return _target(wanted, states.get(unit, {}))
 
     def _states(self) -> dict[str, dict[str, Item]]:
         """The stored states by unit and machine."""

@@ -15,6 +15,7 @@ from __future__ import annotations
 import logging
 from collections import Counter, OrderedDict
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import chain
 from typing import Any, ClassVar, get_args
 
@@ -40,6 +41,7 @@ from fleet.scheduling.backlog import Backlog
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import KEEPS_VOLUMES, older_voters
+from kernel.actor import handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
@@ -74,6 +76,11 @@ UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
 READ_KEYS_MAX = 5_000
 #: The budget of a pass for retrying unplaced units, as units times machines, and bounds on the number of units.
 RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class Unplaced:
+    """Ask the scheduler, on its own host: the units that have no machine, and why."""
 
 
 class Scheduler(LeaderActor):
@@ -139,6 +146,10 @@ class Scheduler(LeaderActor):
         """Wait for leadership; periodically retry what waits for a delay."""
         super().on_start()
         self.every(RETRY_S, self._retry)
+
+    @handles(Unplaced)
+    def _on_unplaced(self, message: Unplaced) -> dict[str, str]:
+        return dict(self.unplaced)
 
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""

@@ -74,6 +74,8 @@ class Target:
     reason: str = ""
     #: when it became healthy, on the same clock as ``now``
     since: float = 0.0
+    #: it has no machine, and ``reason`` says why
+    unplaced: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,7 +221,7 @@ def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target
     if record.surge and any(name not in record.changed for name in targets):
         early = [name for name, one in beside.items() if not one.well and name not in failures]
         if early or not beside:
-            waiting = f": waiting for {_some(early)}" if early else ""
+            waiting = f": {_waiting(early, beside)}" if early else ""
             return Step(replace(record, reason=f"starting {record.surge} more first{waiting}"))
     todo, width = survey.todo, how.parallel
     if record.phase is Phase.CANARY and targets:
@@ -329,10 +331,16 @@ def _some(units: list[str]) -> str:
     return ", ".join(units[:5]) + (" and others" if len(units) > 5 else "")
 
 
+def _waiting(units: list[str], targets: Mapping[str, Target]) -> str:
+    """The units that a rollout waits for, and why the first that has no machine has none."""
+    stuck = next((name for name in units if targets[name].unplaced), "")
+    return f"waiting for {_some(units)}" + (f" ({stuck}: {targets[stuck].reason})" if stuck else "")
+
+
 def _progress(survey: _Survey, waiting: list[str], failures: Mapping[str, str]) -> str:
     text = f"{len(survey.settled)} of {len(survey.targets)} are done"
     if waiting:
-        text += f"; waiting for {_some(waiting)}"
+        text += f"; {_waiting(waiting, survey.targets)}"
     if failures:
         text += f"; failed: {', '.join(sorted(failures)[:5])}"
     return text

@@ -138,6 +138,22 @@ def test_start_first_runs_one_extra_instance_during_the_update(stage: Stage) -> 
     stage.until("api@1", "api@2", "api@3", "api@4")
 
 
+@pytest.mark.parametrize(
+    ("more", "keys", "rule"),
+    [
+        ("order start-first", "MaxPerMachine=1", "MaxPerMachine=1: api@"),
+        ("", "[X-Fleet]\nMachineMetadata=disk=tape", "MachineMetadata=disk=tape"),
+    ],
+)
+def test_an_update_says_at_once_why_an_instance_has_no_machine(world: World, more: str, keys: str, rule: str) -> None:
+    stage = Stage(world, 1)
+    begin(stage, 3, keys="MaxPerMachine=1")
+    stage.fleet.do("unit.update", files=[file("2", more=more, keys=keys)])
+    world.run(3)
+    assert f"no machine can take it: {rule}" in stage.fleet.do("unit.rollout", unit="api@")["reason"]
+    assert rule in until(stage, "rolled-back")["reason"]
+
+
 def test_a_global_unit_goes_machine_by_machine_and_back(stage: Stage) -> None:
     """Two of three machines run it at any time."""
     name = "agent.service"
