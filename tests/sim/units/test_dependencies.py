@@ -58,10 +58,7 @@ def test_a_placed_unit_reports_the_dependency_that_it_waits_for(stage: Stage) ->
 
 
 def test_a_sidekick_may_come_before_the_unit_that_it_is_bound_to(stage: Stage) -> None:
-    stage.submit(
-        main="Wants=side.service\nAfter=side.service",
-        side="BindsTo=main.service\nBefore=main.service",
-    )
+    stage.submit(main="Wants=side.service\nAfter=side.service", side="BindsTo=main.service\nBefore=main.service")
     stage.do("unit.start", "main")
     stage.until("main", "side")
     stage.do("unit.restart", "main")
