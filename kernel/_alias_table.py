@@ -368,6 +368,7 @@ NAMES = {
     "fleet.placement:size": "fleet.sizes:format_size",
     "fleet.spec:Command": "fleet.unitfile.spec:ExecCommand",
     "fleet.unitfile:Machine": "fleet.unitfile.draft:MachineSpecifiers",
+    "fleet.values:commands": "fleet.unitfile.command_lines:commands",
     "gateway.agent_door:AgentDoor": "gateway.agent_proxy:AgentProxy",
     "gateway.agent_door:GRACE_S": "gateway.forwarding:GRACE_S",
     "gateway.agent_door:TRIES_MAX": "gateway.forwarding:TRIES_MAX",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 
 from fleet.unitfile.spec import HealthCheck, UnitSpec
@@ -81,7 +82,7 @@ class Health:
             return False, str(error)
         probe = Probe(
             check.kind,
-            check.target,
+            check.target if check.command is None else shlex.join(check.command.expand(self._environment)),
             self._environment,
             check.timeout,
             # as the unit's user: the environment is the unit's, and could make root run arbitrary code

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from . import names, syntax
+from . import legacy, names, quoting, syntax
 from .dialect import Dialect
+from .quoting import Backslash
 
 #: The instance name for which a template itself is checked: valid as a word, a number and a part of a path.
 ANY_INSTANCE = "1"
@@ -35,6 +36,7 @@ class Draft(Generic[S]):
     machine: MachineSpecifiers
     dialect: Dialect = Dialect.CURRENT
     notes: list[str] = field(default_factory=list)  # remarks that only ``unit verify`` shows
+    warnings: list[str] = field(default_factory=list)  # about the assignment at hand; the parser adds its position
     health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
     has_start_timeout: bool = False
 
@@ -45,11 +47,14 @@ class Draft(Generic[S]):
 
     def expand(self, text: str) -> str:
         """A value with its specifiers replaced."""
+        if self.is_legacy:
+            legacy.check_percent_signs(text)
         return syntax.specifiers(text, self._specifier)
 
-    def words(self, text: str) -> list[str]:
+    def words(self, text: str, backslash: Backslash = Backslash.ESCAPE) -> list[str]:
         """Split a value into words, then replace specifiers in each, so that their values are never split."""
-        return [self.expand(word) for word in syntax.split_words(text)]
+        words = legacy.split_words(text) if self.is_legacy else quoting.split(text, backslash)
+        return [self.expand(word) for word in words]
 
     def _specifier(self, letter: str) -> str | None:
         name, machine = self.name, self.machine

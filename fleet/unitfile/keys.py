@@ -11,9 +11,10 @@ from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
 from ..scheduling.dependencies import RELATIONS
-from . import names, secrets, syntax, values
+from . import command_lines, names, quoting, secrets, syntax, values
 from .draft import Draft
-from .spec import DIRECTORY_ROOTS, Condition, ExecCommand, UnitSpec
+from .quoting import Backslash
+from .spec import DIRECTORY_ROOTS, Condition, UnitSpec
 from .values import LIMITS, integer
 
 #: Sets a value in the spec; raises ``ValueError``.
@@ -109,15 +110,12 @@ def _list(attribute: str, parse: Callable[[Draft[UnitSpec], str], list[Any]]) ->
     return take
 
 
-def _words(attribute: str) -> Handler:
-    return _list(attribute, lambda draft, value: draft.words(value))
+def _words(attribute: str, backslash: Backslash = Backslash.ESCAPE) -> Handler:
+    return _list(attribute, lambda draft, value: draft.words(value, backslash))
 
 
 def _commands(attribute: str) -> Handler:
-    def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
-        return values.commands(value, draft.expand)
-
-    return _list(attribute, parse)
+    return _list(attribute, command_lines.parse)
 
 
 def _statuses(attribute: str) -> Handler:
@@ -168,10 +166,26 @@ def _relation(key: str) -> Handler:
     return take
 
 
+def _assignments(draft: Draft[UnitSpec], value: str) -> list[str]:
+    """The words of Environment= or UnsetEnvironment=; systemd stops at the first one with an unknown escape."""
+    if draft.is_legacy:
+        return draft.words(value)
+    found = []
+    for word in quoting.scan(value):
+        if word.unknown_escape:
+            draft.warnings.append(
+                f"{word.unknown_escape} is not an escape sequence, so {word.source} and the rest of the line are "
+                "ignored, as in systemd; write \\\\ for a backslash"
+            )
+            break
+        found.append(draft.expand(word.text))
+    return found
+
+
 def _environment(draft: Draft[UnitSpec], value: str) -> None:
     if not value:
         draft.spec.environment.clear()
-    for word in draft.words(value):
+    for word in _assignments(draft, value):
         key, equals, text = word.partition("=")
         if not equals or not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", key):
             raise ValueError(f"{word!r} is not NAME=value")
@@ -287,6 +301,8 @@ def _secret(draft: Draft[UnitSpec], value: str) -> list[secrets.Secret]:
 
 def _health_check(draft: Draft[UnitSpec], value: str) -> None:
     draft.health["kind"], draft.health["target"] = values.health_check(draft.expand(value))
+    is_command = draft.health["kind"] == "exec"
+    draft.health["command"] = command_lines.health_command(draft, value.partition(":")[2]) if is_command else None
 
 
 def _health_setting(name: str, parse: Callable[[str], Any]) -> Handler:
@@ -368,12 +384,12 @@ KEYS: dict[str, dict[str, Handler]] = {
         "RestartForceExitStatus": _statuses("restart_force_exit_status"),
         "Environment": _environment,
         "EnvironmentFile": _list("environment_files", lambda draft, value: [values.optional_path(draft.expand(value))]),
-        "PassEnvironment": _words("pass_environment"),
-        "UnsetEnvironment": _words("unset_environment"),
+        "PassEnvironment": _words("pass_environment", Backslash.QUOTE),
+        "UnsetEnvironment": _list("unset_environment", _assignments),
         "WorkingDirectory": _working_directory,
         "User": _text("user"),
         "Group": _text("group"),
-        "SupplementaryGroups": _words("supplementary_groups"),
+        "SupplementaryGroups": _words("supplementary_groups", Backslash.QUOTE),
         "UMask": _number("umask", 0, 0o777, 8),
         "Nice": _number("nice", -20, 19),
         "OOMScoreAdjust": _number("oom_score_adjust", -1000, 1000),

@@ -16,7 +16,7 @@ from typing import Any
 
 from ..container import keys as container_keys
 from ..container import section as container
-from . import names, native, rules, syntax, timer
+from . import command_lines, names, native, resets, rules, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, Draft, MachineSpecifiers
 from .dropins import Origins
@@ -131,13 +131,7 @@ def _read(
     spec = TimerSpec(name) if name.suffix == ".timer" else UnitSpec(name)
     draft = Draft(spec, name, file or name.full, machine or MachineSpecifiers(), dialect)
     reader = _Reader(draft, origins or Origins(), has_systemd)
-    parsed = syntax.read(draft.file, unmarked(text))
-    reader.problems += parsed.problems
-    for setting in parsed.settings:
-        if len(reader.problems) >= syntax.PROBLEMS_MAX:
-            break
-        reader.take(setting)
-    reader.finish()
+    reader.read(unmarked(text))
     return reader
 
 
@@ -161,6 +155,22 @@ class _Reader:
         self.problems: list[Problem] = []
         self.warnings: list[str] = []
 
+    def read(self, text: str) -> None:
+        """Apply the assignments of a file, and complete the spec."""
+        parsed = syntax.read(self.draft.file, text, self.draft.dialect)
+        self.problems += parsed.problems
+        self.warnings += [f"{self._position(line)}: {warning}" for line, warning in parsed.warnings]
+        for setting in parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys):
+            if len(self.problems) >= syntax.PROBLEMS_MAX:
+                break
+            self.take(setting)
+            self.warnings += [f"{self._at(setting)}: {setting.key}: {warning}" for warning in self.draft.warnings]
+            self.draft.warnings.clear()
+        self.finish()
+        if self.draft.is_legacy and not self._is_timer:
+            self.draft.spec.legacy_environment_files = bool(self.draft.spec.environment_files)
+            command_lines.keep_legacy_variables(self.draft.spec)
+
     def take(self, setting: Setting) -> None:
         """Apply one assignment."""
         section, key = setting.section, setting.key
@@ -169,7 +179,7 @@ class _Reader:
         elif section == "Quadlet" and not self._is_timer:
             self.draft.notes.append(f"{self._at(setting)}: [Quadlet] is for podman's generator")
         elif section not in self._keys and section.startswith("X-"):
-            self.warnings.append(f"{self._at(setting)}: [{section}] is not used here")
+            self._take_extension(setting)
         elif section not in self._keys:
             self._complain(setting, f"unknown section [{section}]{syntax.nearest(section, tuple(self._keys))}")
         elif key in self._keys[section]:
@@ -183,6 +193,16 @@ class _Reader:
             handler(target, value)
         except ValueError as error:
             self._complain(setting, str(error))
+
+    def _take_extension(self, setting: Setting) -> None:
+        """Pass over a section of another program, unless it is one of ours that is misspelt."""
+        section = setting.section
+        own = [name for name, keys in self._keys.items() if name.startswith("X-") and setting.key in keys]
+        meant = [name for name in own if syntax.nearest(section.removeprefix("X-"), [name.removeprefix("X-")])]
+        if meant and not self.draft.is_legacy:
+            self._complain(setting, f"unknown section [{section}] (did you mean {meant[0]}?)")
+        else:
+            self.warnings.append(f"{self._at(setting)}: [{section}] is not used here")
 
     def _take_container(self, setting: Setting) -> None:
         key, spec = setting.key, self.draft.spec
@@ -223,7 +243,10 @@ class _Reader:
 
     def _at(self, setting: Setting) -> str:
         """Where a setting is, as ``FILE:LINE``."""
-        file, line = self._origins.of(setting.line)
+        return self._position(setting.line)
+
+    def _position(self, merged_line: int) -> str:
+        file, line = self._origins.of(merged_line)
         return f"{file or self.draft.file}:{line}"
 
     def _complain(self, setting: Setting, text: str) -> None:

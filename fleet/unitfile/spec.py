@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 import signal
 from dataclasses import dataclass, field
 
@@ -13,7 +12,7 @@ from ..container.section import ContainerSpec
 from ..deploy.rollout import Policy
 from ..scheduling.constraints import Affinity, Rule
 from ..unit_identity import KeyRight
-from . import names, syntax
+from . import legacy, names, syntax, variables
 from .secrets import Secret
 
 
@@ -27,25 +26,15 @@ class ExecCommand:
     no_expansion: bool = False
     #: ``+``, ``!`` or ``!!``: without User= and Group=
     privileged: bool = False
+    #: variables are replaced as in the legacy dialect; set only if that can make a difference
+    legacy_variables: bool = False
 
     def expand(self, environment: dict[str, str]) -> list[str]:
         """The words with ``$VAR`` (split) and ``${VAR}`` (one word) replaced."""
         if self.no_expansion:
             return list(self.words)
-        out = [self.words[0]]
-        for word in self.words[1:]:
-            whole = re.fullmatch(r"\$([A-Za-z_][A-Za-z0-9_]*)", word)
-            if whole:
-                out += syntax.split_words(environment.get(whole.group(1), ""))
-                continue
-            out.append(
-                re.sub(
-                    r"\$\$|\$\{([A-Za-z_][A-Za-z0-9_]*)\}",
-                    lambda m: "$" if m.group(0) == "$$" else environment.get(m.group(1), ""),
-                    word,
-                )
-            )
-        return out
+        expand = legacy.expand if self.legacy_variables else variables.expand
+        return [self.words[0], *expand(self.words[1:], environment)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +47,7 @@ class HealthCheck:
     timeout: float = 2.0
     retries: int = 2
     start_period: float = 30.0
+    command: ExecCommand | None = None  # of ``exec``
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +157,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     # [Service]: execution environment
     environment: dict[str, str] = msgspec.field(default_factory=dict)
     environment_files: list[tuple[str, bool]] = msgspec.field(default_factory=list)
+    #: they are read as in the legacy dialect
+    legacy_environment_files: bool = False
     pass_environment: list[str] = msgspec.field(default_factory=list)
     unset_environment: list[str] = msgspec.field(default_factory=list)
     working_directory: str = "/"

@@ -1,4 +1,4 @@
-"""systemd's file syntax: sections, keys, continuations, quoting, durations, specifiers.
+"""systemd's file syntax: sections, keys, continuations, durations, specifiers.
 
 Every problem names its file, line and key (systemd.syntax(7)).  Pure.
 """
@@ -7,10 +7,15 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from kernel.errors import ArgosyError
+
+from . import legacy
+from .dialect import Dialect
+from .legacy import split_words as split_words  # noqa: PLC0414
+from .quoting import WHITESPACE
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +60,7 @@ class Parsed:
 
     settings: list[Setting] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
+    warnings: list[tuple[int, str]] = field(default_factory=list)  # with their lines
 
 
 #: Longest file and line, in bytes.
@@ -64,39 +70,67 @@ LINE_BYTES_MAX = 64 * 1024
 PROBLEMS_MAX = 50
 
 
-def read(file: str, text: str) -> Parsed:
+#: The sections that make a file Quadlet's.
+_QUADLET = re.compile(r"^[ \t]*\[(?:Container|Volume|Image)\]", re.MULTILINE)
+_LINE_END = re.compile(r"\r\n|\n\r(?!\n)|[\r\n]")
+_NOT_CONTINUED = "white space follows the backslash, so the line is not continued; remove the one or the other"
+
+
+def read(file: str, text: str, dialect: Dialect = Dialect.CURRENT) -> Parsed:
     """Split a file into assignments."""
     out = Parsed()
     if len(text) > FILE_BYTES_MAX:
         out.problems.append(Problem(file, 0, "", f"larger than {FILE_BYTES_MAX} bytes"))
         return out
+    is_legacy = dialect is Dialect.LEGACY
+    if not is_legacy and "\0" in text:
+        number = text.count("\n", 0, text.index("\0")) + 1
+        out.problems.append(Problem(file, number, "", "has a NUL character; save the file as UTF-8"))
+        return out
+    blanks = None if is_legacy else WHITESPACE
     section = ""
-    pieces: list[str] = []  # of a continued line
-    start = indent = 0
-    for number, raw in enumerate(text.split("\n"), 1):
+    for number, indent, line in legacy.lines(text) if is_legacy else _lines(text):
         if len(out.problems) >= PROBLEMS_MAX:
-            return out
-        line = raw.rstrip("\r")
-        if pieces:
-            if line.lstrip().startswith(("#", ";")):
-                continue  # comments inside a continuation are ignored
-            line = line.lstrip()
-        else:
-            start, indent = number, len(line) - len(line.lstrip())
-            line = line.strip()
-            if not line or line[0] in "#;":
-                continue
-        if (len(line) - len(line.rstrip("\\"))) % 2:  # an escaped backslash does not continue the line
-            pieces.append(line[:-1] + " ")
-            continue
-        section = _take(out, file, section, "".join([*pieces, line]).strip(), start, indent)
-        pieces = []
-    if pieces:
-        _take(out, file, section, "".join(pieces).strip(), start, indent)
+            break
+        section = _take(out, file, section, line.strip(blanks), number, indent, blanks)
+        if not is_legacy and _is_continued(line.rstrip(WHITESPACE)):
+            out.warnings.append((number, _NOT_CONTINUED))
     return out
 
 
-def _take(out: Parsed, file: str, section: str, line: str, number: int, indent: int) -> str:
+def _lines(text: str) -> Iterator[tuple[int, int, str]]:
+    """(number, indentation, text) of each line with its continuations; without comments and empty lines.
+
+    systemd keeps the white space at both ends of the lines that it joins, and Quadlet does not.
+    """
+    is_trimmed = _QUADLET.search(text.replace("\ufeff", "")) is not None
+    pieces: list[str] = []
+    start = indent = 0
+    for number, raw in enumerate([*_LINE_END.split(text), ""], 1):
+        line = raw.removeprefix("\ufeff")  # each drop-in may begin with a byte order mark
+        content = line.lstrip(WHITESPACE)
+        if content.startswith(("#", ";")):
+            continue
+        if not pieces:
+            start, indent = number, len(line) - len(content)
+        if is_trimmed:
+            line = content.rstrip(WHITESPACE)
+        if _is_continued(line):
+            pieces.append(line[:-1] + " ")
+            continue
+        whole, pieces = "".join([*pieces, line]), []
+        if whole.strip(WHITESPACE):
+            yield start, indent, whole
+
+
+def _is_continued(line: str) -> bool:
+    """Whether a line ends in a backslash that is not escaped."""
+    return (len(line) - len(line.rstrip("\\"))) % 2 == 1
+
+
+def _take(out: Parsed, file: str, section: str, line: str, number: int, indent: int, blanks: str | None) -> str:
+    """Add a line's assignment or problem; returns the section of the next line."""
+
     def complain(key: str, text: str) -> None:
         out.problems.append(Problem(file, number, key, text, indent + 1))
 
@@ -108,15 +142,17 @@ def _take(out: Parsed, file: str, section: str, line: str, number: int, indent: 
             complain("", f"{line!r} is not a section header: expected [Name]")
             return section
         return line[1:-1]
-    key, equals, value = line.partition("=")
+    before, equals, after = line.partition("=")
+    key, value = before.strip(blanks), after.strip(blanks)
     if not equals:
         complain("", f"{line[:60]!r} is not an assignment: expected Key=value")
     elif not section:
-        complain(key.strip(), "is outside of any [Section]")
+        complain(key, "is outside of any [Section]")
+    elif key != key.strip():
+        complain("", f"{key!r} has a space that systemd takes for a part of the key; replace it with a plain space")
     else:
-        spaces = len(value) - len(value.lstrip())
-        column = indent + (len(key) + 1 + spaces if value.strip() else 0) + 1
-        out.settings.append(Setting(section, key.strip(), value.strip(), number, column))
+        column = indent + (len(line) - len(value) if value else 0) + 1
+        out.settings.append(Setting(section, key, value, number, column))
     return section
 
 
@@ -125,62 +161,6 @@ def nearest(word: str, known: list[str] | set[str] | tuple[str, ...]) -> str:
     by_lower = {k.lower(): k for k in known}
     close = difflib.get_close_matches(word.lower(), list(by_lower), 1, 0.6)
     return f" (did you mean {by_lower[close[0]]}?)" if close else ""
-
-
-def split_words(value: str) -> list[str]:
-    """Words with systemd's quoting: '..', "..", and C escapes; raises ``ValueError``."""
-    words: list[str] = []
-    word = ""
-    quote = ""
-    inside = False
-    at = 0
-    while at < len(value):
-        char = value[at]
-        if char == "\\":
-            piece, at = _escape(value, at)
-            word += piece
-            inside = True
-            continue
-        if quote:
-            if char == quote:
-                quote = ""
-            else:
-                word += char
-        elif char in "\"'" and not word:
-            quote = char
-            inside = True
-        elif char in "\"'":
-            quote = char
-        elif char.isspace():
-            if inside or word:
-                words.append(word)
-            word, inside = "", False
-        else:
-            word += char
-            inside = True
-        at += 1
-    if quote:
-        raise ValueError(f"a {quote} is not closed")
-    if inside or word:
-        words.append(word)
-    return words
-
-
-#: The escape sequences of systemd.syntax(7).
-_ESCAPES = dict(zip("abfnrtv\\\"'s", "\a\b\f\n\r\t\v\\\"' ", strict=True)) | {";": "\\;"}
-
-
-def _escape(value: str, at: int) -> tuple[str, int]:
-    if at + 1 >= len(value):
-        raise ValueError("a backslash at the end")
-    char = value[at + 1]
-    if char in _ESCAPES:
-        return _ESCAPES[char], at + 2
-    if char == "x" and re.match(r"[0-9a-fA-F]{2}", value[at + 2 : at + 4]):
-        return chr(int(value[at + 2 : at + 4], 16)), at + 4
-    if re.match(r"[0-7]{3}", value[at + 1 : at + 4]):
-        return chr(int(value[at + 1 : at + 4], 8)), at + 4
-    return "\\" + char, at + 2
 
 
 _UNIT_NAMES = {
@@ -242,7 +222,10 @@ def size(value: str) -> int:
 
 
 def specifiers(value: str, table: Callable[[str], str | None]) -> str:
-    """Replace ``%n`` and the like; raises ``ValueError`` on an unknown one."""
+    """Replace ``%n`` and the like; raises ``ValueError`` on an unknown one.
+
+    A percent sign that no letter or digit follows is an ordinary character.
+    """
 
     def replace(match: re.Match[str]) -> str:
         letter = match.group(1)
@@ -253,6 +236,4 @@ def specifiers(value: str, table: Callable[[str], str | None]) -> str:
             raise ValueError(f"unknown specifier %{letter}; %% is a percent sign")
         return found
 
-    if value.endswith("%") and not value.endswith("%%"):
-        raise ValueError("a % at the end; %% is a percent sign")
-    return re.sub(r"%(.)", replace, value)
+    return re.sub(r"%([%A-Za-z0-9])", replace, value)

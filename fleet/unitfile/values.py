@@ -6,10 +6,11 @@ import ipaddress
 import math
 import re
 import signal
-from collections.abc import Callable
+
+from kernel._aliases import keep_old_names
 
 from . import syntax
-from .spec import ExecCommand, Output
+from .spec import Output
 
 #: systemd's limits by unit of measurement; each is a resource of setrlimit(2) (``resource.RLIMIT_...``).
 _LIMITS = {
@@ -40,39 +41,6 @@ def integer(value: str, low: int, high: int, base: int = 10) -> int:
     if not low <= number <= high:
         raise ValueError(f"{number} is not between {low} and {high}")
     return number
-
-
-def commands(value: str, expand: Callable[[str], str] = str) -> list[ExecCommand]:
-    """The command lines in one Exec value (``;`` separates them)."""
-    out: list[ExecCommand] = []
-    words = syntax.split_words(value)
-    while words:
-        end = words.index(";") if ";" in words else len(words)
-        line, words = words[:end], words[end + 1 :]
-        if line:
-            out.append(_command([expand(word.replace("\\;", ";")) for word in line]))
-    if not out:
-        raise ValueError("a command is missing")
-    return out
-
-
-def _command(words: list[str]) -> ExecCommand:
-    program = words[0].lstrip("-@:+!")
-    flags = words[0][: len(words[0]) - len(program)]
-    if not program:
-        raise ValueError("a command is missing after its prefix")
-    if ("+" in flags and "!" in flags) or flags.count("!") > 2:
-        raise ValueError(f"{words[0]!r}: only one of the prefixes +, ! and !! is accepted")
-    if "$" in program:
-        raise ValueError("the program itself may not be a variable")
-    if not program.startswith("/") and "/" in program:
-        raise ValueError(f"{program!r}: an absolute path or a bare name")
-    rest, argv0 = words[1:], ""
-    if "@" in flags:
-        if not rest:
-            raise ValueError("@ needs the name to run under as its first word")
-        argv0, rest = rest[0], rest[1:]
-    return ExecCommand((program, *rest), "-" in flags, argv0, ":" in flags, "+" in flags or "!" in flags)
 
 
 def signal_number(value: str) -> int:
@@ -208,6 +176,7 @@ def health_check(value: str) -> tuple[str, str]:
         return kind, target
     if not value.startswith("exec:"):
         raise ValueError(f"{value!r} is not http://:PORT/path, tcp://:PORT or exec:COMMAND")
-    target = value.removeprefix("exec:").strip()
-    commands(target)
-    return "exec", target
+    return "exec", value.removeprefix("exec:").strip()
+
+
+keep_old_names(globals())
