@@ -7,19 +7,22 @@ import re
 import shlex
 import socket
 import tomllib
+from collections.abc import Callable
 from dataclasses import dataclass, field, fields
-from pathlib import Path
 from typing import Any
 
 from fleet import unit_identity
 from fleet.unitfile.syntax import nearest
 from kernel.host_port import join_host_port, split_host_port
+from kernel.text_file import read_text
 from runners.processes.supervisor import AUTO, SUPERVISORS
 
 ROLES = ("voter", "agent")
 SEAL_KEYS = ("auto", "no")
 #: The default data directory of a machine that joins with a token.
 JOINED_DATA_DIR = "/var/lib/argosy"
+#: The largest configuration file.
+FILE_BYTES_MAX = 256 * 1024
 
 
 class ConfigError(Exception):
@@ -116,19 +119,23 @@ def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
     return host, port
 
 
-def read_file(path: str) -> tuple[dict[str, Any], list[str]]:
-    """(values, problems) of a TOML file."""
+def read_file(path: str, warn: Callable[[str], None] | None = None) -> tuple[dict[str, Any], list[str]]:
+    """(values, problems) of a TOML file; ``warn`` gets what is valid, but probably not meant."""
     problems: list[str] = []
     try:
-        values = tomllib.loads(Path(path).read_text())
-    except OSError as error:
-        raise ConfigError([f"{path}: {error.strerror}"]) from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        text = read_text(path, FILE_BYTES_MAX)
+        values = tomllib.loads(text)
+    except (ValueError, RecursionError) as error:  # not readable, not text, or not TOML
         raise ConfigError([f"{path}: {error}"]) from None
-    lines = Path(path).read_text().splitlines()
+    lines = _lines_of_keys(text)
+    for key in _settings_below_metadata(text, values):
+        if warn is not None:
+            warn(
+                f"{path}:{lines.get(key, 0)}: {key} is below [metadata], so it is a label and not the setting; "
+                f'move it above that line, or write labels as metadata.{key} = "..." without [metadata]'
+            )
     for key, value in list(values.items()):
-        line = next((n for n, text in enumerate(lines, 1) if re.match(rf"\s*\[?{re.escape(key)}\b", text)), 0)
-        where = f"{path}:{line}"
+        where = f"{path}:{lines.get(key, 0)}"
         wanted: Any = KEYS.get(key)
         if wanted is None:
             problems.append(f"{where}: unknown key {key!r}{nearest(key, list(KEYS))}")
@@ -139,6 +146,24 @@ def read_file(path: str) -> tuple[dict[str, Any], list[str]]:
             problems.append(f"{where}: {key} must be a {_type_name(wanted)}, not {value!r}")
             del values[key]
     return values, problems
+
+
+def _settings_below_metadata(text: str, values: dict[str, Any]) -> list[str]:
+    """The labels that look like settings.  In TOML, every line after a table's header belongs to that table."""
+    labels = values.get("metadata")
+    if not isinstance(labels, dict) or not re.search(r"^[ \t]*\[[ \t]*metadata[ \t]*\]", text, re.MULTILINE):
+        return []
+    keys = [key for key in labels if key in KEYS and key not in values]
+    return [key for key in keys if key != "role" or labels[key] in ROLES]  # role = "web" is a usual label
+
+
+def _lines_of_keys(text: str) -> dict[str, int]:
+    """The line in which each key or table is first named."""
+    lines: dict[str, int] = {}
+    for number, line in enumerate(text.split("\n"), 1):
+        if match := re.match(r"\s*\[?([\w-]+)", line):
+            lines.setdefault(match[1], number)
+    return lines
 
 
 def _type_name(kind: type) -> str:
@@ -176,12 +201,12 @@ def parse_metadata(words: list[str] | tuple[str, ...], problems: list[str]) -> d
     return out
 
 
-def load(path: str | None, flags: dict[str, Any]) -> HostConfig:
-    """The effective configuration; raises :class:`ConfigError` with every problem."""
+def load(path: str | None, flags: dict[str, Any], warn: Callable[[str], None] | None = None) -> HostConfig:
+    """The effective configuration; raises :class:`ConfigError` with every problem.  ``warn`` gets warnings."""
     values: dict[str, Any] = {}
     problems: list[str] = []
     if path:
-        values, problems = read_file(path)
+        values, problems = read_file(path, warn)
     values.update(_from_environment(problems))
     values.update({k: v for k, v in flags.items() if v not in (None, (), [], "", {})})
     config = HostConfig()

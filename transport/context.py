@@ -13,11 +13,15 @@ from pathlib import Path
 
 from kernel.atomic_file import write_atomically
 from kernel.documents import Value, dump_toml
+from kernel.text import TextError
+from kernel.text_file import read_text
 
 from . import tls
 
 #: Keys of the file, in the order of the fields of ``tls.Identity``.
 IDENTITY_KEYS = ("ca", "certificate", "key")
+#: The largest context file, and the largest file that it names.
+FILE_BYTES_MAX = 1024 * 1024
 
 
 class ContextError(Exception):
@@ -36,10 +40,8 @@ class Context:
     def load(cls, path: Path) -> Context:
         """Read a file; raises :class:`ContextError`."""
         try:
-            values = tomllib.loads(path.read_text())
-        except OSError as error:
-            raise ContextError(str(error.strerror)) from None
-        except (ValueError, RecursionError) as error:  # not TOML, or not UTF-8
+            values = tomllib.loads(read_text(path, FILE_BYTES_MAX))
+        except (ValueError, RecursionError) as error:  # not readable, not text, or not TOML
             raise ContextError(str(error)) from None
         endpoints = values.get("endpoints", [])
         if not isinstance(endpoints, list) or not all(isinstance(endpoint, str) for endpoint in endpoints):
@@ -65,9 +67,9 @@ def _pem(name: str, value: str) -> bytes:
     """A certificate or key: the value itself, or in a context of an earlier version the file that it names."""
     if value.startswith("-----BEGIN"):
         return value.encode()
+    if not os.path.exists(value):
+        raise ContextError(f"{name} = {value[:100]} does not exist")
     try:
-        return Path(value).read_bytes()
-    except FileNotFoundError:
-        raise ContextError(f"{name} = {value} does not exist") from None
-    except (OSError, ValueError) as error:
+        return read_text(value, FILE_BYTES_MAX).encode()
+    except TextError as error:
         raise ContextError(f"{name} = {value[:100]!r} cannot be read: {error}") from None

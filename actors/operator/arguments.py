@@ -6,6 +6,8 @@ from typing import ClassVar
 
 from msgspec import Struct
 
+from fleet.unitfile.dropins import Origins, merge
+
 
 class Arguments(Struct, frozen=True, omit_defaults=True):
     """Arguments of a command.
@@ -55,11 +57,22 @@ class UnitFile(Struct, frozen=True, omit_defaults=True):
     content: str
     path: str = ""  # where it comes from, for messages
     dropins: list[DropIn] = []
+    #: of a template: all drop-ins of each instance that has some of its own
+    instances: dict[str, list[DropIn]] = {}
 
     @property
     def parts(self) -> list[tuple[str, str]]:
         """Path and content of each drop-in."""
-        return [(part.path, part.content) for part in self.dropins]
+        return _parts(self.dropins)
+
+    def merged(self) -> tuple[str, Origins]:
+        """The file with its drop-ins, and where its lines came from; raises ``UnitFileError``."""
+        of_instances = {instance: _parts(own) for instance, own in self.instances.items()}
+        return merge(self.path, self.content, self.parts, of_instances)
+
+
+def _parts(dropins: list[DropIn]) -> list[tuple[str, str]]:
+    return [(part.path, part.content) for part in dropins]
 
 
 class FilesArguments(Arguments, frozen=True):

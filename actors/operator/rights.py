@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
 
 from fleet.records import Access, Role, StateRecord
-from fleet.unitfile import dropins, names, parser, syntax
+from fleet.unitfile import names, parser, syntax
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 
@@ -103,7 +103,7 @@ def _is_pattern(text: str) -> bool:
 def _check_file(file: UnitFile, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if an operator's file changes more than what the unit runs."""
     unit = names.parse(file.name).full
-    content, _ = dropins.merge("", file.content, file.parts)
+    content, _ = file.merged()
     source = known.source(unit)
     if not source:
         raise Forbidden(f"{unit} is new: an administrator submits its first file")

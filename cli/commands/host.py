@@ -10,7 +10,7 @@ import click
 
 from host.config import KEYS, ConfigError, HostConfig, load, parse_metadata
 
-from ..session import FAILED, USAGE, die
+from ..session import FAILED, USAGE, die, warn
 
 
 def host_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -41,7 +41,7 @@ def start(path: str | None, **flags: Any) -> None:
     flags["join"] = [part for text in flags["join"] for part in text.split(",") if part]
     flags = {key.replace("_", "-"): value for key, value in flags.items()}
     try:
-        config = load(path, flags)
+        config = load(path, flags, warn)
         if problems:
             raise ConfigError(problems)
     except ConfigError as error:
@@ -58,7 +58,7 @@ def start(path: str | None, **flags: Any) -> None:
 def check_config(file: str) -> None:
     """Check a host's configuration file."""
     try:
-        config = load(file, {})
+        config = load(file, {}, warn)
     except ConfigError as error:
         die(str(error), USAGE)
     click.echo(f"{file}: host {config.name}, transport {config.transport}, HTTP {', '.join(config.client)}")

@@ -9,7 +9,6 @@ from typing import Any
 
 import click
 
-from actors.operator.arguments import UnitFile
 from actors.operator.verbs import deploy as deploy_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.deploy import PlanArguments
@@ -19,13 +18,11 @@ from fleet.unitfile import names
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
-from ..units.files import read_file
+from ..units.files import read_files
 from ..units.origins import origin_of
 from .deploy import watch_rollout
 from .options import as_json_option, no_block_option, pass_session
 
-#: Files in a directory that `plan` and `apply` read.
-_PATTERNS = ("*.service", "*.timer", "*.container")
 _PLAN_COLUMNS = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
 
 
@@ -47,12 +44,7 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments:
     """The arguments of a plan: the unit files, also those in directories, the name of the set, and its origin."""
-    found: list[UnitFile] = []
-    for path in map(Path, paths):
-        inside = sorted(file for pattern in _PATTERNS for file in path.glob(pattern)) if path.is_dir() else [path]
-        if not inside:
-            die(f"{path}: there are no unit files ({', '.join(_PATTERNS)})", USAGE)
-        found += [read_file(str(file)) for file in inside]
+    found = read_files((str(Path(path)) for path in paths), with_folders=True)
     folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
     origin = origin_of([Path(path) for path in paths], named=bool(group))
     return PlanArguments(found, set=group or set_name(folder), prune=prune, origin=origin)

@@ -17,7 +17,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json
 from ..units.arguments import as_name, resolve
-from ..units.files import read_file
+from ..units.files import FileReader, read_file, read_files
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
@@ -65,7 +65,7 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
-    answer = session.call(unit_verbs.SUBMIT(files=[read_file(f) for f in files], replace=replace))
+    answer = session.call(unit_verbs.SUBMIT(files=read_files(files), replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
     return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
 
@@ -80,19 +80,21 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
     """
     from rich.markup import escape
 
-    from fleet.unitfile import dropins, parser, syntax
+    from fleet.unitfile import parser, syntax
     from runners.processes.supervisor import missing
 
     from ..output.screen import console
 
     found = []
     for path in files:
-        file = read_file(path)
+        reader = FileReader()
         try:
-            whole, origins = dropins.merge(path, file.content, file.parts)
-            problems, notes = parser.verify(file.name, whole, path, origins, has_systemd=not missing())
+            file = reader.read(path)
+            whole, origins = file.merged()
+            problems, notes = parser.verify(file.name, whole, file.path, origins, has_systemd=not missing())
         except syntax.UnitFileError as error:
             problems, notes = error.problems, []
+        notes = reader.take_notes() + notes
         listed = [asdict(problem) for problem in problems]
         found.append({"file": path, "accepted": not problems, "problems": listed, "notes": notes})
         if not as_json:

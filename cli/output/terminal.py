@@ -66,6 +66,8 @@ class _Shown(io.BufferedIOBase):
 
 
 def _protected(stream: TextIO) -> TextIO:
+    if isinstance(stream, io.TextIOWrapper) and stream.encoding == "ascii":  # the C locale cannot print users' text
+        stream.reconfigure(encoding="utf-8", errors=stream.errors)
     if not stream.isatty():
         return stream
     return io.TextIOWrapper(_Shown(stream), "utf-8", "backslashreplace", line_buffering=True, write_through=True)

@@ -13,6 +13,8 @@ from typing import NamedTuple
 import click
 
 from fleet.unitfile import names, syntax
+from kernel.text import TextError
+from kernel.text_file import read_text
 
 from ..session import USAGE, die
 
@@ -30,6 +32,7 @@ def resolve(arguments: Iterable[str]) -> list[NamedUnit]:
     try:
         for text in arguments:
             if "/" not in text:
+                names.expand(text)  # hosts before 0.3.0 take a miswritten range for a name
                 found.append(NamedUnit(text))
             else:
                 found += map(_from_path, [text] if os.path.isfile(text) else names.expand(text))
@@ -49,6 +52,7 @@ def as_name(_context: click.Context, _parameter: click.Parameter, text: str) -> 
 def _from_path(path: str) -> NamedUnit:
     folder, name = os.path.split(path)
     if os.path.isfile(path):
+        name = _of_file(path)
         if not name.endswith(names.FILE_SUFFIXES) and not _has_unit_syntax(path):
             die(f"{path} is not a unit file; give the name of a unit, or the path of its file", USAGE)
         return NamedUnit(names.parse_name(name).full, path)
@@ -59,9 +63,16 @@ def _from_path(path: str) -> NamedUnit:
     return NamedUnit(names.parse_name(name).full)
 
 
+def _of_file(path: str) -> str:
+    try:
+        return names.of_file(os.path.basename(path))
+    except names.NameError_ as error:
+        die(f"{path}: {error}", USAGE)
+
+
 def _has_unit_syntax(path: str) -> bool:
     try:
-        parsed = syntax.read(path, Path(path).read_text(encoding="utf-8"))
-    except (OSError, UnicodeDecodeError):
+        parsed = syntax.read(path, read_text(path, syntax.FILE_BYTES_MAX))
+    except TextError:
         return False
     return bool(parsed.settings) and not parsed.problems

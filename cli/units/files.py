@@ -1,23 +1,143 @@
-"""Reads unit files from the operator's disk."""
+"""Reads unit files and their drop-ins from the operator's disk."""
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from actors.operator.arguments import DropIn, UnitFile
+from fleet.unitfile import dropins, limits, names, syntax
+from fleet.unitfile.syntax import Problem, UnitFileError
+from kernel.text import TextError
+from kernel.text_file import read_text
 
-from ..session import USAGE, die
+from ..session import USAGE, die, warn
+from .folders import DropInFolders, dropin_files, skipped_note, unit_files
 
 
 def read_file(path: str) -> UnitFile:
-    """A unit file, and its drop-ins in ``PATH.d``, as hosts take them."""
-    parts = sorted(Path(f"{path}.d").glob("*.conf"))
-    return UnitFile(Path(path).name, _text(path), path, [DropIn(str(part), _text(str(part))) for part in parts])
+    """One unit file; see :func:`read_files`."""
+    return read_files([path])[0]
 
 
-def _text(path: str) -> str:
+def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFile]:
+    """Unit files with their drop-ins, as hosts take them; prints notes, and exits if one cannot be read.
+
+    ``with_folders``: a folder stands for the unit files in it.
+    """
+    reader, found = FileReader(), []
     try:
-        return Path(path).read_text()
-    except (OSError, UnicodeDecodeError) as error:
-        reason = getattr(error, "strerror", None) or "not text in UTF-8"
-        die(f"{path}: {reason}", USAGE)
+        for path in paths:
+            found += reader.read_folder(Path(path)) if with_folders and os.path.isdir(path) else [reader.read(path)]
+    except UnitFileError as error:
+        die(str(error), USAGE)
+    finally:
+        for note in reader.take_notes():
+            warn(note)
+    return found
+
+
+class FileReader:
+    """Reads the files of one command, up to its limits.  Its methods raise :class:`UnitFileError`."""
+
+    def __init__(self) -> None:
+        self._notes: dict[str, None] = {}
+        self._folders = DropInFolders()
+        self._files = self._size = 0
+
+    def take_notes(self) -> list[str]:
+        """What was skipped or renamed since the last call."""
+        notes, self._notes = self._notes, {}
+        return list(notes)
+
+    def read_folder(self, folder: Path) -> list[UnitFile]:
+        """The unit files in a folder; everything else that is visible there gets a note."""
+        files, others = unit_files(folder)
+        found = [self.read(str(file)) for file in files]
+        skipped = [other for other in others if not self._folders.is_used(other)]
+        self._note(skipped_note(folder, skipped, "a unit file, or a folder with drop-ins of one"))
+        if not found:
+            raise _error(folder, f"there are no unit files ({', '.join(f'*{end}' for end in names.FILE_SUFFIXES)})")
+        return found
+
+    def read(self, path: str) -> UnitFile:
+        """A unit file, with the drop-ins from all folders beside it that apply to it."""
+        file, content = Path(path), _text(path)
+        try:
+            file_name = names.of_file(file.name)
+            name = names.parse(file_name)
+        except names.NameError_ as error:
+            raise _error(path, str(error)) from None
+        if "." in file_name and not file_name.endswith(names.FILE_SUFFIXES):
+            self._note(f"{path}: its name does not end in that of a kind of unit, so the unit is {name.full}")
+        suffix = Path(file_name).suffix if file_name.endswith(names.FILE_SUFFIXES) else name.suffix
+        aliases = _aliases(content, name)
+        shared = self._dropins(file, dropins.folders(name, suffix, aliases), len(content))
+        size = len(content) + _size(shared)
+        of_instances: dict[str, list[DropIn]] = {}
+        for instance in self._folders.instances(file.parent, name, suffix) if name.is_template else ():
+            if len(of_instances) == dropins.INSTANCES_MAX:
+                raise dropins.too_many_instances(path)
+            own, *others = (names.parse(one.full.replace("@", f"@{instance}", 1)) for one in (name, *aliases))
+            size += len(content)
+            of_instances[instance] = self._dropins(file, dropins.folders(own, suffix, others), size)
+            size += _size(of_instances[instance])
+        self._files, self._size = self._files + 1, self._size + size
+        if excess := limits.of_command(self._files, self._size):
+            raise _error(path, excess)
+        return UnitFile(file_name, content, _shown(path), shared, of_instances)
+
+    def _dropins(self, file: Path, groups: list[list[str]], size: int) -> list[DropIn]:
+        """The drop-ins in groups of folders; ``size``: of what the unit has already."""
+        found: list[DropIn] = []
+        for group in groups:
+            chosen: dict[str, Path] = {}
+            for folder in self._folders.existing(file, group):
+                parts, others = dropin_files(folder)
+                self._note(skipped_note(folder, others, "a drop-in (*.conf)"))
+                for part in parts:
+                    if (first := chosen.setdefault(part.name, part)) != part:
+                        self._note(f"{part} does not apply where {first} does, because it has the same name")
+            for part in chosen.values():
+                found.append(DropIn(_shown(part), _text(part)))
+                size += len(found[-1].content)
+                dropins.check_size(str(file), len(found), size)
+        return found
+
+    def _note(self, text: str) -> None:
+        if text:
+            self._notes[text] = None
+
+
+def _aliases(content: str, name: names.UnitName) -> list[names.UnitName]:
+    """The other names that a file gives its unit; the parser reports invalid ones."""
+    found: list[names.UnitName] = []
+    for setting in syntax.read("", content).settings if "Alias" in content else ():
+        if (setting.section, setting.key) == ("Install", "Alias"):
+            found = found if setting.value else []
+            for word in setting.value.split():
+                with suppress(names.NameError_):
+                    found.append(names.parse(word))
+    return [alias for alias in found[: limits.ENTRIES_MAX] if alias.is_template == name.is_template]
+
+
+def _size(parts: list[DropIn]) -> int:
+    return sum(len(part.content) for part in parts)
+
+
+def _text(path: str | Path) -> str:
+    try:
+        return read_text(path, syntax.FILE_BYTES_MAX)
+    except TextError as error:
+        raise _error(path, str(error)) from None
+
+
+def _shown(path: str | Path) -> str:
+    """A path as text that can be sent, and that is the same in every locale."""
+    return os.fsencode(path).decode("utf-8", "replace")
+
+
+def _error(path: str | Path, text: str) -> UnitFileError:
+    return UnitFileError([Problem(_shown(path), 0, "", text)])

@@ -12,6 +12,8 @@ from msgspec import Struct
 NAME_CHARS_MAX = 256
 #: The maximum number of names that one range expands to.
 RANGE_NAMES_MAX = 10_000
+#: The longest text with ranges, in characters, and the maximum number of ranges in it.
+PATTERN_CHARS_MAX, RANGES_MAX = 4_096, 8
 #: The size of the cache of parsed names: a command and the scheduler parse each name a dozen times.
 PARSED_MAX = 4_096
 SUFFIXES = (".service", ".timer")
@@ -21,6 +23,8 @@ _FOREIGN = "socket path device mount automount swap slice scope target pod volum
 FOREIGN = tuple(f".{kind}" for kind in _FOREIGN.split())
 _LEGAL = re.compile(r"^[A-Za-z0-9:_.\\@-]+$")
 _RANGE = re.compile(r"\{(\d+)\.\.(\d+)\}|\{([^{}]+)\}")
+#: Braces that are meant as a range of numbers or letters, but written in another way: {1-3}, {a..c}, {1,3-5}.
+_MISWRITTEN = re.compile(r".*\.\..*|\w[-:]\w|\d+[-:]\d+|(\d+,)+\d+-\d+(,.*)?|(\d+-\d+,)+\d+(,.*)?")
 
 
 class NameError_(ValueError):
@@ -67,6 +71,16 @@ def parse_name_or_path(text: str) -> UnitName:
     return parse(text) if text.endswith(FILE_SUFFIXES) and not has_slash_in_instance(text) else parse_name(text)
 
 
+def of_file(file_name: str) -> str:
+    """A file's name with its suffix in lower case; refuses a name like ``web.service.txt``, which editors make."""
+    stem, dot, last = file_name.rpartition(".")
+    if dot + last.lower() in (*FILE_SUFFIXES, *FOREIGN):
+        return stem + dot + last.lower()
+    if stem.lower().endswith(FILE_SUFFIXES):
+        raise NameError_(f"its name ends in .{last}; if it is a unit file, rename it to {stem}")
+    return file_name
+
+
 def has_slash_in_instance(text: str) -> bool:
     """Whether a slash follows an ``@``, as when a path was used as an instance without being escaped."""
     return "/" in text.partition("@")[2]
@@ -96,11 +110,15 @@ def _parse(name: str) -> UnitName:
 
 def expand(pattern: str) -> list[str]:
     """``api@{1..3}`` as three names; ``{a,b}`` works too."""
+    if "{" in pattern and (len(pattern) > PATTERN_CHARS_MAX or pattern.count("{") > RANGES_MAX):
+        raise NameError_(f"{pattern[:40]!r}...: at most {RANGES_MAX} ranges and {PATTERN_CHARS_MAX} characters")
     match = _RANGE.search(pattern)
     if match is None:
         return [pattern]
     low, high, listed = match.groups()
     if listed is not None:
+        if _MISWRITTEN.fullmatch(listed):
+            raise NameError_(f"{pattern!r}: {match[0]} is not a range; write numbers as {{1..3}}, or a list as {{a,b}}")
         middles = listed.split(",")
     else:
         first, last = int(low), int(high)

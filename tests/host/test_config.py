@@ -236,3 +236,34 @@ def test_the_token_of_a_unit_is_not_a_join_token(monkeypatch: pytest.MonkeyPatch
     """A host that runs in a unit finds that token in its environment."""
     monkeypatch.setenv("ARGOSY_TOKEN", "argosy-unit.m.a.service.5ec")
     assert load(None, ENOUGH).token == ""
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line_end", ["\r\n", "\r"])
+def test_a_file_from_another_system_means_the_same(tmp_path: Path, encoding: str, line_end: str) -> None:
+    path = tmp_path / "host.toml"
+    path.write_bytes(f'[metadata]{line_end}city = "Zürich"{line_end}'.encode(encoding))
+    assert load(str(path), ENOUGH).metadata == {"city": "Zürich"}
+
+
+def test_a_file_without_an_end_is_refused() -> None:
+    assert _problems("/dev/zero", ENOUGH)[0].startswith("/dev/zero: is larger than the limit of 262144 bytes")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_reported"),
+    [
+        ('[metadata]\nrole = "agent"\n', True),
+        ('[metadata]\ntransport = "10.0.0.1:7001"\n', True),
+        ('[metadata]\nrole = "web"\n', False),
+        ('metadata.role = "agent"\n', False),
+        ('role = "agent"\n[metadata]\nrole = "agent"\n', False),
+    ],
+)
+def test_a_setting_below_metadata_is_reported(tmp_path: Path, text: str, is_reported: bool) -> None:
+    """The host still starts, because it may be meant as a label."""
+    warnings: list[str] = []
+    path = _file(tmp_path, text)
+    [label] = load(path, ENOUGH, warnings.append).metadata
+    expected = [f"{path}:2: {label} is below [metadata]"] if is_reported else []
+    assert [warning.partition(",")[0] for warning in warnings] == expected

@@ -9,7 +9,7 @@ from brain.store import prefix_end
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
-from fleet.unitfile import dropins, names, parser, syntax
+from fleet.unitfile import names, parser, syntax
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
@@ -84,7 +84,7 @@ def check_files(given: list[UnitFile], has_systemd: bool) -> tuple[dict[str, str
     for file in given:
         unit, content = names.parse(file.name).full, file.content
         try:
-            content, origins = dropins.merge(file.path, content, file.parts)
+            content, origins = file.merged()
             warnings += parser.check(unit, content, file.path, origins, has_systemd)
         except syntax.UnitFileError as error:
             problems += error.problems

@@ -39,7 +39,7 @@ def test_as_json(tmp_path: Path) -> None:
 
 
 def test_invalid_names_and_unreadable_files_are_refused(tmp_path: Path) -> None:
-    """One line on standard error, and exit status 2."""
+    """One line for each, and exit status 2."""
     odd = tmp_path / "odd name.service"
     odd.write_text(GOOD)
     done = CliRunner().invoke(main, ["unit", "verify", str(odd)])

@@ -1,0 +1,44 @@
+"""Instances with drop-ins of their own, in the stored text of their template (docs/decisions/26-instance-drop-ins.md).
+
+The section ``[X-Instance NAME]`` has the whole merged file of one instance, a JSON string for each line.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from functools import lru_cache
+
+from . import syntax
+
+SECTION = "X-Instance "
+
+
+def section(instance: str, text: str) -> str:
+    """What is appended to a template's text to give an instance this file."""
+    lines = (f"Line={json.dumps(line, ensure_ascii=False)}\n" for line in text.removesuffix("\n").split("\n"))
+    return f"\n\n[{SECTION}{instance}]\n{''.join(lines)}"  # the empty line ends a continuation
+
+
+def own_texts(text: str) -> Mapping[str, str]:
+    """The files of the instances that have their own, by instance."""
+    return _own_texts(text) if f"[{SECTION}" in text else {}
+
+
+def line_of(setting: syntax.Setting) -> str | None:
+    """The line of an instance's file that an assignment holds; None if it is any other assignment."""
+    if not setting.section.startswith(SECTION) or setting.key != "Line" or not setting.value.startswith('"'):
+        return None
+    try:
+        return str(json.loads(setting.value))
+    except ValueError:
+        return None
+
+
+@lru_cache(16)  # all instances of a template ask in a row
+def _own_texts(text: str) -> Mapping[str, str]:
+    lines: dict[str, list[str]] = {}
+    for setting in syntax.read("", text).settings:
+        if (line := line_of(setting)) is not None:
+            lines.setdefault(setting.section.removeprefix(SECTION), []).append(f"{line}\n")
+    return {instance: "".join(own) for instance, own in lines.items()}
