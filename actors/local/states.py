@@ -117,8 +117,6 @@ class UnitStates:
     def lease_held(self) -> None:
         """The lease is held, for the first time or again."""
         if self._written_under != self._lease.id:
-            if not self._written_under and self._lease.may_have_stale_endpoints:
-                self._turns.start_task(self._endpoints.find_stale(self._store))
             self._written_under = self._lease.id
             self._written.clear()  # deleted with the previous lease
         self._read_revisions()
@@ -126,11 +124,16 @@ class UnitStates:
             self.touch(unit)
 
     def delete_stale(self, stored: dict[bytes, Item]) -> None:
-        """Delete the stale states that an earlier incarnation wrote for units that are gone."""
+        """Delete the states and endpoint records that an earlier incarnation wrote for units that are gone.
+
+        Every unit that has processes here must have a supervisor by now: one without loses its state.
+        """
         for key in stored:
             unit = name_in(self._prefix, key)
             if unit not in self._supervised:
                 self.touch(unit)
+        if self._lease.may_have_stale_endpoints:
+            self._turns.start_task(self._endpoints.find_stale(self._store))
 
     # -- permission to start --------------------------------------------------------------------
 

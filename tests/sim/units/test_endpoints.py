@@ -14,11 +14,14 @@ from actors.local import endpoints, lease
 from actors.local.lease import LEASE_S
 from actors.local.states import UnitStates
 from actors.local.store import StoreAccess
+from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.store_client import Mirror, StoreClient
 from fleet.records import (
     ALIVE,
     ENDPOINTS,
+    PLACES,
+    STATES,
     AliveRecord,
     EndpointRecord,
     NamedPort,
@@ -223,6 +226,34 @@ def test_records_that_a_rolled_back_host_left_are_hidden_and_then_deleted(stage:
         host.crash(power=False)
     host.start()
     stage.wait(lambda: stored(stage) == {"api.service"}, LEASE_S)
+
+
+def test_stale_records_do_not_cost_a_running_unit_its_state(stage: Stage) -> None:
+    """The scheduler takes a missing state for proof that the unit has ended, so it must outlast the process."""
+    host = stage.machine("a1")
+    start(stage, api=on("a1"))
+    stage.wait(lambda: stored(stage) == {"api.service"})
+    with pytest.MonkeyPatch.context() as older:
+        older.setattr(lease, "AliveRecord", _OlderAlive)
+        host.crash(power=False)
+        host.start()
+        stage.world.run(1)
+        host.crash(power=False)
+    stage.machine("m1").host.control.ask(Command("unit.destroy", {"units": ["api"]}), block=False)
+    stage.world.run(0.3)
+    list_keys = StoreAccess.list
+
+    async def without_placements(store: StoreAccess, prefix: bytes) -> Any:
+        if prefix.startswith(PLACES):
+            raise TimeoutError
+        return await list_keys(store, prefix)
+
+    with pytest.MonkeyPatch.context() as slow:
+        slow.setattr(StoreAccess, "list", without_placements)
+        host.start()
+        stage.world.run(1)
+        assert stage.running() == {"api"} and key_of(STATES, "a1") + b"/api.service" in live(stage)
+    stage.wait(lambda: not stored(stage) and not stage.running(), LEASE_S)
 
 
 class _OlderAlive(AliveRecord, frozen=True):
