@@ -11,12 +11,13 @@ from .fuzz.inputs import run
 from .fuzz.targets import REGRESSIONS, TARGETS
 
 
+@pytest.mark.parametrize("inputs", [40, pytest.param(200, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("target", TARGETS)
-def test_garbage_is_refused(target: str) -> None:
+def test_garbage_is_refused(target: str, inputs: int) -> None:
     """Everything that reads what strangers send says what is wrong, and nothing else comes out."""
     for example in TARGETS[target].examples():
         TARGETS[target].read(example)
-    run(target, 200)
+    run(target, inputs)
 
 
 @pytest.mark.parametrize("case", sorted(REGRESSIONS.glob("*/*")), ids=lambda case: f"{case.parent.name}-{case.name}")

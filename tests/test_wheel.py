@@ -19,7 +19,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build_wheel(tmp_path_factory.mktemp("dist"))
 
 
-def test_the_wheel_holds_the_rooms_and_no_tests(wheel: Path) -> None:
+def test_the_wheel_holds_the_packages_and_no_tests(wheel: Path) -> None:
     """Top-level names are a given, so they are pinned here."""
     with zipfile.ZipFile(wheel) as archive:
         tops = {name.split("/")[0] for name in archive.namelist()}

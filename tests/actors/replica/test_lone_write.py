@@ -96,6 +96,7 @@ def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches(
     assert all(cluster.value(name) == [b"199"] for name in followers)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("use", ["read", "query", "write"])
 def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
     cluster, leader, followers = _streaming()
@@ -114,6 +115,7 @@ def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
         assert all(cluster.value(name) == [b"%d" % number] for name in followers)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("lost", [0, 1])
 def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
     cluster, leader, followers = _streaming()
@@ -124,6 +126,7 @@ def test_the_loss_of_a_follower_delays_a_stream_by_one_batch(lost: int) -> None:
     assert cluster.world.now - began < BATCH_S + 20 * 0.0005
 
 
+@pytest.mark.thorough
 def test_a_slow_disk_of_the_leader_delays_a_stream_by_one_batch() -> None:
     cluster, leader, _ = _streaming()
     HeldDisk(cluster, leader)

@@ -163,6 +163,7 @@ def test_a_container_that_cannot_run_reports_why(cluster: Cluster) -> None:
         assert part in done.stderr
 
 
+@pytest.mark.thorough
 def test_a_process_may_become_a_container(cluster: Cluster, shared_engine: EngineHere) -> None:
     """And the reverse: the old one is gone before the new one runs."""
     cluster.submit("shape", "[Service]\nExecStart=/bin/sleep 999\n")
@@ -194,6 +195,7 @@ def test_a_unit_survives_a_restart_of_the_engine(cluster: Cluster, shared_engine
     assert len(containers(shared_engine)) == 1
 
 
+@pytest.mark.thorough
 def test_a_session_inside_a_container(cluster: Cluster) -> None:
     """Input, separate outputs and the exit status pass through pipes; the command ends when its client is gone."""
     submit(cluster, "c", "Exec=/bin/sleep 1000\nEnvironment=A=b")
@@ -242,6 +244,7 @@ def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine
     assert (refused.returncode, "secret pw is not kept in the cluster" in refused.stderr) == (1, True), refused.stderr
 
 
+@pytest.mark.thorough
 def test_the_login_of_a_registry(cluster: Cluster) -> None:
     """The engine sends the login only to the registry that the image names."""
     seen: list[str] = []
@@ -299,6 +302,7 @@ def registry() -> Iterator[Registry]:
 ONCE = "Retry=3\nRetryDelay=1h\nPull=missing"
 
 
+@pytest.mark.thorough
 def test_an_update_fetches_the_image_before_it_stops_the_instance(
     cluster: Cluster, shared_engine: EngineHere, registry: Registry
 ) -> None:

@@ -674,6 +674,7 @@ def test_the_guard_needs_no_engine(host: Host, tmp_path: Path, engine: EngineHer
     assert unit.await_(Ended).fenced is True
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("key", "of_image"),
     [("StopSignal=", "usr1"), pytest.param("StopSignal=USR1", "SIGHUP", marks=pytest.mark.thorough)],

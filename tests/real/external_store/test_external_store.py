@@ -106,6 +106,7 @@ def test_keys_are_stored_in_etcd(cluster: Cluster, store: servers.Server) -> Non
     wait_until("its end", lambda: copy not in copies(store, prefix))
 
 
+@pytest.mark.thorough
 def test_the_store_moves_while_units_run(cluster: Cluster) -> None:
     """To the hosts and back: no unit is restarted, and fences and revisions never decrease."""
     cluster.submit("steady", SLEEPS)

@@ -63,6 +63,7 @@ def test_rolling_restart_under_load(members: Members) -> None:
     load.verify()
 
 
+@pytest.mark.thorough
 def test_leader_is_killed_three_times_under_load(members: Members) -> None:
     """The current leader gets SIGKILL, repeatedly."""
     with Load(members) as load:
@@ -467,6 +468,7 @@ def test_no_space_for_a_snapshot(folder: Path, disks: _Disks) -> None:
         members.assert_unbroken()
 
 
+@pytest.mark.thorough
 def test_a_start_on_a_full_disk_names_the_path(folder: Path, disks: _Disks) -> None:
     """A start without any free space fails with a message that names the file."""
     with members_up(folder, founders=1, homes={0: disks.homes()[0]}) as members:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive
 
@@ -62,6 +64,7 @@ def test_follower_is_killed_while_a_client_writes(cluster: Cluster) -> None:
     assert (status["leader"], status["term"]) == (leader, term), "a follower's return deposed the leader"
 
 
+@pytest.mark.thorough
 def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
     """All restart by themselves with every acknowledged write, in a later term, and accept new writes."""
     cluster.await_whole()
@@ -77,6 +80,7 @@ def test_all_hosts_are_killed_at_once(cluster: Cluster) -> None:
     assert cluster.ask("cluster.status")["term"] > term
 
 
+@pytest.mark.thorough
 def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
     """The first answer of a restarted host includes every acknowledged write, even without ``quorum``.
 

@@ -17,7 +17,8 @@ UNITS = [f"steady{number}" for number in range(6)]
 WRITES = 5
 
 
-@pytest.mark.parametrize("restarts", [5, pytest.param(200, marks=[pytest.mark.thorough, pytest.mark.timeout(3600)])])
+@pytest.mark.thorough
+@pytest.mark.parametrize("restarts", [5, pytest.param(200, marks=pytest.mark.timeout(3600))])
 def test_planned_restarts_move_no_unit_and_fail_no_request(fresh_cluster: Cluster, restarts: int) -> None:
     """Each unit has one process from the beginning to the end; the other hosts answer every write."""
     cluster = fresh_cluster

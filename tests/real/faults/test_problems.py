@@ -50,6 +50,7 @@ def _metrics(hosts: Hosts, number: int) -> list[str]:
     return request(hosts.port(number), "GET", "/metrics").text.splitlines()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("full", "other", "margin"), [(1, 2, -1), (2, 1, 0)], ids=["voter", "agent"])
 def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
     pair: Hosts, full: int, other: int, margin: int

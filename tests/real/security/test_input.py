@@ -102,6 +102,7 @@ def start(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.thorough
 def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> None:
     """All configuration errors are listed at once; so are taken ports and directories, and exposed listeners."""
     done = start(tmp_path, "--transport", "nonsense", "--role", "votter", "--token", "x")

@@ -194,6 +194,7 @@ def test_the_tests_of_this_file_pass_where_systemd_runs_units(booted: Booted) ->
     run_there(booted, "-m", there.name, str(Path(__file__).relative_to(ROOT)))
 
 
+@pytest.mark.thorough
 @here
 def test_systemd_passes_the_cases_of_all_runners(booted: Booted) -> None:
     run_there(booted, "-k", "systemd", "tests/ports/test_workloads.py")

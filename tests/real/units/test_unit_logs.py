@@ -50,6 +50,7 @@ def run_on(cluster: Cluster, unit: str, machine: str) -> None:
     wait_until("its line", lambda: cluster.log(unit, 1) == [f"on {machine}"])
 
 
+@pytest.mark.thorough
 def test_all_prints_every_line_of_a_large_log(cluster: Cluster) -> None:
     cluster.submit("large", counting(120_000))
     cluster.start("large")
@@ -81,6 +82,7 @@ def test_all_says_what_was_rotated_away(cluster: Cluster) -> None:
     assert done.returncode == 0 and done.stderr.count("were rotated away") == 1
 
 
+@pytest.mark.thorough
 def test_logs_follow_a_unit_over_its_machines_and_name_a_lost_one(cluster: Cluster) -> None:
     """It comes last: the cluster loses a machine."""
     run_on(cluster, "roaming", "m1")

@@ -76,6 +76,7 @@ def restore(device: str, data: bytes) -> None:
         os.fsync(file.fileno())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("good", [True, False])
 def test_a_crash_at_any_point_leaves_a_complete_version_on_a_device(
     tmp_path: Path, devices: dict[str, str], monkeypatch: pytest.MonkeyPatch, good: bool

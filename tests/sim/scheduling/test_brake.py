@@ -60,6 +60,7 @@ def test_machines_that_were_removed_do_not_count(stage: Stage) -> None:
     stage.until(*UNITS)
 
 
+@pytest.mark.thorough
 def test_machines_that_were_lost_before_do_not_count(stage: Stage) -> None:
     """Two are off for long, their units have moved; three more are no reason to stop."""
     _kill(stage, "a1", "a2")

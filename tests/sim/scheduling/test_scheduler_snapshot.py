@@ -14,6 +14,7 @@ from fleet.records import STATES
 from kernel.sim import Faults, World
 
 from ..fleet import FleetFailure, play
+from ..seeds import few_of
 from ..stage import Stage
 
 
@@ -86,7 +87,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
     return seen
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", few_of(range(6), 2))
 def test_the_snapshot_is_exact_under_faults(seed: int, compared: Compared) -> None:
     play(seed, agents=seed % 2)
     assert compared.count > 2 and not compared.differences
@@ -120,6 +121,7 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
     assert compared.count > 40 and not compared.differences
 
 
+@pytest.mark.thorough
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As the new leader of a large fleet reads it, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)

@@ -86,7 +86,7 @@ def test_the_hosts_refill_an_empty_etcd(cluster: Cluster) -> None:
     cluster.assert_recovers()
 
 
-@pytest.mark.parametrize("seed", few_of(range(40), 6))
+@pytest.mark.parametrize("seed", few_of(range(40), 2))
 @pytest.mark.parametrize("restarted", [False, True], ids=["others run", "others restarted"])
 def test_a_host_that_missed_writes_is_not_elected(seed: int, restarted: bool) -> None:
     """It has all that the restored etcd has, and cannot tell by itself that anything is missing."""

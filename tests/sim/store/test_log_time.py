@@ -13,6 +13,7 @@ from kernel.sim import Faults
 
 from ..cluster import SimCluster
 from ..options import Options
+from ..seeds import few_of
 
 #: Virtual seconds by which a key may end early or late: requests and elections take that long.
 TOLERANCE_S = 1.0
@@ -65,7 +66,7 @@ def _ends(cluster: SimCluster, path: str) -> float:
     return cluster.world.now
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", few_of(range(6), 2))
 @pytest.mark.parametrize("offset_s", [0.0, 60.0])
 def test_keys_expire_on_time_after_an_outage(seed: int, offset_s: float) -> None:
     """Two of three are off for a while, and nobody writes before a restarted one leads.

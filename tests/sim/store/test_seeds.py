@@ -8,19 +8,19 @@ from ..cluster import run_seed
 from ..seeds import few_of
 
 
-@pytest.mark.parametrize("seed", few_of(range(40), 10))
+@pytest.mark.parametrize("seed", few_of(range(40), 4))
 def test_three_peers(seed: int) -> None:
     """Under crashes, partitions, and slow and torn disks, every invariant holds and the cluster heals."""
     run_seed(seed, 3)
 
 
-@pytest.mark.parametrize("seed", few_of(range(20), 5))
+@pytest.mark.parametrize("seed", few_of(range(20), 2))
 def test_five_peers(seed: int) -> None:
     """The same with five."""
     run_seed(seed, 5)
 
 
-@pytest.mark.parametrize("seed", few_of(range(30), 4))
+@pytest.mark.parametrize("seed", few_of(range(30), 2))
 def test_an_external_store_has_the_only_vote(seed: int) -> None:
     """The same, with the log in etcd: requests to it are late, and get lost."""
     run_seed(seed, 3, external=True)

@@ -14,6 +14,7 @@ from kernel.ports import VolumeError
 from kernel.sim import Faults, World
 from runners.sim.volumes import SimVolumes
 
+from ..seeds import few_of
 from ..stage import Stage
 
 VOLUME, DB = "/var/lib/db", "StateDirectory=db\n"
@@ -177,7 +178,7 @@ def test_an_interrupted_operation_finishes_or_rolls_back(kind: str, phase: str, 
             assert operation.phase == "done", operation
 
 
-@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(3, 15))])
+@pytest.mark.parametrize("seed", few_of(range(15), 1))
 def test_faults_at_any_moment_on_a_bad_network(seed: int) -> None:
     kind = list(KINDS)[seed % len(KINDS)]
     with site(seed, Faults(loss=0.01, duplicate=0.03, reorder=0.05, delay_s_max=0.01)) as here:

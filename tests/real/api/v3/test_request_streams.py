@@ -163,6 +163,7 @@ def test_a_client_that_never_reads_is_not_read_either(peers: Peers, opened: Open
     peers.put(0, "deaf/others")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", ["watch", "lease/keepalive"])
 def test_no_request_body_monopolizes_a_peer(peers: Peers, opened: Opened, path: str) -> None:
     """Other clients are served during an endless stream of empty documents; a complete body has a size limit."""
