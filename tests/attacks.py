@@ -1,4 +1,4 @@
-"""What hostile clients do to the doors of a host: for the tests, and for the benchmark beside a normal client."""
+"""What hostile clients do to the listeners of a host: for the tests, and for the benchmark beside a normal client."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SETTINGS, _WINDOW_UPDATE, _PING, _RESET = 4, 8, 6, 3
 
 
 class Attacker:
-    """Connections to the doors of one machine, all of which stay open."""
+    """Connections to the listeners of one machine, all of which stay open."""
 
     def __init__(self, http: int, transport: int) -> None:
         """The ports of both."""

@@ -32,8 +32,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         if wanted.desired is Desired.LAUNCHED:
             place = PlaceRecord.load(item.value) if item is not None else None
             is_released = place is not None and place.launched and place.run_id == wanted.run_id
-            judge = view.graph.may_stay if is_released else view.graph.may_start
-            hold = judge(unit, lambda other: phase_of(view, other, machine))
+            check = view.graph.may_stay if is_released else view.graph.may_start
+            hold = check(unit, lambda other: phase_of(view, other, machine))
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
     return PlaceRecord(
         wanted.content,

@@ -105,7 +105,7 @@ class Control(StoreClient):
         if not isinstance(command, Command) or command.verb not in AGENTS_VERBS:
             raise BadRequest(f"an agent asks another machine for {', '.join(AGENTS_VERBS)} only")
         if not self.knows_agent(message.agent):
-            raise UnknownAgent(f"machine {message.agent} is no agent of this cluster")
+            raise UnknownAgent(f"machine {message.agent} is not an agent of this cluster")
         if command.verb == blob.READ_HERE.name:
             find_kind(command.args.get("kind")).check_agent()
         return await self._on_command(command)

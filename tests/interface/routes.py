@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway import fleet_api, fleetlock, server, web
-from gateway.grpc import server as grpc_door
+from gateway.grpc import server as grpc_server
 from gateway.v3 import request as v3
 from transport.local import COMMAND_PATH
 
@@ -40,4 +40,4 @@ def collect() -> Iterator[str]:
     yield from (f"route {version}{path} POST" for version in ("/v3", "/v3beta") for path in v3.PATHS)
     for method, resource, segments in fleet_api._ROUTES:
         yield from (f"route {prefix}{resource}{'/NAME' * (segments - 1)} {method}" for prefix in fleet_api.PREFIXES)
-    yield from (f"grpc {path.decode()}" for path in grpc_door._METHODS)
+    yield from (f"grpc {path.decode()}" for path in grpc_server._METHODS)

@@ -402,8 +402,8 @@ class Cluster:
 
     def writer(self, prefix: str, *numbers: int) -> Writer:
         """A client that writes below a prefix through these machines (all by default)."""
-        doors = numbers or tuple(range(1, self.machines + 1))
-        return Writer([self.client_port(n) for n in doors], prefix)
+        listeners = numbers or tuple(range(1, self.machines + 1))
+        return Writer([self.client_port(n) for n in listeners], prefix)
 
     def assert_kept(self, writer: Writer, prefix: str) -> None:
         """Every acknowledged write is there (a linearizable read)."""

@@ -63,7 +63,7 @@ class Net:
         self.net.on_link(lambda machine, up: self.links.append((machine, up)))
 
     async def serve(self, port: int = 0) -> str:
-        """Open the door; its address."""
+        """Open the listener; its address."""
         await self.net.serve(LOOPBACK, port)
         self.port = self.net.port
         return f"{LOOPBACK}:{self.port}"
@@ -107,7 +107,7 @@ class Impostor:
         self.server: asyncio.Server | None = None
 
     async def serve(self, port: int = 0) -> str:
-        """Open the door; its address."""
+        """Open the listener; its address."""
         self.server = await asyncio.start_server(self._greet, LOOPBACK, port, ssl=self.context)
         self.port = self.server.sockets[0].getsockname()[1]
         return f"{LOOPBACK}:{self.port}"
@@ -127,7 +127,7 @@ class Impostor:
             pass
 
     async def close(self) -> None:
-        """Close the door and what came through it."""
+        """Close the listener and what came through it."""
         if self.server is not None:
             self.server.close()
         for writer in self.writers:
@@ -146,7 +146,7 @@ class Stranger:
 
     @classmethod
     async def connect(cls, port: int, context: ssl.SSLContext | None) -> Stranger:
-        """Connect to a door on loopback."""
+        """Connect to a listener on loopback."""
         return cls(*await asyncio.open_connection(LOOPBACK, port, ssl=context))
 
     def send(self, payload: bytes) -> None:
@@ -225,7 +225,7 @@ class Loopback:
         return made
 
     async def stranger(self, net: Net, identity: Path | None = None) -> Stranger:
-        """Somebody at the door of a net, with TLS if the net has it."""
+        """Somebody at the listener of a net, with TLS if the net has it."""
         made = await Stranger.connect(net.port, bare_context(identity) if net.net.server_tls else None)
         self._strangers.append(made)
         return made

@@ -1,4 +1,4 @@
-"""The command line's blocking client against a real door: answers, refusals, and clear words."""
+"""The command line's blocking client against a real listener: answers, refusals, and clear words."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Control(Actor):
         return [message.client.partition("-")[0], message.message]
 
 
-class Door:
+class Listener:
     """A host on a thread of its own, with a control actor and nothing else."""
 
     def __init__(self, folder: Path | None, port: int = 0) -> None:
@@ -76,10 +76,10 @@ class Door:
         """Where it listens."""
         return f"{LOOPBACK}:{self._port}"
 
-    def restart(self) -> Door:
+    def restart(self) -> Listener:
         """A new host at the same address."""
         self.close()
-        return Door(self._folder, self._port)
+        return Listener(self._folder, self._port)
 
     def close(self) -> None:
         """Stop the host."""
@@ -97,17 +97,17 @@ def credentials(cluster: Cluster, name: str = "admin", role: str = "client") -> 
 
 
 @pytest.fixture
-def door(cluster: Cluster) -> Iterator[Door]:
+def listener(cluster: Cluster) -> Iterator[Listener]:
     """A host with TLS."""
-    made = Door(cluster.identity("m1"))
+    made = Listener(cluster.identity("m1"))
     yield made
     made.close()
     assert made.problems == []
 
 
-def test_a_client_asks_the_control_actor(door: Door, cluster: Cluster) -> None:
+def test_a_client_asks_the_control_actor(listener: Listener, cluster: Cluster) -> None:
     """Several asks share one link; the client knows who answered."""
-    client = Client([door.endpoint], credentials(cluster))
+    client = Client([listener.endpoint], credentials(cluster))
     assert client.ask({"verb": "status"}, 5) == ["client", {"verb": "status"}]
     assert client.ask("again", 5) == ["client", "again"]
     assert client.server is not None
@@ -115,9 +115,9 @@ def test_a_client_asks_the_control_actor(door: Door, cluster: Cluster) -> None:
     client.close()
 
 
-def test_a_refusal_comes_with_code_and_text(door: Door, cluster: Cluster) -> None:
+def test_a_refusal_comes_with_code_and_text(listener: Listener, cluster: Cluster) -> None:
     """And the link stays usable."""
-    client = Client([door.endpoint], credentials(cluster))
+    client = Client([listener.endpoint], credentials(cluster))
     with pytest.raises(RemoteError, match="boom") as caught:
         client.ask("boom", 5)
     assert caught.value.code == "ValueError"
@@ -125,9 +125,9 @@ def test_a_refusal_comes_with_code_and_text(door: Door, cluster: Cluster) -> Non
     client.close()
 
 
-def test_no_answer_in_time_says_so(door: Door, cluster: Cluster) -> None:
+def test_no_answer_in_time_says_so(listener: Listener, cluster: Cluster) -> None:
     """The next ask opens a new link, so a late answer cannot be taken for it."""
-    client = Client([door.endpoint], credentials(cluster))
+    client = Client([listener.endpoint], credentials(cluster))
     with pytest.raises(ClientTimeout, match=r"no answer within 0\.2 s"):
         client.ask("wait", 0.2)
     assert client.ask("x", 5) == ["client", "x"]
@@ -135,25 +135,25 @@ def test_no_answer_in_time_says_so(door: Door, cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("knows", [True, False], ids=["with the authority", "without"])
-def test_a_guest_needs_no_certificate(door: Door, cluster: Cluster, knows: bool) -> None:
+def test_a_guest_needs_no_certificate(listener: Listener, cluster: Cluster, knows: bool) -> None:
     """It is known as a guest there, and reaches control."""
     authority = cluster.identity("m1") / "ca.crt" if knows else None
-    guest = Client([door.endpoint], Credentials(authority), guest=True)
+    guest = Client([listener.endpoint], Credentials(authority), guest=True)
     assert guest.ask("may I join?", 5) == ["guest", "may I join?"]
     guest.close()
 
 
-def test_a_client_finds_the_endpoint_that_answers(door: Door, cluster: Cluster) -> None:
+def test_a_client_finds_the_endpoint_that_answers(listener: Listener, cluster: Cluster) -> None:
     """Dead endpoints before the living one are passed over."""
-    client = Client([f"{LOOPBACK}:1", "nonsense", door.endpoint], credentials(cluster))
+    client = Client([f"{LOOPBACK}:1", "nonsense", listener.endpoint], credentials(cluster))
     assert client.ask("x", 5) == ["client", "x"]
     client.close()
 
 
-def test_an_endpoint_that_is_silent_leaves_time_for_the_next(door: Door, cluster: Cluster) -> None:
+def test_an_endpoint_that_is_silent_leaves_time_for_the_next(listener: Listener, cluster: Cluster) -> None:
     """A host that is cut off, or stopped, takes connections or packets and says nothing."""
     with socket.create_server((LOOPBACK, 0)) as silent:
-        client = Client([f"{LOOPBACK}:{silent.getsockname()[1]}", door.endpoint], credentials(cluster))
+        client = Client([f"{LOOPBACK}:{silent.getsockname()[1]}", listener.endpoint], credentials(cluster))
         assert client.ask("x", 4) == ["client", "x"]
         client.close()
 
@@ -168,24 +168,26 @@ def test_every_endpoint_is_named_with_its_reason(cluster: Cluster) -> None:
         Client([], credentials(cluster)).ask("x", 1)
 
 
-def test_a_host_of_another_authority_is_refused(door: Door, cluster: Cluster, strangers: Cluster) -> None:
+def test_a_host_of_another_authority_is_refused(listener: Listener, cluster: Cluster, strangers: Cluster) -> None:
     """In words, not in the library's."""
-    client = Client([door.endpoint], credentials(strangers))
+    client = Client([listener.endpoint], credentials(strangers))
     with pytest.raises(UnreachableError, match="not signed by the context's authority"):
         client.ask("x", 5)
 
 
-def test_a_client_of_another_authority_is_refused_by_the_host(door: Door, cluster: Cluster, strangers: Cluster) -> None:
+def test_a_client_of_another_authority_is_refused_by_the_host(
+    listener: Listener, cluster: Cluster, strangers: Cluster
+) -> None:
     """The right authority's file, the wrong certificate."""
     good, bad = credentials(cluster), credentials(strangers)
-    client = Client([door.endpoint], Credentials(good.authority, bad.certificate, bad.key))
-    with pytest.raises(UnreachableError, match=door.endpoint):
+    client = Client([listener.endpoint], Credentials(good.authority, bad.certificate, bad.key))
+    with pytest.raises(UnreachableError, match=listener.endpoint):
         client.ask("x", 5)
 
 
 def test_a_client_does_not_take_another_client_for_a_host(cluster: Cluster) -> None:
-    """A door served with a client's certificate is not the cluster's door."""
-    impostor = Door(cluster.identity("admin", "client"))
+    """A listener served with a client's certificate is not the cluster's listener."""
+    impostor = Listener(cluster.identity("admin", "client"))
     try:
         client = Client([impostor.endpoint], credentials(cluster))
         with pytest.raises(UnreachableError, match="the certificate is for client admin"):
@@ -196,25 +198,25 @@ def test_a_client_does_not_take_another_client_for_a_host(cluster: Cluster) -> N
 
 def test_a_client_survives_a_restart_of_the_host(cluster: Cluster) -> None:
     """The lost link is an error once; the next ask connects again."""
-    door = Door(cluster.identity("m1"))
-    client = Client([door.endpoint], credentials(cluster))
+    listener = Listener(cluster.identity("m1"))
+    client = Client([listener.endpoint], credentials(cluster))
     assert client.ask("x", 5) == ["client", "x"]
-    door = door.restart()
+    listener = listener.restart()
     try:
         with pytest.raises(UnreachableError, match="the link was lost"):
             client.ask("lost", 5)
         assert client.ask("x", 5) == ["client", "x"]
         client.close()
     finally:
-        door.close()
+        listener.close()
 
 
 def test_a_cluster_without_tls_works_without_files() -> None:
     """Nothing to load, nothing to verify."""
-    door = Door(None)
+    listener = Listener(None)
     try:
-        client = Client([door.endpoint], Credentials())
+        client = Client([listener.endpoint], Credentials())
         assert client.ask("x", 5) == ["client", "x"]
         client.close()
     finally:
-        door.close()
+        listener.close()

@@ -368,7 +368,7 @@ BAD_FIELDS: list[tuple[int, Any]] = [
 
 @pytest.mark.parametrize(("field", "value"), BAD_FIELDS, ids=lambda value: repr(value))
 def test_a_raft_message_with_a_field_of_a_wrong_type_is_refused(field: int, value: Any) -> None:
-    """Types are checked at the door, so that Raft itself need not."""
+    """Types are checked at the listener, so that Raft itself need not."""
     packed = pack(EXAMPLES[Message])
     packed[field + 1] = value
     with pytest.raises(FrameError, match="Message"):
@@ -381,7 +381,7 @@ def test_a_raft_message_with_a_field_of_a_wrong_type_is_refused(field: int, valu
     ids=repr,
 )
 def test_a_raft_message_that_could_not_be_written_down_is_refused(field: int, value: Any) -> None:
-    """What passes the door must fit the log: an entry's term and kind, the flag, the addressee."""
+    """What passes the listener must fit the log: an entry's term and kind, the flag, the addressee."""
     packed = pack(EXAMPLES[Message])
     packed[field + 1] = value
     with pytest.raises(FrameError, match="Message"):

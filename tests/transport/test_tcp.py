@@ -344,7 +344,7 @@ async def test_a_stranger_cannot_make_us_hold_more_than_a_hello(loopback: Loopba
 
 @scenario
 async def test_whoever_says_no_hello_is_hung_up_on(loopback: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Silence at the door does not hold a connection for ever."""
+    """Silence at the listener does not hold a connection for ever."""
     monkeypatch.setattr(tcp, "HANDSHAKE_S_MAX", 0.1)
     one = loopback.plain("m1")
     await one.serve()
@@ -477,7 +477,7 @@ async def test_frames_of_one_turn_leave_in_one_write(loopback: Loopback) -> None
 
 @scenario
 async def test_a_taken_address_is_an_error(loopback: Loopback) -> None:
-    """The host must not start behind a door that it does not hold."""
+    """The host must not start behind a listener that it does not hold."""
     one, two = loopback.plain("m1"), loopback.plain("m2")
     await one.serve()
     with pytest.raises(OSError, match=str(one.port)):

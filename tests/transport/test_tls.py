@@ -101,7 +101,7 @@ def test_a_server_of_another_authority_is_refused(cluster: Cluster, strangers: C
 
 
 def test_a_client_of_another_authority_is_refused(cluster: Cluster, strangers: Cluster) -> None:
-    """A certificate is optional at the door, but one that is shown must be good."""
+    """A certificate is optional at the listener, but one that is shown must be good."""
     client = tls.client_context(strangers.identity("m2"))
     client.load_verify_locations(cluster.identity("m1") / "ca.crt")
     with pytest.raises(ssl.SSLError):
@@ -109,7 +109,7 @@ def test_a_client_of_another_authority_is_refused(cluster: Cluster, strangers: C
 
 
 def test_a_peer_without_a_certificate_is_nobody(cluster: Cluster) -> None:
-    """The door lets it in, as nobody; what it may do is the handshake's matter."""
+    """The listener lets it in, as nobody; what it may do is the handshake's matter."""
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
     client.load_verify_locations(cluster.identity("m1") / "ca.crt")

@@ -318,7 +318,7 @@ def test_a_removed_agent_gets_no_pieces_of_releases(tmp_path: Path) -> None:
 
         assert world.run_until(lambda: asked() == "{'chunks': {}}", 20)
         fleet.do("machine.remove", machine="a2", force=True)
-        assert world.run_until(lambda: asked() == "machine a2 is no agent of this cluster", 10)
+        assert world.run_until(lambda: asked() == "machine a2 is not an agent of this cluster", 10)
 
 
 RECORD = {"name": "me", "address": "a:1", "endpoint": "", "metadata": {"zone": "database"}, "version": "1"}
