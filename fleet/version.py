@@ -27,6 +27,8 @@ KNOWS_EXTERNAL_STORE = "0.2.0"
 EXTENDS_LEASES = "0.2.0"
 #: The first version that carries out moves and restores of volumes by itself.
 OPERATES_VOLUMES = "0.3.0"
+#: The first version that reads the marker of a unit file's dialect.
+KNOWS_DIALECTS = "0.3.0"
 
 
 def is_older(version: str, than: str) -> bool:

@@ -175,6 +175,7 @@ class Process:
     main: bool = False
     setup: Setup = field(default_factory=Setup)
     native: Native = field(default_factory=Native)
+    warnings: Sequence[str] = ()  # about its environment files, for the log
 
 
 @dataclass(frozen=True, slots=True)
@@ -373,8 +374,8 @@ class Processes(Runner, Protocol):
     def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
         """Run one check; ``done(passed, detail)`` follows."""
 
-    def read_environment(self, pattern: str) -> dict[str, str]:
-        """The variables in all files that match an EnvironmentFile=; raises ``OSError``."""
+    def read_environment(self, pattern: str) -> dict[str, bytes]:
+        """The contents of all files that match an EnvironmentFile=, by path and in order; raises ``OSError``."""
 
     def variable(self, name: str) -> str | None:
         """A variable of the host process (PassEnvironment=)."""

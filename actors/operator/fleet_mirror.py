@@ -36,6 +36,7 @@ from fleet.records import (
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
+from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
@@ -312,6 +313,10 @@ class FleetMirror:
     def has_systemd(self) -> bool:
         """Whether systemd runs the units on all machines."""
         return all(machine.supervisor == "systemd" for machine in self.machines().values())
+
+    def older_machines(self, than: str) -> list[str]:
+        """The names of the machines that have an earlier version, including agents and those that are off."""
+        return sorted(machine.name for machine in self.machines().values() if is_older(machine.argosy, than))
 
     def machine_name(self, machine: str) -> str:
         """The name of a machine, or its id if it has none."""

@@ -7,10 +7,12 @@ administrator wrote it, so that nobody becomes root through a unit.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from fleet.records import Access, Role, StateRecord
-from fleet.unitfile import names, parser, syntax
+from fleet.unitfile import names, parser, readings, syntax
+from fleet.unitfile.dialect import dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 
@@ -108,16 +110,23 @@ def _check_file(file: UnitFile, known: StoredUnits) -> None:
     if not source:
         raise Forbidden(f"{unit} is new: an administrator submits its first file")
     stored = known[source].record.content
-    if content == stored:
+    if marked(content) == stored:
         return
-    check_change(unit, stored, content)
-    if unit.endswith(".service") and (spec := parser.load(unit, content)[0]).container is None:
-        _refuse_root(unit, spec)
+    for text in readings.candidates(unit, content):
+        check_change(unit, stored, text)
+        if text == stored or not unit.endswith(".service"):
+            continue
+        # only an administrator can have written a stored file that runs as root
+        is_approved = unmarked(text) == stored and _root_problem(parser.load(unit, stored)[0])
+        if not is_approved:
+            _refuse_root(unit, parser.load(unit, text)[0])
 
 
 def check_change(unit: str, stored: str, content: str) -> None:
     """Raise :class:`Forbidden` if a file differs from another one in more than what an operator may change."""
-    old, new = (syntax.read("", text).settings for text in (stored, content))
+    old, new = (syntax.read("", unmarked(text), dialect_of(text)).settings for text in (stored, content))
+    if dialect_of(stored) is not dialect_of(content):  # they differ in the white space of continued lines
+        old, new = ([replace(s, value=" ".join(s.value.split())) for s in settings] for settings in (old, new))
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
     kept, given = (
@@ -137,11 +146,18 @@ def _check_session(unit: str, known: StoredUnits, states: Mapping[str, StateReco
         raise Forbidden(f"unknown unit {unit}")
     if any(state.hash != known[unit].record.hash for state in states.values()):
         raise Forbidden(f"{unit} still runs with another file; restart it first")
-    if spec.container is None:
-        _refuse_root(unit, spec)
+    _refuse_root(unit, spec)
 
 
 def _refuse_root(unit: str, spec: UnitSpec) -> None:
+    if problem := _root_problem(spec):
+        raise Forbidden(f"{unit} {problem}")
+
+
+def _root_problem(spec: UnitSpec) -> str:
+    """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
+    if spec.container is not None:
+        return ""
     commands = (
         *spec.exec_condition,
         *spec.exec_start_pre,
@@ -152,6 +168,7 @@ def _refuse_root(unit: str, spec: UnitSpec) -> None:
         *spec.exec_stop_post,
     )
     if spec.user in ("", "root") or (spec.user.isdigit() and not int(spec.user)):
-        raise Forbidden(f"{unit} runs as root: only administrators choose its commands, until one sets User=")
+        return "runs as root: only administrators choose its commands, until one sets User="
     if any(command.privileged for command in commands):
-        raise Forbidden(f"{unit} has commands with + or !, which run as root: only administrators change it")
+        return "has commands with + or !, which run as root: only administrators change it"
+    return ""

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from fleet.service import Service
 from fleet.service_types import Run
 from fleet.unitfile import execution
+from fleet.unitfile.environment import WARNINGS_MAX, Reader, read, read_legacy
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Instance, Processes, Session
 
-from .drivers import CommandContext, driver_of
+from .drivers import FIRST_START, CommandContext, driver_of
 from .hooks.hook import Hook
 from .messages import Here
 from .secrets import UnitSecrets
 from .workload import Workload
+
+logger = logging.getLogger("argosy.unit")
 
 
 class Commands:
@@ -39,7 +44,10 @@ class Commands:
     def run(self, service: Service, action: Run) -> None:
         """Start a command of the service."""
         driver = driver_of(service.spec)
-        command = driver.command(service, action, self._context(self.environment(service.spec)))
+        warnings: list[str] = []
+        command = driver.command(service, action, self._context(self._environment(service.spec, warnings), warnings))
+        for warning in warnings if action.step == FIRST_START else ():
+            logger.warning("%s: %s", self._unit, warning)
         self._workload.handle.run(action.step, command)
         if driver.creates_in_background and action.step.startswith("start."):
             self._workload.empty = False
@@ -56,17 +64,27 @@ class Commands:
         environment = self.environment(spec)
         if size is not None:
             environment.setdefault("TERM", "xterm-256color")
-        command = driver_of(spec).session_command(name, argv, self._context(environment))
+        command = driver_of(spec).session_command(name, argv, self._context(environment, []))
         return self._workload.handle.enter(name, command, size, on_news)
 
-    def _context(self, environment: dict[str, str]) -> CommandContext:
+    def _context(self, environment: dict[str, str], warnings: list[str]) -> CommandContext:
+        read_files = partial(self._read_files, warnings)
         control_group = f"argosy/{self._here.id}/{self._unit}"
         return CommandContext(
-            self._unit, control_group, self._workload.notes, environment, self._secrets.for_container, self._read_files
+            self._unit,
+            control_group,
+            self._workload.notes,
+            environment,
+            self._secrets.for_container,
+            read_files,
+            warnings,
         )
 
     def environment(self, spec: UnitSpec) -> dict[str, str]:
         """systemd's environment for a service, and Argosy's variables (docs/units.md)."""
+        return self._environment(spec, [])
+
+    def _environment(self, spec: UnitSpec, warnings: list[str]) -> dict[str, str]:
         notes = self._workload.notes
         out = {
             **execution.variables(spec),
@@ -84,7 +102,9 @@ class Commands:
             if value is not None:
                 out[name] = value
         out |= spec.environment
-        out |= self._read_files(spec.environment_files)
+        out |= self._read_files(
+            warnings, spec.environment_files, read_legacy if spec.legacy_environment_files else read
+        )
         for hook in hooks:
             out |= hook.overrides(spec, notes)
         for entry in spec.unset_environment:
@@ -95,15 +115,26 @@ class Commands:
             out["MAINPID"] = str(self._workload.main_pid)
         return out
 
-    def _read_files(self, files: list[tuple[str, bool]]) -> dict[str, str]:
-        """Read (path, optional) pairs of environment files; later files override earlier ones."""
+    def _read_files(self, warnings: list[str], files: list[tuple[str, bool]], reader: Reader) -> dict[str, str]:
+        """Read (path, optional) pairs of environment files, and add to the warnings; a later file overrides."""
         out: dict[str, str] = {}
-        for path, optional in files:
+        for pattern, optional in files:
             try:
-                out.update(self._processes.read_environment(path))
+                contents = self._processes.read_environment(pattern)
             except OSError:
-                if not optional:
-                    raise
+                if optional:
+                    continue
+                raise
+            for path, data in contents.items():
+                try:
+                    values, found = reader(data)
+                except ValueError as error:
+                    if not optional:
+                        raise ValueError(f"{path}: {error}") from None
+                    values, found = {}, [f"is ignored: {error}"]
+                out |= values
+                warnings += [f"{path}: {warning}" for warning in found]
+        del warnings[WARNINGS_MAX:]
         return out
 
     def instance(self, spec: UnitSpec) -> Instance:

@@ -7,7 +7,7 @@ A driver only translates between the unit and its runner; it keeps no state.  Th
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
@@ -19,6 +19,7 @@ from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
 from fleet.service_types import Action, Exit, Run
 from fleet.unitfile import execution
+from fleet.unitfile.environment import Reader, read_legacy
 from fleet.unitfile.spec import ExecCommand, UnitSpec
 from fleet.workloads import NOT_CREATED, Event, Inside, Instance, Process, Runner
 
@@ -28,6 +29,8 @@ from .workload import Workload, as_step
 
 #: systemd's exit status for a command that could not be executed (systemd.exec(5)).
 EXIT_EXEC = 203
+#: The step of the first ExecStart=, at which warnings are logged, so that each run has them once.
+FIRST_START = "start.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +42,10 @@ class CommandContext:
     notes: Notes
     environment: dict[str, str]
     container_secrets: dict[str, bytes]
-    #: reads (path, optional) pairs of environment files; raises ``OSError``
-    read_files: Callable[[list[tuple[str, bool]]], Mapping[str, str]]
+    #: reads (path, optional) pairs of environment files; raises ``OSError`` or ``ValueError``
+    read_files: Callable[[list[tuple[str, bool]], Reader], Mapping[str, str]]
+    #: about the environment files that have been read
+    warnings: Sequence[str] = ()
 
 
 class Driver(ABC):
@@ -102,7 +107,8 @@ class ProcessDriver(Driver):
         environment = {**context.environment, **_step_variables(service, action.step)}
         setup = execution.arguments(self.spec, action.command, action.main, context.control_group)
         native = execution.native(self.spec, action.step, action.command.privileged)
-        return Process(action.command.expand(environment), environment, action.main, setup, native)
+        warnings = context.warnings if action.step == FIRST_START else ()
+        return Process(action.command.expand(environment), environment, action.main, setup, native, warnings)
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Process:
         setup = execution.arguments(self.spec, ExecCommand(argv), False, context.control_group)
@@ -131,7 +137,7 @@ class ContainerDriver(Driver):
         return here.container_endpoint or here.endpoint
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Inside | ContainerRun:
-        environment = {**context.environment, **context.read_files(self._container.environment_files)}
+        environment = {**context.environment, **context.read_files(self._container.environment_files, read_legacy)}
         if not action.step.startswith("start."):
             return Inside(action.command.expand(environment), environment)
         labels = {"argosy.generation": str(context.notes.fence)}

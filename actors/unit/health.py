@@ -78,7 +78,7 @@ class Health:
         """Run one check; returns whether it passed, and a description of the result."""
         try:
             self._environment = self._environment or self._commands.environment(spec)
-        except OSError as error:
+        except (OSError, ValueError) as error:
             return False, str(error)
         probe = Probe(
             check.kind,

@@ -79,6 +79,15 @@ def load_timer(unit: str, text: str) -> TimerSpec:
     return reader.draft.spec
 
 
+def load_as(unit: str, text: str, dialect: Dialect) -> UnitSpec | TimerSpec:
+    """Read a file of any kind in a dialect, whatever its marker says; raises as :func:`load` does."""
+    reader = _read(unit, text, dialect, None, "")
+    if reader.problems:
+        raise UnitFileError(reader.problems)
+    spec: UnitSpec | TimerSpec = reader.draft.spec
+    return spec
+
+
 def check(unit: str, text: str, file: str = "", origins: Origins | None = None, has_systemd: bool = False) -> list[str]:
     """Check a file of any kind and return its warnings; raises as :func:`load` does.
 

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from fleet import workloads
-from fleet.unitfile import environment
 from fleet.unitfile.spec import Condition
 from fleet.workloads import Event, Handle, Instance, LogPage, Probe, RunningProcess
 
@@ -95,14 +94,11 @@ class Processes(workloads.Processes):
     def _processes_of(self, instance: Instance) -> list[int] | None:
         return proc.processes_of(self.folder(instance.unit), instance.container, instance.pid)
 
-    def read_environment(self, pattern: str) -> dict[str, str]:
-        out: dict[str, str] = {}
+    def read_environment(self, pattern: str) -> dict[str, bytes]:
         paths = sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]
         if not paths:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), pattern)
-        for path in paths:
-            out.update(environment.parse(_read_plain(path)))
-        return out
+        return {path: _read_plain(path) for path in paths}
 
     def variable(self, name: str) -> str | None:
         return os.environ.get(name)
@@ -140,11 +136,11 @@ class Processes(workloads.Processes):
         future.add_done_callback(lambda ended: None if ended.cancelled() else done(ended.result()))
 
 
-def _read_plain(path: str) -> str:
+def _read_plain(path: str) -> bytes:
     """Read a regular file of a limited size; a pipe or a device at that path would block the whole host."""
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(handle, "rb") as file:
         status = os.fstat(handle)
         if not stat.S_ISREG(status.st_mode) or status.st_size > ENVIRONMENT_BYTES_MAX:
             raise OSError(errno.EINVAL, f"not a plain file of at most {ENVIRONMENT_BYTES_MAX} bytes", path)
-        return file.read(ENVIRONMENT_BYTES_MAX).decode("utf-8", "replace")
+        return file.read(ENVIRONMENT_BYTES_MAX)

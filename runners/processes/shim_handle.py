@@ -61,6 +61,7 @@ class ShimHandle(Handle):
             argv=list(command.argv),
             env={**command.environment, **labels},
             main=command.main,
+            warnings=list(command.warnings),
             **{
                 **msgspec.to_builtins(command.setup),
                 "limits": {"NOFILE": descriptors.ORIGINAL, **command.setup.limits},

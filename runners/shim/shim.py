@@ -249,6 +249,8 @@ class Shim:
                 }
             )
             return
+        for warning in command.get("warnings", ()):
+            self.log.write([b"argosy: " + warning.encode(errors="replace")])
         self.kill_signal = command.get("kill_signal", int(signal.SIGTERM))
         if command["main"]:
             self.access = command.get("access", "none")

@@ -387,7 +387,7 @@ class SimProcesses(SimRunner, Processes):
             passed = shim is not None and shim.main is not None
         self.machine.later(0.005, lambda: done(passed, detail))
 
-    def read_environment(self, path: str) -> dict[str, str]:
+    def read_environment(self, path: str) -> dict[str, bytes]:
         """The simulator has no files."""
         raise OSError(path)
 

@@ -9,7 +9,8 @@ from brain.store import prefix_end
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
-from fleet.unitfile import names, parser, syntax
+from fleet.unitfile import names, parser, readings, syntax
+from fleet.version import KNOWS_DIALECTS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
@@ -73,11 +74,9 @@ def is_timer(unit: str) -> bool:
     return unit.endswith(".timer")
 
 
-def check_files(given: list[UnitFile], has_systemd: bool) -> tuple[dict[str, str], list[str]]:
-    """Unit files with their drop-ins merged, by unit, and warnings; raises the problems of all files at once.
-
-    ``has_systemd``: it runs the units of all machines.
-    """
+def check_files(given: list[UnitFile], fleet: FleetMirror) -> tuple[dict[str, str], list[str]]:
+    """The texts to store for unit files and their drop-ins, by unit, and warnings; raises all problems at once."""
+    has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
     problems: list[syntax.Problem] = []
     warnings: list[str] = []
     files: dict[str, str] = {}
@@ -86,6 +85,9 @@ def check_files(given: list[UnitFile], has_systemd: bool) -> tuple[dict[str, str
         try:
             content, origins = file.merged()
             warnings += parser.check(unit, content, file.path, origins, has_systemd)
+            stored = fleet.unit(unit)
+            content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
+            warnings += about_dialect
         except syntax.UnitFileError as error:
             problems += error.problems
         if files.setdefault(unit, content) != content:

@@ -11,6 +11,7 @@ from msgspec.structs import asdict
 from brain.store import Store
 from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, endpoint_key, key_of
 from fleet.unitfile import names
+from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import Missing
 
@@ -117,7 +118,7 @@ def cat(call: Call, args: UnitArguments) -> str:
     record = call.fleet.unit(call.fleet.known_unit(args.unit))
     if record is None:
         raise Missing(f"unknown unit {args.unit}")
-    return record.content
+    return unmarked(record.content)
 
 
 class FileRow(Struct):
@@ -168,7 +169,9 @@ def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
         if args.units is None or unit in args.units:
             machines = sorted(fleet.placements_of(unit))
             states = _states_of(fleet, unit, record)
-            found.append(UnitDetails(unit, record.content, record.desired, states, machines, len(machines) > 1))
+            found.append(
+                UnitDetails(unit, unmarked(record.content), record.desired, states, machines, len(machines) > 1)
+            )
     return found
 
 

@@ -19,7 +19,8 @@ from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
-from fleet.unitfile import names, parser
+from fleet.unitfile import names, parser, readings
+from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
@@ -159,9 +160,11 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
             if behind
             else PlanRow(unit, "none")
         )
-    before, after = old.content.splitlines(), content.splitlines()
+    before, after = unmarked(old.content).splitlines(), unmarked(content).splitlines()
     diff = list(difflib.unified_diff(before, after, "stored", "new", lineterm="", n=1))
-    return PlanRow(unit, "update", diff=diff[:DIFF_LINES_MAX])
+    reread = [f"! {change}" for change in readings.changes(unit, old.content, content)]
+    reason = "versions 0.2.0 and 0.3.0 read this file differently" if reread else ""
+    return PlanRow(unit, "update", reason=reason, diff=[*reread, *diff][:DIFF_LINES_MAX])
 
 
 def _instance_rows(units: StoredUnits, template: str, count: int) -> list[PlanRow]:
@@ -198,7 +201,11 @@ def _origin(args: PlanArguments) -> Origin:
 
 def _judge(units: StoredUnits, files: dict[str, str], group: str, origin: Origin) -> pruning.Verdict:
     stored = {unit: pruning.Stored(units[unit].record, units.created(unit)) for unit in units}
-    return pruning.judge(stored, {unit: parser.content_hash(text) for unit, text in files.items()}, group, origin)
+    hashes = {unit: parser.content_hash(text) for unit, text in files.items()}
+    for unit in files.keys() & stored.keys():  # a file that only changes its dialect is still the same file
+        if unmarked(files[unit]) == unmarked(stored[unit].record.content):
+            hashes[unit] = stored[unit].record.hash
+    return pruning.judge(stored, hashes, group, origin)
 
 
 def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_older_client: bool) -> list[str]:
@@ -268,7 +275,7 @@ def _group(args: PlanArguments) -> str:
 
 async def plan(call: Call, args: PlanArguments) -> Planned:
     """Show what ``unit.apply`` would change."""
-    files, warnings = check_files(args.files, call.fleet.has_systemd())
+    files, warnings = check_files(args.files, call.fleet)
     made = _make(call.fleet, await read_stored(call), files, args)
     changes = sum(row.change != "none" for row in made.rows)
     return Planned(made.rows, made.token, changes, warnings + made.warnings, made.origin.application)
@@ -279,7 +286,7 @@ async def plan(call: Call, args: PlanArguments) -> Planned:
 
 async def apply(call: Call, args: ApplyArguments) -> Applied:
     """Bring the fleet to what the files say; with a plan only if nothing has changed since it was made."""
-    files, warnings = check_files(args.files, call.fleet.has_systemd())
+    files, warnings = check_files(args.files, call.fleet)
     made = _make(call.fleet, await read_stored(call), files, args)
 
     def check(is_unchanged: bool) -> None:

@@ -57,7 +57,7 @@ class VersionRow(Struct, frozen=True):
 
 async def update(call: Call, args: UpdateArguments) -> Updated:
     """Give known units new files, each by a rollout; answers when these have begun."""
-    files, warnings = check_files(args.files, call.fleet.has_systemd())
+    files, warnings = check_files(args.files, call.fleet)
     try:
         how = rollout.policy(args.policy) if args.policy else None
     except ValueError as error:

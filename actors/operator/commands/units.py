@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
 from fleet.scheduling import dependencies
-from fleet.unitfile import parser
+from fleet.unitfile import parser, readings
+from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
@@ -59,8 +60,9 @@ class Destroyed(Struct):
 
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
     """Check and store unit files."""
-    files, warnings = check_files(args.files, call.fleet.has_systemd())
+    files, warnings = check_files(args.files, call.fleet)
     changes: dict[str, str] = {}
+    kept: dict[str, str] = {}  # warnings, by unit
     notes: list[str] = []
 
     def store(known: StoredUnits, left: list[str]) -> Edits:
@@ -68,6 +70,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
         refuse_other_names(known, files)
         notes[:] = refuse_cycles(known, files)
         for unit in left:
+            kept.pop(unit, None)
             old, digest = known[unit].record if unit in known else None, parser.content_hash(files[unit])
             if old is None:
                 changes[unit], record = "created", new_record(files[unit])
@@ -75,7 +78,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
                 changes[unit] = "none"
                 continue
             elif not args.replace:
-                changes[unit] = "kept"
+                changes[unit], kept[unit] = "kept", _about_kept(unit, old.content, files[unit])
                 continue
             else:  # what the record says beside the file stays, also if an earlier version wrote it
                 _refuse_rollout(call.fleet, unit)
@@ -87,12 +90,16 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
 
     revision = await change_units(call, list(files), store)
     await call.fleet.catch_up(UNITS, revision)  # the next command finds the units here, also by their aliases
-    kept = [
-        f"{unit} differs from what is stored; --replace takes the new one"
-        for unit, change in changes.items()
-        if change == "kept"
-    ]
-    return Submitted([{"unit": unit, "change": change} for unit, change in changes.items()], warnings + kept + notes)
+    return Submitted(
+        [{"unit": unit, "change": change} for unit, change in changes.items()], [*warnings, *kept.values(), *notes]
+    )
+
+
+def _about_kept(unit: str, stored: str, given: str) -> str:
+    if unmarked(stored) != unmarked(given):
+        return f"{unit} differs from what is stored; --replace takes the new one"
+    changes = "; ".join(readings.changes(unit, stored, given))
+    return f"{unit} keeps the meaning that an earlier version gave it; --replace changes {changes}"
 
 
 def _refuse_rollout(fleet: FleetMirror, unit: str) -> None:

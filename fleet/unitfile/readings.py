@@ -1,0 +1,114 @@
+"""Compares the legacy reading of a unit file with the current one, and chooses the text that is stored for it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+
+import msgspec
+
+from . import parser
+from .dialect import Dialect, dialect_of, marked, unmarked
+from .spec import ExecCommand
+from .syntax import Problem, UnitFileError
+
+#: The most characters of a value, and the most machines, that a message shows.
+_SHOWN_CHARS_MAX, _SHOWN_MACHINES_MAX = 200, 5
+#: Fields of a spec whose values would not tell a user what changes.
+_EXPLAINED = {"legacy_environment_files": "EnvironmentFile: the files are read exactly as systemd reads them"}
+
+
+def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") -> tuple[str, list[str]]:
+    """The text to store for a submitted file, and warnings.  It is marked only if its two readings differ.
+
+    ``older``: the machines that know only the legacy dialect; ``stored``: the unit's text so far.  Raises
+    :class:`UnitFileError` if the file is invalid, or if those machines could not read it.
+    """
+    text = unmarked(text)
+    current = parser.load_as(unit, text, Dialect.CURRENT)
+    if stored == marked(text):
+        return stored, []
+    try:
+        differences = list(_differences("", parser.load_as(unit, text, Dialect.LEGACY), current))
+    except UnitFileError as error:
+        if not older:
+            return marked(text), []
+        reason = f"{_name_machines(older)} cannot read this file ({error.problems[0]}); finish the upgrade first"
+        raise UnitFileError([Problem(unit, 0, "", reason)]) from None
+    if not differences:
+        return text, []
+    if not older:
+        return marked(text), []
+    return text, [
+        f"{unit} is read as in Argosy 0.2.0, because {_name_machines(older)} can read it in no other way; "
+        f"submitting it after the upgrade will change {'; '.join(differences)}"
+    ]
+
+
+def candidates(unit: str, text: str) -> list[str]:
+    """The texts that may be stored for a file, whatever the versions of the machines; raises if it is invalid."""
+    found = [to_store(unit, text)[0]]
+    with suppress(UnitFileError):
+        parser.load_as(unit, text, Dialect.LEGACY)
+        found.append(unmarked(text))
+    return list(dict.fromkeys(found))
+
+
+def changes(unit: str, stored: str, new: str) -> list[str]:
+    """What a stored file would come to mean in the dialect of the text that replaces it, one line for each setting."""
+    if dialect_of(stored) is dialect_of(new):
+        return []
+    for text in (stored, new):  # the stored file may be invalid in the other dialect
+        try:
+            before, after = (parser.load_as(unit, text, dialect_of(side)) for side in (stored, new))
+        except UnitFileError:
+            continue
+        return list(_differences("", before, after))
+    return []
+
+
+def _name_machines(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _SHOWN_MACHINES_MAX} more" if len(names) > _SHOWN_MACHINES_MAX else ""
+    return f"the machines with an earlier version ({', '.join(names[:_SHOWN_MACHINES_MAX])}{more})"
+
+
+def _differences(path: str, old: object, new: object) -> Iterator[str]:
+    """The settings that differ between two specs, or between two of their parts."""
+    if old == new:
+        return
+    names = _field_names(old) if type(old) is type(new) and not isinstance(old, ExecCommand) else ()
+    for name in names:
+        before, after = getattr(old, name), getattr(new, name)
+        if name in _EXPLAINED and before != after:
+            yield _EXPLAINED[name]
+        else:
+            yield from _differences(f"{path} {name.title().replace('_', '')}".lstrip(), before, after)
+    if names:
+        return
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in old | new:
+            yield from _differences(f"{path} {key}", old.get(key), new.get(key))
+    elif (shown := _shown(old)) == _shown(new):  # commands that differ only in how they are expanded
+        yield f"{path}: variables in {_cut(shown)} are replaced as in systemd"
+    else:
+        yield f"{path}: {_cut(shown)} becomes {_cut(_shown(new))}"
+
+
+def _field_names(value: object) -> Sequence[str]:
+    if isinstance(value, msgspec.Struct):
+        return value.__struct_fields__
+    return [field.name for field in fields(value)] if is_dataclass(value) else ()
+
+
+def _shown(value: object) -> str:
+    if isinstance(value, ExecCommand):
+        return shlex.join(value.words)
+    if isinstance(value, list) and value and isinstance(value[0], ExecCommand):
+        return " ; ".join(map(_shown, value))
+    return "nothing" if value is None else repr(value)
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]}..."
