@@ -83,6 +83,8 @@ class Machine(StoreClient):
             ports.processes.boot_id,
             identity.endpoint,
             identity.container_endpoint,
+            identity.memory,
+            identity.tasks,
         )
         self._places = key_of(PLACES, identity.id) + b"/"
         self._units: dict[str, Ref] = {}  # their supervisors

@@ -102,7 +102,8 @@ class UnitManager(Actor):
 
     def _load(self, placement: Placement) -> None:
         self._status.loaded = placement
-        machine = parser.MachineSpecifiers(self._here.id, self._here.name, self._here.boot_id)
+        here = self._here
+        machine = parser.MachineSpecifiers(here.id, here.name, here.boot_id, memory=here.memory, tasks=here.tasks)
         try:
             self.service = Service(parser.load_shared(self.unit, placement.content, machine))
             self._status.problem = ""
@@ -276,7 +277,7 @@ class UnitManager(Actor):
         unmet = await self._unmet_condition(service.spec)
         if not self._can_start(service):
             return
-        self._status.problem = f"{unmet} does not hold on this machine" if unmet is not None else ""
+        self._status.problem = unmet.complaint if unmet is not None else ""
         self._begin_run(service)
         if unmet is not None:
             self._executor.act(service.settled("assert" if unmet.is_assert else "success", service.last_exit))

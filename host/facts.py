@@ -12,7 +12,7 @@ from fleet.cluster import cloud
 from kernel.boot_record import SlotImage
 from kernel.host_port import join_host_port
 from kernel.ports import Slots
-from runners.machine.facts import architecture, systemd_version
+from runners.machine.facts import architecture, systemd_version, tasks_max
 from runners.slots.loader import running_hash
 
 from .config import HostConfig
@@ -53,6 +53,7 @@ def machine_identity(
         container_endpoint=container_endpoint(config, addresses),
         cpus=float(len(os.sched_getaffinity(0))),
         memory=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
+        tasks=tasks_max(),
         architecture=architecture(),
         systemd=systemd_version(),
         supervisor=supervisor,

@@ -25,6 +25,7 @@ class Identity:
     #: processors and bytes that units may reserve; 0 is unknown, and without limit
     cpus: float = 0.0
     memory: int = 0
+    tasks: int = 0  # how many processes and threads it can have; 0 is unknown
     architecture: str = ""  # as systemd names it
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs the processes of units

@@ -169,6 +169,8 @@ def _root_problem(spec: UnitSpec) -> str:
     )
     if spec.user in ("", "root") or (spec.user.isdigit() and not int(spec.user)):
         return "runs as root: only administrators choose its commands, until one sets User="
-    if any(command.privileged for command in commands):
-        return "has commands with + or !, which run as root: only administrators change it"
+    if any(command.privileged or command.prefix for command in commands):
+        return "has commands with +, ! or PermissionsStartOnly=, which run as root: only administrators change it"
+    if dict(spec.native).get("PAMName"):  # the modules get the unit's variables
+        return "has PAMName=, whose modules run as root: only administrators change it"
     return ""

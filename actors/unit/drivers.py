@@ -106,7 +106,7 @@ class ProcessDriver(Driver):
     def command(self, service: Service, action: Run, context: CommandContext) -> Process:
         environment = {**context.environment, **_step_variables(service, action.step)}
         setup = execution.arguments(self.spec, action.command, action.main, context.control_group)
-        native = execution.native(self.spec, action.step, action.command.privileged)
+        native = execution.native(self.spec, action.step, action.command.privileged, action.command.prefix)
         warnings = context.warnings if action.step == FIRST_START else ()
         return Process(action.command.expand(environment), environment, action.main, setup, native, warnings)
 

@@ -35,6 +35,8 @@ class Here:
     boot_id: str
     endpoint: str  # the URL of the machine's HTTP API
     container_endpoint: str = ""  # the URL for containers, if it differs
+    memory: int = 0  # its bytes of memory; 0 is unknown
+    tasks: int = 0  # how many processes and threads it can have; 0 is unknown
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def health_command(draft: Draft[UnitSpec], value: str) -> ExecCommand:
     command, *others = parse(draft, value)
     if others:
         raise ValueError("a health check is one command; write \\; for a semicolon, or use sh -c")
-    if command.ignore_failure or command.argv0 or command.privileged:
+    if command.ignore_failure or command.argv0 or command.prefix:
         raise ValueError("of the prefixes of a command, a health check takes only :")
     return command
 
@@ -48,7 +48,7 @@ def commands(value: str, expand: Callable[[str], str] = str) -> list[ExecCommand
     found = [_command([expand(word) for word in line], str) for line in legacy.command_lines(value)]
     if not found:
         raise ValueError("a command is missing")
-    return found
+    return [replace(command, privileged=bool(command.prefix), prefix="") for command in found]
 
 
 def _lines(draft: Draft[UnitSpec], value: str) -> list[list[str]]:
@@ -85,7 +85,8 @@ def _command(words: list[str], expand: Callable[[str], str]) -> ExecCommand:
         if not rest:
             raise ValueError("@ needs the name to run under as its first word")
         argv0, *rest = rest
-    return ExecCommand((program, *rest), "-" in flags, argv0, ":" in flags, "+" in flags or "!" in flags)
+    prefix = "+" if "+" in flags else "!" * flags.count("!")
+    return ExecCommand((program, *rest), "-" in flags, argv0, ":" in flags, prefix in ("+", "!"), prefix=prefix)
 
 
 def keep_legacy_variables(spec: UnitSpec) -> None:

@@ -24,6 +24,9 @@ class MachineSpecifiers:
     boot_id: str = "0" * 32
     kernel: str = "0"
     architecture: str = "x86-64"
+    #: the bytes of memory and the number of tasks that percentages refer to; 0 is unknown, and no limit
+    memory: int = 0
+    tasks: int = 0
 
 
 @dataclass(slots=True)

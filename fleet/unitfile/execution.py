@@ -35,8 +35,11 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     user: str = ""
     group: str = ""
     groups: tuple[str, ...] = ()
+    #: User= and Group= of a command that runs without them: they own its directories, and fill $USER and $HOME
+    owner: tuple[str, str] | None = None
     oom_score_adjust: int = 0
     no_new_privileges: bool = False
+    ignore_sigpipe: bool | None = None  # None: as the supervisor has it
     limits: dict[str, tuple[int, int]] = {}
     tty: str = ""
     stdin: str = ""
@@ -59,8 +62,10 @@ def arguments(spec: UnitSpec, command: ExecCommand, main: bool, group: str) -> S
         user="" if command.privileged else spec.user,
         group="" if command.privileged else spec.group,
         groups=() if command.privileged else tuple(spec.supplementary_groups),
+        owner=(spec.user, spec.group) if command.privileged and command.prefix else None,
         oom_score_adjust=spec.oom_score_adjust,
         no_new_privileges=spec.no_new_privileges,
+        ignore_sigpipe=spec.ignore_sigpipe,
         limits=spec.resources.limits,
         stdout=(spec.standard_output.kind, spec.standard_output.path),
         stderr=(spec.standard_error.kind, spec.standard_error.path),
@@ -75,13 +80,14 @@ def arguments(spec: UnitSpec, command: ExecCommand, main: bool, group: str) -> S
     )
 
 
-def native(spec: UnitSpec, step: str, privileged: bool = False) -> Native:
+def native(spec: UnitSpec, step: str, privileged: bool = False, prefix: str = "") -> Native:
     """The settings that systemd needs to run this command of a unit."""
     return Native(
         description=spec.description,
         keys=tuple(spec.native),
         success=tuple(sorted(map(str, spec.success_exit_status))),
         privileged=privileged,
+        confined=prefix == "!",
         forks=spec.type == "forking" and step.startswith("start."),
         pid_file=spec.pid_file,
         guess_main=spec.guess_main_pid,

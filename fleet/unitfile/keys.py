@@ -11,10 +11,10 @@ from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
 from ..scheduling.dependencies import RELATIONS
-from . import command_lines, names, quoting, secrets, syntax, values
+from . import command_lines, conditions, ignored, names, quoting, secrets, syntax, values
 from .draft import Draft
 from .quoting import Backslash
-from .spec import DIRECTORY_ROOTS, Condition, UnitSpec
+from .spec import DIRECTORY_ROOTS, UnitSpec
 from .values import LIMITS, integer
 
 #: Sets a value in the spec; raises ``ValueError``.
@@ -23,40 +23,11 @@ Handler = Callable[[Draft[UnitSpec], str], None]
 RESTART = ("no", "on-success", "on-failure", "on-abnormal", "on-watchdog", "on-abort", "always")
 KILL_MODES = ("control-group", "mixed", "process", "none")
 FAILURE_MODES = ("terminate", "abort", "kill")
-TYPES = ("simple", "exec", "oneshot", "notify", "notify-reload", "forking", "idle")
-#: The supported Conditions and Asserts (systemd.unit(5)).
-CONDITIONS = (
-    "PathExists PathExistsGlob PathIsDirectory PathIsSymbolicLink PathIsMountPoint PathIsReadWrite DirectoryNotEmpty "
-    "FileNotEmpty FileIsExecutable Host Architecture KernelVersion Memory CPUs Environment User Group"
-).split()
-
-
-def _ignored(keys: str, reason: str) -> dict[str, str]:
-    return dict.fromkeys(keys.split(), reason)
-
-
+TYPES = ("simple", "exec", "oneshot", "notify", "notify-reload", "forking", "idle", "dbus")
+#: Keys of [Unit] that systemd still reads as these.
+OLD_RELATIONS = {"BindTo": "BindsTo", "RequiresOverridable": "Requires", "RequisiteOverridable": "Requisite"}
 #: Keys of systemd that are accepted and have no effect here, with the reason.
-IGNORED: dict[str, dict[str, str]] = {
-    "Unit": {
-        "Documentation": "it is for readers of the file",
-        "DefaultDependencies": "there are no dependencies by default",
-        "SourcePath": "it is for generators",
-        **_ignored(
-            "StopWhenUnneeded RefuseManualStart RefuseManualStop JobTimeoutSec PropagatesReloadTo ReloadPropagatedFrom "
-            "PropagatesStopTo StopPropagatedFrom JoinsNamespaceOf RequiresMountsFor OnFailureJobMode OnSuccessJobMode "
-            "IgnoreOnIsolate AllowIsolate",
-            "not acted upon; see the table of dependencies in docs/units.md",
-        ),
-        **_ignored("StartLimitAction FailureAction SuccessAction", "a unit does not reboot its machine here"),
-    },
-    "Service": {
-        "Slice": "every unit has a control group of its own, below the machine's",
-        "BusName": "there is no bus here",
-    },
-    "Install": _ignored(
-        "WantedBy RequiredBy UpheldBy Also DefaultInstance", "a unit is started by the cluster, not by enabling it"
-    ),
-}
+IGNORED = {"Unit": ignored.UNIT, "Service": ignored.SERVICE, "Install": ignored.INSTALL}
 
 
 # -- handlers for kinds of values ------------------------------------------------------------
@@ -130,6 +101,38 @@ def _resource(attribute: str, parse: Callable[[str], float]) -> Handler:
     return lambda draft, value: setattr(draft.spec.resources, attribute, parse(value) if value else math.inf)
 
 
+def _share(attribute: str, total: str, parse: Callable[[str], float]) -> Handler:
+    """A limit that may also be a percentage of what the machine has; ``total`` names that amount."""
+    absolute = _resource(attribute, parse)
+
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        share = values.share(value)
+        if share is None:
+            absolute(draft, value)
+        elif share > 1:
+            raise ValueError(f"{value!r} is more than the machine has: at most 100%")
+        else:
+            whole = getattr(draft.machine, total)
+            setattr(draft.spec.resources, attribute, float(int(whole * share)) if whole else math.inf)
+        is_zero = share == 0 or not getattr(draft.spec.resources, attribute)
+        if is_zero and attribute != "memory_swap_max" and not draft.is_legacy:
+            raise ValueError(f"{value!r} lets nothing run, and systemd ignores it; infinity is no limit")
+
+    return take
+
+
+def _stream(attribute: str) -> Handler:
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        text = draft.expand(value)
+        stream = values.output(text)
+        setattr(draft.spec, attribute, stream)
+        is_logged = stream.kind == "log" or (stream.kind, attribute) == ("inherit", "standard_output")
+        if is_logged and text not in ("journal", "syslog"):
+            draft.warnings.append(f"{text} is taken for journal: the output goes only to the unit's log")
+
+    return take
+
+
 # -- handlers for single keys --------------------------------------------------------------------
 
 
@@ -160,10 +163,24 @@ def _relation(key: str) -> Handler:
                 draft.notes.append(f"{draft.file}: {key}={name}: there are no such units here, it counts as satisfied")
             elif names.has_slash_in_instance(name):
                 draft.notes.append(f"{draft.file}: {key}={name} is ignored: a unit's name has no '/'")
-            elif (full := names.parse(name).full) not in listed:
+            elif (full := _related(draft, names.parse(name))) not in listed:
                 listed.append(full)
 
     return take
+
+
+def _related(draft: Draft[UnitSpec], other: names.UnitName) -> str:
+    """The unit that a dependency means: of a template, the instance named like this unit's, or like this unit."""
+    if not other.is_template or draft.is_legacy:
+        return other.full
+    instance = draft.expand("%i") or draft.name.prefix
+    return names.parse(f"{other.prefix}@{instance}{other.suffix}").full
+
+
+def _type(draft: Draft[UnitSpec], value: str) -> None:
+    _choice("type", TYPES)(draft, value)
+    if value == "dbus":
+        draft.warnings.append("dbus is taken for exec: the service counts as started before it has its name on the bus")
 
 
 def _assignments(draft: Draft[UnitSpec], value: str) -> list[str]:
@@ -207,9 +224,15 @@ def _directories(kind: str) -> Handler:
         if not value:
             listed.clear()
         for word in draft.words(value):
-            if word.startswith("/") or any(part in ("", ".", "..") for part in word.split("/")):
+            path, colon, link = (word, "", "") if draft.is_legacy else word.partition(":")
+            parts = [part for part in path.split("/") if part not in ("", ".")]
+            if path.startswith("/") or not parts or ".." in parts:
                 raise ValueError(f"{word!r}: a relative path without . or ..")
-            listed.append(word)
+            if colon:
+                draft.warnings.append(
+                    f"{path} is created as a writable directory, without a link: ':{link}' has no effect"
+                )
+            listed.append("/".join(parts))
 
     return take
 
@@ -222,7 +245,34 @@ def _directory_mode(kind: str) -> Handler:
 
 
 def _cpu_weight(draft: Draft[UnitSpec], value: str) -> None:
-    draft.spec.resources.cpu_weight = integer(value, 1, 10_000)
+    if value == "idle":
+        draft.warnings.append("idle is taken for 1, the lowest weight")
+    draft.spec.resources.cpu_weight = 1 if value == "idle" else integer(value, 1, 10_000)
+
+
+def _preserve(value: str) -> str:
+    if value == "restart":
+        return value
+    try:
+        return "yes" if syntax.boolean(value) else "no"
+    except ValueError:
+        raise ValueError(f"{value!r} is not one of no, yes, restart") from None
+
+
+def _watchdog(draft: Draft[UnitSpec], value: str) -> None:
+    seconds = syntax.duration(draft.expand(value))
+    draft.spec.watchdog_sec = seconds if math.isfinite(seconds) or draft.is_legacy else 0.0
+
+
+def _zero_differs(handler: Handler, meaning: str) -> Handler:
+    """A time span for which systemd takes 0 literally."""
+
+    def take(draft: Draft[UnitSpec], value: str) -> None:
+        handler(draft, value)
+        if not syntax.duration(draft.expand(value)):
+            draft.warnings.append(f"0 means {meaning} here; in systemd the time is over at once")
+
+    return take
 
 
 def _resource_limit(name: str) -> Handler:
@@ -236,17 +286,8 @@ def _condition(kind: str, is_assert: bool) -> Handler:
     def take(draft: Draft[UnitSpec], value: str) -> None:
         if not value:
             draft.spec.conditions = [c for c in draft.spec.conditions if c.is_assert is not is_assert]
-            return
-        text = draft.expand(value)
-        triggering = text.startswith("|")
-        text = text.removeprefix("|").strip()
-        negated = text.startswith("!")
-        text = text.removeprefix("!").strip()
-        if not text:
-            raise ValueError("its argument is missing")
-        if kind.startswith(("Path", "File", "Directory")) and not text.startswith("/"):
-            raise ValueError(f"{text!r}: an absolute path")
-        draft.spec.conditions.append(Condition(kind, text, negated, triggering, is_assert))
+        else:
+            draft.spec.conditions.append(conditions.parse(draft, kind, is_assert, value))
 
     return take
 
@@ -329,7 +370,7 @@ def _pid_file(value: str) -> str:
     return value if value.startswith("/") or not value else f"/run/{value}"
 
 
-_START_LIMITS: dict[str, Handler] = {
+START_LIMITS: dict[str, Handler] = {
     "StartLimitIntervalSec": _duration("start_limit_interval_sec"),
     "StartLimitInterval": _duration("start_limit_interval_sec"),
     "StartLimitBurst": _number("start_limit_burst", 0, 1_000_000),
@@ -339,13 +380,13 @@ _START_LIMITS: dict[str, Handler] = {
 KEYS: dict[str, dict[str, Handler]] = {
     "Unit": {
         "Description": _text("description"),
-        **_START_LIMITS,
-        **{f"Condition{kind}": _condition(kind, False) for kind in CONDITIONS},
-        **{f"Assert{kind}": _condition(kind, True) for kind in CONDITIONS},
+        **START_LIMITS,
+        **{key: _condition(*meaning) for key, meaning in conditions.KEYS.items()},
         **{key: _relation(key) for key in RELATIONS},
+        **{old: _relation(key) for old, key in OLD_RELATIONS.items()},
     },
     "Service": {
-        "Type": _choice("type", TYPES),
+        "Type": _type,
         "RemainAfterExit": _flag("remain_after_exit"),
         "GuessMainPID": _flag("guess_main_pid"),
         "PIDFile": _parsed("pid_file", _pid_file),
@@ -362,15 +403,15 @@ KEYS: dict[str, dict[str, Handler]] = {
         "RestartMaxDelaySec": _duration("restart_max_delay_sec"),
         "TimeoutStartSec": _timeout_start,
         "TimeoutStopSec": _timeout("timeout_stop_sec"),
-        "TimeoutAbortSec": _duration("timeout_abort_sec"),
+        "TimeoutAbortSec": _zero_differs(_duration("timeout_abort_sec"), "TimeoutStopSec="),
         "ExitType": _choice("exit_type", ("main", "cgroup")),
         "TimeoutStartFailureMode": _choice("timeout_start_failure_mode", FAILURE_MODES),
         "TimeoutStopFailureMode": _choice("timeout_stop_failure_mode", FAILURE_MODES),
         "TimeoutSec": _timeout_both,
-        "RuntimeMaxSec": _timeout("runtime_max_sec"),
-        "WatchdogSec": _duration("watchdog_sec"),
+        "RuntimeMaxSec": _zero_differs(_timeout("runtime_max_sec"), "no limit"),
+        "WatchdogSec": _watchdog,
         "NotifyAccess": _choice("notify_access", ("none", "main", "exec", "all")),
-        **_START_LIMITS,
+        **START_LIMITS,
         "KillMode": _choice("kill_mode", KILL_MODES),
         "KillSignal": _parsed("kill_signal", values.signal_number),
         "RestartKillSignal": _parsed("restart_kill_signal", values.signal_number),
@@ -394,18 +435,20 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Nice": _number("nice", -20, 19),
         "OOMScoreAdjust": _number("oom_score_adjust", -1000, 1000),
         "NoNewPrivileges": _flag("no_new_privileges"),
-        "StandardOutput": _parsed("standard_output", values.output),
-        "StandardError": _parsed("standard_error", values.output),
+        "PermissionsStartOnly": _flag("permissions_start_only"),
+        "IgnoreSIGPIPE": _flag("ignore_sigpipe"),
+        "StandardOutput": _stream("standard_output"),
+        "StandardError": _stream("standard_error"),
         **{f"{kind.capitalize()}Directory": _directories(kind) for kind in DIRECTORY_ROOTS},
         **{f"{kind.capitalize()}DirectoryMode": _directory_mode(kind) for kind in DIRECTORY_ROOTS},
-        "RuntimeDirectoryPreserve": _choice("runtime_directory_preserve", ("no", "yes", "restart")),
-        "MemoryMax": _resource("memory_max", values.size_or_infinity),
-        "MemoryLimit": _resource("memory_max", values.size_or_infinity),
-        "MemoryHigh": _resource("memory_high", values.size_or_infinity),
-        "MemorySwapMax": _resource("memory_swap_max", values.size_or_infinity),
+        "RuntimeDirectoryPreserve": _parsed("runtime_directory_preserve", _preserve),
+        "MemoryMax": _share("memory_max", "memory", values.size_or_infinity),
+        "MemoryLimit": _share("memory_max", "memory", values.size_or_infinity),
+        "MemoryHigh": _share("memory_high", "memory", values.size_or_infinity),
+        "MemorySwapMax": _share("memory_swap_max", "memory", values.size_or_infinity),
         "CPUQuota": _resource("cpu_quota", values.cpu_quota),
         "CPUWeight": _cpu_weight,
-        "TasksMax": _resource("tasks_max", values.tasks),
+        "TasksMax": _share("tasks_max", "tasks", values.tasks),
         **{f"Limit{name}": _resource_limit(name) for name in LIMITS},
     },
     "Install": {"Alias": _alias},

@@ -147,7 +147,12 @@ def _read(
 def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
     """Keep a key for systemd; as there, an empty value clears earlier assignments."""
     draft, key = target
-    draft.spec.native.append((key, draft.expand(value)))
+    text = value if key in native.PERCENTAGES else draft.expand(value)
+    if not draft.is_legacy:
+        native.check(key, text)
+    if key in native.SINCE:
+        draft.warnings.append(f"systemd before {native.SINCE[key]} ignores this key")
+    draft.spec.native.append((key, text))
 
 
 class _Reader:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
+from dataclasses import replace
 
 from ..container import keys, section
 from ..container.section import ContainerSpec
@@ -32,6 +33,8 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
         problems += _finish_container(spec, spec.container, given, is_readable)
     elif not spec.exec_start and is_readable and not (spec.remain_after_exit and spec.exec_stop):
         problems.append(("ExecStart", "a service needs one (or RemainAfterExit=yes and ExecStop)"))
+    if spec.permissions_start_only and spec.container is None:
+        _privilege_other_commands(spec)
     problems += _finish_type(draft, given)
     problems += _placement_problems(spec)
     problems += _finish_volumes(spec, given)
@@ -46,6 +49,13 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     return problems
 
 
+def _privilege_other_commands(spec: UnitSpec) -> None:
+    """PermissionsStartOnly=: every command but ExecStart= runs as if it had the prefix ``+``."""
+    before = (spec.exec_condition, spec.exec_start_pre)
+    for commands in (*before, spec.exec_start_post, spec.exec_reload, spec.exec_stop, spec.exec_stop_post):
+        commands[:] = [replace(command, privileged=True, prefix="+") for command in commands]
+
+
 def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
     """Check Type=, and set the defaults that depend on it."""
     spec = draft.spec
@@ -54,6 +64,8 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
         spec.type = "oneshot"
     if spec.type == "idle":
         spec.type = "simple"  # there is no console whose messages could be mixed up
+    if spec.type == "dbus":
+        spec.type = "exec"
     if spec.type == "simple" and spec.secrets:
         spec.type = "exec"  # its start may wait for the secrets, and TimeoutStartSec= ends that
     if spec.notify_access == "none" and (spec.notifies or spec.watchdog_sec):
@@ -67,7 +79,8 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
     if spec.restart in ("always", "on-success"):
         problems.append(("Restart", f"{spec.restart} is not for Type=oneshot"))
     if "RuntimeMaxSec" in given:
-        problems.append(("RuntimeMaxSec", "is not for Type=oneshot: TimeoutStartSec is"))
+        spec.runtime_max_sec = syntax.INFINITY
+        draft.notes.append(f"{draft.file}: RuntimeMaxSec= has no effect with Type=oneshot; TimeoutStartSec= has")
     if not draft.has_start_timeout:
         spec.timeout_start_sec = syntax.INFINITY
     return problems

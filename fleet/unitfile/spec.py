@@ -24,10 +24,12 @@ class ExecCommand:
     ignore_failure: bool = False
     argv0: str = ""
     no_expansion: bool = False
-    #: ``+``, ``!`` or ``!!``: without User= and Group=
+    #: it runs without User= and Group=
     privileged: bool = False
     #: variables are replaced as in the legacy dialect; set only if that can make a difference
     legacy_variables: bool = False
+    #: ``+``, ``!`` or ``!!``; the legacy dialect does not tell them apart, and leaves it empty
+    prefix: str = ""
 
     def expand(self, environment: dict[str, str]) -> list[str]:
         """The words with ``$VAR`` (split) and ``${VAR}`` (one word) replaced."""
@@ -61,10 +63,21 @@ class Condition:
     triggering: bool = False
     #: an Assert that is not met fails the unit; a Condition skips it
     is_assert: bool = False
+    #: versions are compared as in the legacy dialect
+    is_legacy: bool = False
+    #: why this machine cannot evaluate it; set only in the result of an evaluation
+    obstacle: str = ""
 
     def __str__(self) -> str:
         signs = ("|" if self.triggering else "") + ("!" if self.negated else "")
         return f"{'Assert' if self.is_assert else 'Condition'}{self.kind}={signs}{self.argument}"
+
+    @property
+    def complaint(self) -> str:
+        """What the status of a unit says if this condition prevents its start."""
+        if self.obstacle:
+            return f"{self} cannot be evaluated on this machine: {self.obstacle}"
+        return f"{self} does not hold on this machine"
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +183,9 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     nice: int = 0
     oom_score_adjust: int = 0
     no_new_privileges: bool = False
+    #: the commands other than ExecStart= are privileged
+    permissions_start_only: bool = False
+    ignore_sigpipe: bool | None = None  # None: as the supervisor has it
     standard_output: Output = Output("log")
     standard_error: Output = Output("inherit")
     directories: dict[str, list[str]] = msgspec.field(default_factory=dict)

@@ -9,6 +9,7 @@ import difflib
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from decimal import Decimal
 
 from kernel.errors import ArgosyError
 
@@ -164,7 +165,7 @@ def nearest(word: str, known: list[str] | set[str] | tuple[str, ...]) -> str:
 
 
 _UNIT_NAMES = {
-    "us usec μs": 1e-6,
+    "us usec μs \N{MICRO SIGN}s": 1e-6,
     "ms msec": 1e-3,
     "s sec second seconds": 1.0,
     "m min minute minutes": 60.0,
@@ -175,7 +176,7 @@ _UNIT_NAMES = {
     "y year years": 31557600.0,
 }
 _UNITS = {name: seconds for names, seconds in _UNIT_NAMES.items() for name in names.split()}
-_SPAN = re.compile(r"(\d+(?:\.\d+)?)\s*([A-Za-zμ]*)")
+_SPAN = re.compile(r"(\d+(?:\.\d+)?|(?<![\d.])\.\d+)\s*([A-Za-zμ\N{MICRO SIGN}]*)")
 INFINITY = float("inf")
 
 
@@ -210,15 +211,20 @@ def boolean(value: str) -> bool:
     raise ValueError(f"{value!r} is not a boolean: yes or no")
 
 
-_SIZES = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
+_SIZES = {letter: 1024**power for power, letter in enumerate(("", *"kmgtpe"))}
+_SIZE = re.compile(r"(\d{1,20}(?:\.\d{0,20})?)\s*([kmgtpe]?)b?\s*")
 
 
 def size(value: str) -> int:
-    """Parse a size such as ``512M`` into bytes (base 1024)."""
-    match = re.fullmatch(r"(\d+)\s*([kmgt]?)b?", value.strip().lower())
-    if match is None:
-        raise ValueError(f"{value!r} is not a size: a number with K, M, G or T")
-    return int(match.group(1)) * _SIZES[match.group(2)]
+    """Parse a size such as ``512M``, ``1.5G`` or ``1G 512M`` into bytes (base 1024)."""
+    text, total, at, last = value.strip().lower(), 0, 0, INFINITY
+    while at < len(text) or not at:
+        match = _SIZE.match(text, at)
+        if match is None or _SIZES[match[2]] >= last:  # the units of its parts get smaller
+            raise ValueError(f"{value!r} is not a size: a number with K, M, G or T")
+        total += int(Decimal(match[1]) * _SIZES[match[2]])
+        at, last = match.end(), _SIZES[match[2]]
+    return total
 
 
 def specifiers(value: str, table: Callable[[str], str | None]) -> str:

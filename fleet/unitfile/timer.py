@@ -13,29 +13,24 @@ from typing import Any
 
 from ..records import TimerRecord
 from ..scheduling.dependencies import RELATIONS
-from . import names, syntax
+from . import conditions, ignored, names, syntax
 from .calendar import Calendar, parse
 from .draft import Draft
+from .keys import OLD_RELATIONS, START_LIMITS
 
 #: Keys of systemd that have no effect here, with the reason.
 IGNORED = {
     "Unit": {
-        "Documentation": "it is for readers of the file",
-        "DefaultDependencies": "there are none",
-        **dict.fromkeys(RELATIONS, "a timer depends on no unit; the unit that it starts may"),
+        **ignored.UNIT,
+        **dict.fromkeys((*RELATIONS, *OLD_RELATIONS), "a timer depends on no unit; the unit that it starts may"),
+        **dict.fromkeys(conditions.KEYS, "a timer runs on no machine; put the key into the unit that it starts"),
+        **dict.fromkeys(START_LIMITS, "the start limit of the unit that it starts applies"),
     },
-    "Timer": {
-        "WakeSystem": "no machine of the cluster is asleep",
-        "OnClockChange": "the clocks of many machines are not one clock",
-        "OnTimezoneChange": "write the time zone into OnCalendar=",
-        "RemainAfterElapse": "a timer stays until it is stopped or destroyed",
-    },
-    "Install": dict.fromkeys(
-        ("WantedBy", "RequiredBy", "Also", "Alias"), "a timer is started by the cluster, not by enabling it"
-    ),
+    "Timer": ignored.TIMER,
+    "Install": {**ignored.INSTALL, "Alias": "a timer has one name"},
 }
-
-
+#: The default accuracy in seconds, and the least: the leader always acts a little after an elapse.
+ACCURACY_S, ACCURACY_S_MIN = 60.0, 1.0
 #: Elapses of one calendar that are tried within its random delay before the rest is skipped.
 DELAYED_MAX = 1000
 
@@ -52,7 +47,7 @@ class TimerSpec:
     on_active: list[float] = field(default_factory=list)  # OnActiveSec=, OnBootSec=, OnStartupSec=
     on_unit_active: list[float] = field(default_factory=list)
     on_unit_inactive: list[float] = field(default_factory=list)
-    accuracy: float = 60.0
+    accuracy: float = ACCURACY_S
     randomized_delay: float = 0.0
     fixed_random_delay: bool = False
     persistent: bool = False
@@ -144,6 +139,20 @@ def _moments(attribute: str, parse_value: Callable[[str], Any]) -> Handler:
     return take
 
 
+def _since_boot(draft: Draft[TimerSpec], value: str) -> None:
+    _moments("on_active", syntax.duration)(draft, value)
+    if value:
+        draft.notes.append(f"{draft.file}: {value} is counted from the start of the timer: a cluster has no boot")
+
+
+def _accuracy(draft: Draft[TimerSpec], value: str) -> None:
+    seconds = syntax.duration(draft.expand(value))
+    draft.spec.accuracy = seconds if draft.is_legacy else max(seconds, ACCURACY_S_MIN)
+    if seconds < ACCURACY_S:
+        late = f"{draft.spec.accuracy:g} s"
+        draft.notes.append(f"{draft.file}: AccuracySec=: an elapse that the leader misses by {late} is skipped")
+
+
 def _service(value: str) -> str:
     name = names.parse(value)
     if name.suffix != ".service":
@@ -156,11 +165,11 @@ KEYS: dict[str, dict[str, Handler]] = {
     "Timer": {
         "OnCalendar": _moments("calendars", parse),
         "OnActiveSec": _moments("on_active", syntax.duration),
-        "OnBootSec": _moments("on_active", syntax.duration),
-        "OnStartupSec": _moments("on_active", syntax.duration),
+        "OnBootSec": _since_boot,
+        "OnStartupSec": _since_boot,
         "OnUnitActiveSec": _moments("on_unit_active", syntax.duration),
         "OnUnitInactiveSec": _moments("on_unit_inactive", syntax.duration),
-        "AccuracySec": _parsed("accuracy", syntax.duration),
+        "AccuracySec": _accuracy,
         "RandomizedDelaySec": _parsed("randomized_delay", syntax.duration),
         "FixedRandomDelay": _parsed("fixed_random_delay", syntax.boolean),
         "Persistent": _parsed("persistent", syntax.boolean),
@@ -177,6 +186,5 @@ def finish(spec: TimerSpec) -> list[tuple[str, str]]:
     on = (spec.calendars, spec.on_active, spec.on_unit_active, spec.on_unit_inactive)
     if not any(on):
         return [("OnCalendar", "a timer needs at least one On...= key")]
-    if spec.persistent and not spec.calendars:
-        return [("Persistent", "is for OnCalendar= only")]
+    spec.persistent = spec.persistent and bool(spec.calendars)  # as in systemd, it is only for those
     return []

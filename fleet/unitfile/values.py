@@ -22,14 +22,26 @@ _LIMITS = {
 }
 LIMITS = {name: kind for kind, listed in _LIMITS.items() for name in listed.split()}
 
-_EXIT_STATUSES = {"SUCCESS": 0, "FAILURE": 1} | {
-    name: number
-    for number, name in enumerate(
-        "USAGE DATAERR NOINPUT NOUSER NOHOST UNAVAILABLE SOFTWARE OSERR OSFILE CANTCREAT IOERR TEMPFAIL PROTOCOL "
-        "NOPERM CONFIG".split(),
-        start=64,  # sysexits(3)
-    )
+#: Runs of named exit statuses, by their first number (systemd.exec(5), "Process exit codes").
+_STATUS_NAMES = {
+    0: "SUCCESS FAILURE INVALIDARGUMENT NOTIMPLEMENTED NOPERMISSION NOTINSTALLED NOTCONFIGURED NOTRUNNING",
+    64: "USAGE DATAERR NOINPUT NOUSER NOHOST UNAVAILABLE SOFTWARE OSERR OSFILE CANTCREAT IOERR TEMPFAIL PROTOCOL "
+    "NOPERM CONFIG",
+    200: "CHDIR NICE FDS EXEC MEMORY LIMITS OOM_ADJUST SIGNAL_MASK STDIN STDOUT CHROOT IOPRIO TIMERSLACK SECUREBITS "
+    "SETSCHEDULER CPUAFFINITY GROUP USER CAPABILITIES CGROUP SETSID CONFIRM STDERR",
+    224: "PAM NETWORK NAMESPACE NO_NEW_PRIVILEGES SECCOMP SELINUX_CONTEXT PERSONALITY APPARMOR ADDRESS_FAMILIES "
+    "RUNTIME_DIRECTORY",
+    235: "CHOWN SMACK_PROCESS_LABEL KEYRING STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY CONFIGURATION_DIRECTORY "
+    "NUMA_POLICY CREDENTIALS BPF KSM",
+    255: "EXCEPTION",
 }
+_EXIT_STATUSES = {
+    name: number for first, listed in _STATUS_NAMES.items() for number, name in enumerate(listed.split(), first)
+}
+#: Streams of systemd that become the unit's log.
+_LOGGED = ("journal", "journal+console", "kmsg", "kmsg+console", "syslog", "syslog+console", "tty", "socket", "fd")
+#: The parts of a whole that each sign stands for.
+_SHARES = {"%": 100, "‰": 1_000, "‱": 10_000}
 
 
 def integer(value: str, low: int, high: int, base: int = 10) -> int:
@@ -48,6 +60,8 @@ def signal_number(value: str) -> int:
     if value.isdigit() and 1 <= int(value) <= 64:
         return int(value)
     name = value if value.startswith("SIG") else f"SIG{value}"
+    if real_time := re.fullmatch(r"(SIGRTMIN(?=\+)|SIGRTMAX(?=-))(.[0-9]+)", name):
+        return integer(str(signal.Signals[real_time[1]] + int(real_time[2])), signal.SIGRTMIN, signal.SIGRTMAX)
     if name not in signal.Signals.__members__:
         hint = syntax.nearest(name, tuple(signal.Signals.__members__))
         raise ValueError(f"unknown signal {value!r}{hint}")
@@ -75,7 +89,7 @@ def output(value: str) -> Output:
         return Output(kind, path)
     if value in ("null", "inherit"):
         return Output(value)
-    if value in ("journal", "journal+console", "kmsg", "kmsg+console", "syslog"):
+    if value in _LOGGED or (kind == "fd" and path):
         return Output("log")
     raise ValueError(f"{value!r} is not one of null, inherit, journal, file:, append: or truncate: with a path")
 
@@ -96,12 +110,17 @@ def size_or_infinity(value: str) -> float:
     return math.inf if value == "infinity" else float(syntax.size(value))
 
 
+def share(value: str) -> float | None:
+    """A percentage as a fraction; None if the value is none."""
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)([%‰‱])", value)
+    return None if match is None else float(match[1]) / _SHARES[match[2]]
+
+
 def cpu_quota(value: str) -> float:
     """A percentage of one processor, as a number of processors."""
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)%", value)
-    if match is None or not float(match.group(1)):
+    if not (found := share(value)):
         raise ValueError(f"{value!r} is not a share of a processor above zero: 20% or 150%")
-    return float(match.group(1)) / 100
+    return found
 
 
 def processors(value: str) -> float:
@@ -114,7 +133,7 @@ def processors(value: str) -> float:
 
 def tasks(value: str) -> float:
     """A number of processes and threads, or ``infinity``."""
-    return math.inf if value == "infinity" else float(integer(value, 1, 2**31))
+    return math.inf if value == "infinity" else float(integer(value, 1, 2**63))
 
 
 def resource_limits(name: str, value: str) -> tuple[int, int]:

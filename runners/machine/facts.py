@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import platform
 import subprocess
 from pathlib import Path
@@ -18,6 +19,8 @@ _ARCHITECTURES = {
 }
 #: Exists while systemd is the init system (sd_booted(3)).
 _BOOTED = Path("/run/systemd/system")
+#: Files that limit the number of tasks; the last one exists in a container.
+_TASK_LIMITS = ("/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max", "/sys/fs/cgroup/pids.max")
 #: Seconds that systemctl may take to print its version.
 _SYSTEMCTL_S_MAX = 5.0
 
@@ -25,6 +28,15 @@ _SYSTEMCTL_S_MAX = 5.0
 def architecture() -> str:
     """The architecture as systemd names it: x86-64, arm64."""
     return _ARCHITECTURES.get(platform.machine(), platform.machine())
+
+
+def tasks_max() -> int:
+    """How many processes and threads the machine can have; 0 if that is unknown."""
+    limits = []
+    for path in _TASK_LIMITS:
+        with contextlib.suppress(OSError, ValueError):  # it is missing, or says "max"
+            limits.append(int(Path(path).read_text()))
+    return min(limits, default=0)
 
 
 def systemd_version() -> str:

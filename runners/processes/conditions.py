@@ -8,15 +8,29 @@ import grp
 import os
 import platform
 import pwd
-import re
+import subprocess
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from fleet.unitfile import syntax
+from fleet.unitfile.conditions import CAPABILITIES, DELEGATED
+from fleet.unitfile.execution import SEARCH_PATH
 from fleet.unitfile.spec import Condition
 
 from ..machine.facts import architecture
+from . import versions
 
+_ANALYZE = "systemd-analyze"
+#: Seconds that it may take.
+_ANALYZE_S_MAX = 10.0
+#: Its environment: ConditionCredential= means the credentials of the system.
+_ANALYZE_VARIABLES = {
+    "PATH": SEARCH_PATH,
+    "CREDENTIALS_DIRECTORY": "/run/credentials/@system",
+    "ENCRYPTED_CREDENTIALS_DIRECTORY": "/run/credentials/@encrypted",
+}
+_POWER_SUPPLIES = Path("/sys/class/power_supply")
 _OPERATORS: dict[str, Callable[[int], bool]] = {
     "<=": lambda order: order <= 0,
     ">=": lambda order: order >= 0,
@@ -35,21 +49,42 @@ def first_unmet(conditions: list[Condition], host: tuple[str, ...]) -> Condition
     for is_assert in (False, True):
         wanted = [c for c in conditions if c.is_assert is is_assert]
         for condition in wanted:
-            if not condition.triggering and not holds(condition, host):
-                return condition
-        triggering = [c for c in wanted if c.triggering]
-        if triggering and not any(holds(c, host) for c in triggering):
+            if not condition.triggering and (unmet := _unmet(condition, host)):
+                return unmet
+        triggering = [_unmet(c, host) for c in wanted if c.triggering]
+        if triggering and all(triggering):
             return triggering[0]
     return None
 
 
 def holds(condition: Condition, host: tuple[str, ...]) -> bool:
-    """Whether a condition holds now; one that cannot be evaluated does not."""
-    try:
-        found = _TESTS[condition.kind](condition.argument, host)
-    except (OSError, ValueError, KeyError):
-        found = False
-    return found is not condition.negated
+    """Whether a condition holds now."""
+    return _unmet(condition, host) is None
+
+
+def _unmet(condition: Condition, host: tuple[str, ...]) -> Condition | None:
+    """The condition, unless it holds.  One that systemd-analyze cannot evaluate never holds, even if negated."""
+    if condition.kind in DELEGATED:
+        try:
+            found = _ask_systemd(condition.kind, condition.argument)
+        except (OSError, ValueError, subprocess.SubprocessError) as error:
+            return replace(condition, obstacle=f"it needs {_ANALYZE} ({error})")
+    else:
+        test = _legacy_kernel if condition.is_legacy else _TESTS[condition.kind]
+        try:
+            found = test(condition.argument, host)
+        except (OSError, ValueError, KeyError):  # no such file, user or group
+            found = False
+    return condition if found is condition.negated else None
+
+
+def _ask_systemd(kind: str, argument: str) -> bool:
+    escaped = argument.replace("%", "%%")
+    command = [_ANALYZE, "condition", f"Condition{kind}={escaped}"]
+    done = subprocess.run(command, env=_ANALYZE_VARIABLES, capture_output=True, timeout=_ANALYZE_S_MAX, check=False)
+    if done.returncode and b"Conditions failed" not in done.stderr + done.stdout:
+        raise ValueError(done.stderr.decode(errors="replace").strip()[:200])
+    return not done.returncode
 
 
 def _compare(found: int, wanted: str, parse: Callable[[str], int]) -> bool:
@@ -60,17 +95,29 @@ def _compare(found: int, wanted: str, parse: Callable[[str], int]) -> bool:
 
 
 def _kernel(wanted: str) -> bool:
-    running = platform.release()
-    for word in wanted.split():
-        operator = next((o for o in _OPERATORS if word.startswith(o)), "")
-        if not operator:
-            if not fnmatch.fnmatchcase(running, word):
-                return False
-            continue
-        have, want = ([int(n) for n in re.findall(r"\d+", text)[:3]] for text in (running, word))
-        if not _OPERATORS[operator]((have > want) - (have < want)):
-            return False
-    return True
+    return versions.matches(platform.release(), wanted)
+
+
+def _legacy_kernel(wanted: str, host: tuple[str, ...]) -> bool:
+    return versions.matches_legacy(platform.release(), wanted)
+
+
+def _has_capability(name: str) -> bool:
+    """Whether a capability is in the bounding set, which the units inherit."""
+    bounding = Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0]
+    return bool(int(bounding, 16) >> CAPABILITIES.index(name.upper()) & 1)
+
+
+def _on_mains() -> bool:
+    """Whether the machine has mains power: it has a connected supply, or no battery that it could run on."""
+
+    def read(supply: Path, name: str) -> str:
+        return (supply / name).read_text().strip() if (supply / name).exists() else ""
+
+    supplies = [supply for supply in _POWER_SUPPLIES.glob("*") if read(supply, "scope") != "Device"]
+    batteries = [supply for supply in supplies if read(supply, "type") == "Battery"]
+    is_connected = any(read(supply, "online") in ("1", "2") for supply in supplies if supply not in batteries)
+    return is_connected or not any(read(battery, "status") == "Discharging" for battery in batteries)
 
 
 def _memory_bytes() -> int:
@@ -116,4 +163,7 @@ _TESTS: dict[str, Callable[[str, tuple[str, ...]], bool]] = {
     "Environment": lambda wanted, _: _environment(wanted),
     "User": lambda name, _: _is_user(name),
     "Group": lambda name, _: _is_group(name),
+    "Capability": lambda name, _: _has_capability(name),
+    "ACPower": lambda wanted, _: _on_mains() is syntax.boolean(wanted),
+    "FirstBoot": lambda wanted, _: os.path.exists("/run/systemd/first-boot") is syntax.boolean(wanted),
 }

@@ -91,6 +91,21 @@ def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | Non
     return entry.pw_uid, gid, groups, variables
 
 
+def set_closest_limit(kind: int, soft: int, hard: int) -> None:
+    """Set a limit of setrlimit(2); as in systemd, one that may not be raised so far becomes the highest possible."""
+    ceilings = [resource.getrlimit(kind)[1]]
+    if kind == resource.RLIMIT_NOFILE:  # even root cannot exceed this, so it is what infinity means
+        ceilings.insert(0, int(read_small("/proc/sys/fs/nr_open")))
+    for ceiling in ceilings:
+        try:
+            resource.setrlimit(kind, (soft, hard))
+            return
+        except ValueError:
+            if ceiling != resource.RLIM_INFINITY:
+                soft, hard = (ceiling if n == resource.RLIM_INFINITY else min(n, ceiling) for n in (soft, hard))
+    resource.setrlimit(kind, (soft, hard))
+
+
 def set_limits(command: dict) -> None:
     try:  # the host process may be protected from the OOM killer; its units are not
         with open("/proc/self/oom_score_adj", "w") as f:
@@ -100,7 +115,7 @@ def set_limits(command: dict) -> None:
             raise SetupError(206, f"OOMScoreAdjust: {error.strerror}") from None
     for name, (soft, hard) in (command.get("limits") or {}).items():
         try:
-            resource.setrlimit(getattr(resource, f"RLIMIT_{name}"), (soft, hard))
+            set_closest_limit(getattr(resource, f"RLIMIT_{name}"), soft, hard)
         except (OSError, ValueError, AttributeError) as error:
             raise SetupError(LIMITS, f"Limit{name}: {error}") from None
     if "nice" in command and command["nice"] != os.getpriority(os.PRIO_PROCESS, 0):
@@ -198,8 +213,10 @@ def become(command: dict, parent: int, group: Group | None, output: int, error_w
             libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
         os.setsid()
         signal.set_wakeup_fd(-1)
-        for number in HANDLED:
+        for number in (*HANDLED, signal.SIGXFSZ):  # Python ignores the last
             signal.signal(number, signal.SIG_DFL)
+        if command.get("ignore_sigpipe"):
+            signal.signal(signal.SIGPIPE, signal.SIG_IGN)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, HANDLED)
         status = CGROUP
         if group is not None and command.get("cgroup"):
@@ -208,15 +225,17 @@ def become(command: dict, parent: int, group: Group | None, output: int, error_w
         set_limits(command)
         status = USER
         found = find_user(command)
+        owner = found or find_user(dict(zip(("user", "group"), command.get("owner") or (), strict=False)))
         status = DIRECTORY
-        make_directories(command, found)
+        make_directories(command, owner)
         status = STDOUT
         set_streams(command, output)
         environment = command["env"]
         status = GROUP
+        if owner is not None:
+            environment.update({**owner[3], **environment})
         if found is not None:
-            uid, gid, groups, variables = found
-            environment.update({**variables, **environment})
+            uid, gid, groups, _ = found
             if os.getuid() == 0:
                 if command.get("tty"):
                     os.fchown(0, uid, -1)

@@ -22,7 +22,7 @@ from .notifications import Notifications
 _SECRET_FOLDERS = ("CREDENTIALS_DIRECTORY", "ARGOSY_TOKEN_FILE")
 #: Keys with which only systemd knows who may read the secrets, or where they are.
 _OWN_CREDENTIALS = frozenset(
-    "DynamicUser LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted".split()
+    "DynamicUser ImportCredential LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted".split()
 )
 #: Commands that are started at the same time.
 _STARTS_MAX = 16

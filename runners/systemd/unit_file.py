@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass, field
 
 from fleet.unitfile.execution import Setup
+from fleet.unitfile.native import PERCENTAGES
 from fleet.workloads import Process
 from kernel._aliases import keep_old_names
 
@@ -80,7 +81,7 @@ def text(command: Process, context: ServiceContext) -> str:
     setup, native = command.setup, command.native
     program, *arguments = command.argv
     # no variables: they are replaced already
-    prefix = ":" + ("@" if setup.argv0 else "") + ("+" if native.privileged else "")
+    prefix = ":" + ("@" if setup.argv0 else "") + ("!" if native.confined else "+" if native.privileged else "")
     words = [quoted(program), *([quoted(setup.argv0)] if setup.argv0 else []), *map(quoted, arguments)]
     unit = [("Description", _plain(native.description or context.unit))]
     unit.append(("Before", "argosy.service"))  # when the machine stops, its host ends first, and restarts nothing
@@ -91,7 +92,6 @@ def text(command: Process, context: ServiceContext) -> str:
         unit += [("AssertPathExists", context.lease), ("Wants", paths.FENCE), ("After", paths.FENCE)]
     if context.joins:
         unit.append(("JoinsNamespaceOf", " ".join(context.joins)))
-    is_session = bool(setup.tty or setup.stdin)
     fields = (f"ARGOSY_UNIT={context.unit}", f"ARGOSY_INVOCATION={context.invocation}")
     service = [
         *(_forking(command, context) if native.forks else [("Type", "exec")]),
@@ -112,7 +112,7 @@ def text(command: Process, context: ServiceContext) -> str:
         *_streams(setup),
         *([] if any(key.startswith("LogRateLimit") for key, _ in native.keys) else [_NO_RATE_LIMIT]),
         *_resources(setup),
-        *((key, _plain(value)) for key, value in native.keys if not (is_session and key.startswith("StandardInput"))),
+        *_passed_on(command),
         *(("LoadCredential", _plain(credential)) for credential in context.credentials),
     ]
     return _file("one start", unit, service)
@@ -157,6 +157,16 @@ def _plain(value: str) -> str:
     return value.replace("%", "%%")
 
 
+def _passed_on(command: Process) -> list[tuple[str, str]]:
+    """The keys that only systemd implements; an operator's session keeps its own input and terminal."""
+    is_session = bool(command.setup.tty or command.setup.stdin)
+    return [
+        (key, value if key in PERCENTAGES else _plain(value))
+        for key, value in command.native.keys
+        if not (is_session and key.startswith(("StandardInput", "TTY", "Utmp")))
+    ]
+
+
 def _forking(command: Process, context: ServiceContext) -> list[tuple[str, str]]:
     """A daemon.  systemd would guess its main process at once, and take one that is about to exit."""
     path = command.native.pid_file or (context.pid_file if command.native.guess_main else "")
@@ -166,15 +176,17 @@ def _forking(command: Process, context: ServiceContext) -> list[tuple[str, str]]
 
 def _execution(setup: Setup) -> list[tuple[str, str]]:
     directory = ("-" if setup.cwd_optional else "") + _plain(setup.cwd)
+    user, group = setup.owner or (setup.user, setup.group)  # the prefix of a privileged command overrides them
     found = [
         ("WorkingDirectory", directory),
         ("UMask", f"{setup.umask:04o}"),
         ("OOMScoreAdjust", str(setup.oom_score_adjust)),
-        ("User", _plain(setup.user)),
-        ("Group", _plain(setup.group)),
+        ("User", _plain(user)),
+        ("Group", _plain(group)),
         ("SupplementaryGroups", _plain(" ".join(setup.groups))),
         ("Nice", str(setup.nice) if setup.nice is not None else ""),
         ("NoNewPrivileges", "yes" if setup.no_new_privileges else ""),
+        ("IgnoreSIGPIPE", "no" if setup.ignore_sigpipe is False else ""),
     ]
     for name, (soft, hard) in setup.limits.items():
         found.append((f"Limit{name}", ":".join("infinity" if n < 0 else str(n) for n in (soft, hard))))
@@ -205,7 +217,7 @@ def _resources(setup: Setup) -> list[tuple[str, str]]:
     limits = setup.cgroup.limits if setup.cgroup is not None else {}
     found = [(key, str(int(limits[name]))) for name, key in _LIMITS.items() if name in limits]
     if "cpu_quota" in limits:
-        found.append(("CPUQuota", f"{max(limits['cpu_quota'] * 100, 1):.0f}%"))
+        found.append(("CPUQuota", f"{max(round(limits['cpu_quota'] * 100, 1), 1):g}%"))
     if "cpu_weight" in limits:
         found.append(("CPUWeight", str(int(limits["cpu_weight"]))))
     found.append(("TasksMax", str(int(limits["tasks_max"])) if "tasks_max" in limits else "infinity"))

@@ -34,7 +34,6 @@ def test_settings_of_a_timer_file() -> None:
     ("text", "part"),
     [
         ("[Timer]\nPersistent=no\n", "needs at least one On...= key"),
-        ("[Timer]\nOnActiveSec=1\nPersistent=yes\n", "is for OnCalendar= only"),
         ("[Timer]\nOnCalendar=25:00\n", "0 to 23"),
         ("[Timer]\nOnCalender=daily\n", "did you mean OnCalendar?"),
         ("[Timer]\nOnActiveSec=1\nUnit=a.timer\n", "a timer starts a service"),

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from fleet.unitfile import execution, parser
+from fleet.unitfile import dialect, execution, parser
 from fleet.workloads import Process
 from runners.processes import supervisor
 from runners.systemd import machine, paths, unit_file
@@ -55,6 +55,20 @@ def test_limits_and_directories_have_systemds_names() -> None:
         "Nice=5",
     ):
         assert line in lines
+
+
+def test_percentages_and_signals_reach_systemd() -> None:
+    lines = written("MemoryLow=10%\nCPUQuota=12.5%\nIgnoreSIGPIPE=no")
+    assert {"MemoryLow=10%", "CPUQuota=12.5%", "IgnoreSIGPIPE=no"} <= set(lines)
+
+
+@pytest.mark.parametrize(("prefix", "passed"), [("+", ":+"), ("!", ":!"), ("!!", ":")])
+def test_a_privileged_command_keeps_its_prefix_and_the_owner_of_its_directories(prefix: str, passed: str) -> None:
+    spec, _ = parser.load("u.service", dialect.marked(f"[Service]\nUser=db\nExecStart={prefix}/bin/a"))
+    (command,) = spec.exec_start
+    native = execution.native(spec, "start.0", command.privileged, command.prefix)
+    process = Process(command.words, {}, True, execution.arguments(spec, command, True, "g"), native)
+    assert {f'ExecStart={passed}"/bin/a"', "User=db"} <= set(unit_file.text(process, CONTEXT).splitlines())
 
 
 def test_services_have_object_paths() -> None:
