@@ -83,8 +83,7 @@ class Machine(StoreClient):
             ports.processes.boot_id,
             identity.endpoint,
             identity.container_endpoint,
-            identity.memory,
-            identity.tasks,
+            identity.specifiers(ports.processes.boot_id),
         )
         self._places = key_of(PLACES, identity.id) + b"/"
         self._units: dict[str, Ref] = {}  # their supervisors

@@ -103,7 +103,7 @@ class UnitManager(Actor):
     def _load(self, placement: Placement) -> None:
         self._status.loaded = placement
         here = self._here
-        machine = parser.MachineSpecifiers(here.id, here.name, here.boot_id, memory=here.memory, tasks=here.tasks)
+        machine = here.specifiers or parser.MachineSpecifiers(here.id, here.name, here.boot_id)
         try:
             self.service = Service(parser.load_shared(self.unit, placement.content, machine))
             self._status.problem = ""

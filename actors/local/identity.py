@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from fleet.records import MachineRecord
+from fleet.unitfile.draft import MachineSpecifiers
 from fleet.version import VERSION
 
 
@@ -27,6 +28,8 @@ class Identity:
     memory: int = 0
     tasks: int = 0  # how many processes and threads it can have; 0 is unknown
     architecture: str = ""  # as systemd names it
+    kernel: str = ""  # its version
+    release: tuple[tuple[str, str], ...] = ()  # the fields of os-release(5)
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs the processes of units
     #: the slot of the running system image; empty on a machine without slots
@@ -36,6 +39,12 @@ class Identity:
     is_system_damaged: Callable[[], bool] = lambda: False
     #: when this host's certificate expires, in seconds since 1970; 0 without TLS
     certificate_end: Callable[[], float] = lambda: 0.0
+
+    def specifiers(self, boot_id: str) -> MachineSpecifiers:
+        """What specifiers and percentages in unit files stand for on this machine."""
+        return MachineSpecifiers(
+            self.id, self.name, boot_id, self.kernel, self.architecture, self.memory, self.tasks, self.release
+        )
 
     def record(self, engine_version: str, has_containers: bool) -> MachineRecord:
         """This machine's public record; ``engine_version`` is empty while no container engine answers."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fleet.records import StateRecord
+from fleet.unitfile.draft import MachineSpecifiers
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,8 +36,7 @@ class Here:
     boot_id: str
     endpoint: str  # the URL of the machine's HTTP API
     container_endpoint: str = ""  # the URL for containers, if it differs
-    memory: int = 0  # its bytes of memory; 0 is unknown
-    tasks: int = 0  # how many processes and threads it can have; 0 is unknown
+    specifiers: MachineSpecifiers | None = None  # None: nothing but its id, name and boot id is known
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,11 +22,13 @@ class MachineSpecifiers:
     id: str = "0" * 32
     name: str = "machine"
     boot_id: str = "0" * 32
-    kernel: str = "0"
+    kernel: str = "0.0"
     architecture: str = "x86-64"
     #: the bytes of memory and the number of tasks that percentages refer to; 0 is unknown, and no limit
     memory: int = 0
     tasks: int = 0
+    #: the fields of os-release(5)
+    release: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(slots=True)
@@ -61,6 +63,12 @@ class Draft(Generic[S]):
 
     def _specifier(self, letter: str) -> str | None:
         name, machine = self.name, self.machine
+        if letter in _RELEASE:
+            return dict(machine.release).get(_RELEASE[letter], "") if machine.release else _ANY_RELEASE
+        if letter in "yY":
+            raise ValueError(f"%{letter} stands for the path of the unit's file, which is in the cluster's store here")
+        if letter == "d":
+            self.warnings.append(_CREDENTIALS)
         instance = name.instance or (ANY_INSTANCE if name.is_template else "")
         table = _FIXED | {
             "n": name.full,
@@ -70,23 +78,34 @@ class Draft(Generic[S]):
             "i": instance,
             "I": _unescaped(instance),
             "j": name.prefix.rsplit("-", 1)[-1],
+            "J": _unescaped(name.prefix.rsplit("-", 1)[-1]),
+            "d": f"/run/credentials/{name.full}",
             "H": machine.name,
+            "q": machine.name.split(".")[0],
             "l": machine.name.split(".")[0],
             "m": machine.id,
             "b": machine.boot_id,
-            "v": machine.kernel,
+            "v": "0" if self.is_legacy else machine.kernel,
             "a": machine.architecture,
             "f": f"/{_unescaped(instance or name.prefix)}",
         }
         return table.get(letter)
 
 
+#: Specifiers that stand for fields of os-release(5), and their value while a file is only checked.
+_RELEASE = {"o": "ID", "w": "VERSION_ID", "W": "VARIANT_ID", "B": "BUILD_ID", "M": "IMAGE_ID", "A": "IMAGE_VERSION"}
+_ANY_RELEASE = "linux"
+_CREDENTIALS = (
+    "%d is right only for the credentials that systemd gives to ExecStart=; $CREDENTIALS_DIRECTORY always is. "
+    "%% is a percent sign"
+)
 #: Specifiers that are the same for all units and machines (systemd.unit(5)).
 _FIXED = {
     "t": "/run",
     "S": "/var/lib",
     "C": "/var/cache",
     "L": "/var/log",
+    "D": "/usr/share",
     "E": "/etc",
     "T": "/tmp",  # noqa: S108 - what the specifier stands for
     "V": "/var/tmp",  # noqa: S108 - what the specifier stands for

@@ -9,10 +9,11 @@ from dataclasses import fields, is_dataclass
 
 import msgspec
 
-from . import parser
+from . import additions, parser, syntax
 from .dialect import Dialect, dialect_of, marked, unmarked
-from .spec import ExecCommand
+from .spec import ExecCommand, UnitSpec
 from .syntax import Problem, UnitFileError
+from .timer import TimerSpec
 
 #: The most characters of a value, and the most machines, that a message shows.
 _SHOWN_CHARS_MAX, _SHOWN_MACHINES_MAX = 200, 5
@@ -31,7 +32,7 @@ def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") 
     if stored == marked(text):
         return stored, []
     try:
-        differences = list(_differences("", parser.load_as(unit, text, Dialect.LEGACY), current))
+        differences = list(_differences("", _legacy_spec(unit, text), current))
     except UnitFileError as error:
         if not older:
             return marked(text), []
@@ -51,7 +52,7 @@ def candidates(unit: str, text: str) -> list[str]:
     """The texts that may be stored for a file, whatever the versions of the machines; raises if it is invalid."""
     found = [to_store(unit, text)[0]]
     with suppress(UnitFileError):
-        parser.load_as(unit, text, Dialect.LEGACY)
+        _legacy_spec(unit, text)
         found.append(unmarked(text))
     return list(dict.fromkeys(found))
 
@@ -67,6 +68,14 @@ def changes(unit: str, stored: str, new: str) -> list[str]:
             continue
         return list(_differences("", before, after))
     return []
+
+
+def _legacy_spec(unit: str, text: str) -> UnitSpec | TimerSpec:
+    """What 0.2.0 makes of a file; raises :class:`UnitFileError` if it refuses the file."""
+    spec = parser.load_as(unit, text, Dialect.LEGACY)
+    if new := additions.first(unit, syntax.read(unit, unmarked(text), Dialect.LEGACY).settings):
+        raise UnitFileError([Problem(unit, new.line, new.key, "this key or value needs Argosy 0.3.0")])
+    return spec
 
 
 def _name_machines(names: Sequence[str]) -> str:

@@ -38,6 +38,8 @@ _STATUS_NAMES = {
 _EXIT_STATUSES = {
     name: number for first, listed in _STATUS_NAMES.items() for number, name in enumerate(listed.split(), first)
 }
+#: The names that are systemd's own, not those of the C library.
+SYSTEMD_STATUSES = [name for name, number in _EXIT_STATUSES.items() if 1 < number < 64 or number >= 200]
 #: Streams of systemd that become the unit's log.
 _LOGGED = ("journal", "journal+console", "kmsg", "kmsg+console", "syslog", "syslog+console", "tty", "socket", "fd")
 #: The parts of a whole that each sign stands for.

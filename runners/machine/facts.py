@@ -30,6 +30,14 @@ def architecture() -> str:
     return _ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
+def os_release() -> tuple[tuple[str, str], ...]:
+    """The fields of os-release(5); without that file, its defaults."""
+    try:
+        return tuple(platform.freedesktop_os_release().items())
+    except OSError:
+        return (("ID", "linux"),)
+
+
 def tasks_max() -> int:
     """How many processes and threads the machine can have; 0 if that is unknown."""
     limits = []

@@ -154,7 +154,7 @@ def test_all_problems_are_reported_with_their_positions() -> None:
         (MINIMAL + "[X-Fleet]\nX-ConditionMachineBootID=1\n", "unknown key in [X-Fleet]"),
         ("[Service]\nExecStart=$X a\n", "may not be a variable"),
         ("[Service]\nExecStart=bin/a\n", "an absolute path or a bare name"),
-        ("[Service]\nExecStart=/bin/a %q\n", "unknown specifier %q"),
+        ("[Service]\nExecStart=/bin/a %z\n", "unknown specifier %z"),
         (MINIMAL + "[X-Fleet]\nGlobal=true\nMachineOf=a.service\n", "excludes MachineOf"),
         (MINIMAL + "[X-Argosy]\nAnnounce=/services/x\n", "needs a Port="),
         (MINIMAL + "[X-Argosy]\nPort=a\nAnnounce=/_argosy/x\n", "Argosy's own"),

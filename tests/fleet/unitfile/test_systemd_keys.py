@@ -12,12 +12,15 @@ from pathlib import Path
 import pytest
 
 from fleet.records import TimerRecord
-from fleet.unitfile import dialect, execution, ignored, keys, native, parser, timer
+from fleet.unitfile import dialect, execution, ignored, keys, native, parser, readings, timer
 from fleet.unitfile.spec import DIRECTORY_ROOTS, UnitSpec
+from fleet.unitfile.syntax import UnitFileError
 from fleet.unitfile.values import LIMITS
 
 SYSTEMD = Path("/lib/systemd/systemd")
-MACHINE = parser.MachineSpecifiers(memory=1000, tasks=200)
+MACHINE = parser.MachineSpecifiers(
+    kernel="6.1", architecture="arm64", memory=1000, tasks=200, release=(("ID", "debian"),)
+)
 SERVICE = "[Service]\nExecStart=/bin/a\n"
 TIMER = "[Timer]\nOnCalendar=daily\n"
 #: The keys that systemd 253 to 257 added.
@@ -159,6 +162,7 @@ def test_value_forms(lines: str, attribute: str, value: object) -> None:
         ("RuntimeMaxSec=0", "0 means no limit here"),
         ("TimeoutAbortSec=0", "0 means TimeoutStopSec= here"),
         ("Type=oneshot\nRuntimeMaxSec=5", "has no effect with Type=oneshot"),
+        ("Environment=A=%d", "$CREDENTIALS_DIRECTORY always is"),
         ("OpenFile=/a", "systemd before 253 ignores this key"),
         ("[Unit]\nConditionVirtualization=!container", "only on machines that have systemd-analyze"),
     ],
@@ -170,6 +174,7 @@ def test_a_difference_from_systemd_is_named(lines: str, part: str) -> None:
 @pytest.mark.parametrize(
     ("lines", "part"),
     [
+        ("Environment=A=%y", "the path of the unit's file"),
         ("MemoryMax=101%", "at most 100%"),
         ("MemoryMax=0", "lets nothing run"),
         ("TasksMax=0%", "lets nothing run"),
@@ -194,6 +199,7 @@ def test_refused(lines: str, part: str) -> None:
     [
         ("MemoryMax=0", "resources.memory_max", 0),
         ("ProtectSystem=strcit", "native", [("ProtectSystem", "strcit")]),
+        ("Environment=A=%v", "environment", {"A": "0"}),
         ("StateDirectory=a:b", "directories", {"state": ["a:b"]}),
         ("[Unit]\nWants=b@.service", "related", {"Wants": ["b@.service"]}),
     ],
@@ -262,3 +268,54 @@ def test_a_timer_counts_from_its_start_and_not_from_a_boot(key: str) -> None:
     text = f"[Timer]\n{key}=5min\nPersistent=yes\n"
     assert timer.next_elapse(parser.load_timer("a.timer", text), TimerRecord("", 100.0), timer.Target(), 100) == 400
     assert "counted from the start of the timer" in remarks("a.timer", text)
+
+
+@pytest.mark.parametrize(
+    ("specifiers", "value"),
+    [
+        ("%P %I %j %J %f", r"my/web.app srv/www web\x2eapp web.app /srv/www"),
+        ("%v %a %q %o %w.", "6.1 arm64 machine debian ."),
+        ("%t %S %C %L %D %E %T %V", "/run /var/lib /var/cache /var/log /usr/share /etc /tmp /var/tmp"),
+        ("%u %U %g %G %h %s", "root 0 root 0 /root /bin/sh"),
+        ("%d", r"/run/credentials/my-web\x2eapp@srv-www.service"),
+    ],
+)
+def test_specifiers(specifiers: str, value: str) -> None:
+    assert spec(f"[Unit]\nDescription={specifiers}", r"my-web\x2eapp@srv-www.service").description == value
+
+
+@pytest.mark.parametrize(
+    ("unit", "text"),
+    [
+        *(
+            ("a.service", f"{SERVICE}{lines}\n")
+            for lines in (
+                "PermissionsStartOnly=yes",
+                "ReadWriteDirectories=/srv",
+                "[Unit]\nConditionCapability=CAP_CHOWN",
+                "Type=dbus",
+                "TasksMax=99%",
+                "MemoryMax=1.5G",
+                "MemoryLow=10%",
+                "KillSignal=RTMIN+3",
+                "SuccessExitStatus=NOTRUNNING",
+                "RestartSec=.5",
+                "RuntimeDirectory=a/",
+                "RuntimeDirectoryPreserve=true",
+                "Type=oneshot\nRuntimeMaxSec=5",
+                "Environment=A=%o",
+            )
+        ),
+        ("a.timer", f"{TIMER}[Unit]\nAssertPathExists=/tmp\n"),
+        ("a.timer", "[Timer]\nOnActiveSec=1\nPersistent=yes\n"),
+    ],
+)
+def test_a_file_that_the_previous_release_refuses_is_not_stored_beside_it(unit: str, text: str) -> None:
+    assert readings.to_store(unit, text) == (dialect.marked(text), [])
+    with pytest.raises(UnitFileError, match=r"\(m2\) cannot read this file.*finish the upgrade first"):
+        readings.to_store(unit, text, ["m2"])
+
+
+def test_a_file_that_the_previous_release_reads_is_stored_beside_it() -> None:
+    text = f"{SERVICE}MemoryMax=512M\nRestartSec=0.5\nRuntimeDirectory=a.d/b\nEnvironment=A=%%d\nCPUQuota=20%\n"
+    assert readings.to_store("a.service", text, ["m2"]) == (text, [])
