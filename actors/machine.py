@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
 from kernel.actor import ActorStop, Ref, handles
 from kernel.ports import DiskError
@@ -32,7 +33,18 @@ from .local.store import StoreAccess
 from .ports import Ports
 from .secret_keys import Decrypt
 from .store_client import StoreClient
-from .unit.messages import Assign, Gone, Here, LeaseState, MayStart, Placement, ReadSecrets, Report, Started
+from .unit.messages import (
+    Assign,
+    Gone,
+    Here,
+    LeaseState,
+    MayStart,
+    Placement,
+    ReadSecrets,
+    ReadSpecifiers,
+    Report,
+    Started,
+)
 from .unit_manager import UnitManager
 
 __all__ = ["LEASE_S", "Identity", "Machine", "PrepareRestart", "RecordChanged"]
@@ -252,6 +264,10 @@ class Machine(StoreClient):
         if placement is None or placement.fence != message.fence:
             return False
         return await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
+
+    @handles(ReadSpecifiers)
+    def _on_read_specifiers(self, message: ReadSpecifiers) -> MachineSpecifiers | None:
+        return self._here.specifiers
 
     @handles(ReadSecrets)
     async def _on_read_secrets(self, message: ReadSecrets) -> dict[str, bytes]:

@@ -111,7 +111,9 @@ def _machine(store: Store, agent: str) -> parser.MachineSpecifiers:
     """What specifiers in unit files stand for on an agent."""
     alive = store.live.get(key_of(ALIVE, agent))
     about = json.loads(alive.value) if alive is not None else {}
-    return parser.MachineSpecifiers(agent, about.get("name", ""), about.get("boot_id", ""))
+    record = store.live.get(key_of(MACHINES, agent))
+    architecture = json.loads(record.value).get("architecture", "") if record is not None else ""
+    return parser.MachineSpecifiers(agent, about.get("name", ""), about.get("boot_id", ""), architecture=architecture)
 
 
 @lru_cache(CLAIMS_MAX)

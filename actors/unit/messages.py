@@ -63,6 +63,11 @@ class MayStart:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadSpecifiers:
+    """Ask the machine: what specifiers in unit files stand for on it."""
+
+
+@dataclass(frozen=True, slots=True)
 class ReadSecrets:
     """Ask the machine: secrets by name; the answer leaves out those that do not exist."""
 

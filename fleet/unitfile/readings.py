@@ -99,10 +99,18 @@ def _differences(path: str, old: object, new: object) -> Iterator[str]:
     if isinstance(old, dict) and isinstance(new, dict):
         for key in old | new:
             yield from _differences(f"{path} {key}", old.get(key), new.get(key))
+    elif _shown(old) == _shown(new) and (prefixes := _prefixes(old) ^ _prefixes(new)):
+        yield from (f"{path}: the prefix {prefix} applies as in systemd" for prefix in sorted(prefixes))
     elif (shown := _shown(old)) == _shown(new):  # commands that differ only in how they are expanded
         yield f"{path}: variables in {_cut(shown)} are replaced as in systemd"
     else:
         yield f"{path}: {_cut(shown)} becomes {_cut(_shown(new))}"
+
+
+def _prefixes(value: object) -> set[str]:
+    """The prefixes for privileges in a list of commands."""
+    listed = value if isinstance(value, list) else []
+    return {command.prefix for command in listed if isinstance(command, ExecCommand) and command.prefix}
 
 
 def _field_names(value: object) -> Sequence[str]:

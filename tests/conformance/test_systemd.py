@@ -70,6 +70,19 @@ CASES = [
     ),
     Case("condition-says-no", "ExecCondition=/bin/sh -c '@say@ asked; exit 1'\nExecStart=/bin/sh -c '@say@ start'"),
     Case("condition-fails", "ExecCondition=/bin/sh -c '@say@ asked; exit 255'\nExecStart=/bin/sh -c '@say@ start'"),
+    Case(
+        "permissions-start-only",
+        "Type=oneshot\nUser=nobody\nPermissionsStartOnly=yes\nRuntimeDirectory=tested-permissions-start-only\n"
+        "ExecStartPre=/bin/sh -c '@say@ pre $$(id -u) $$USER $$(stat -c %%U $$RUNTIME_DIRECTORY)'\n"
+        "ExecStart=/bin/sh -c 'test $$(id -u) != 0'",
+    ),
+    Case(
+        "prefixes-for-root",
+        "Type=oneshot\nUser=nobody\nExecStart=!/bin/sh -c '@say@ $$(id -u)'\nExecStart=!!/bin/sh -c 'test $$(id -u) != 0'",
+    ),
+    Case("ignores-sigpipe", "IgnoreSIGPIPE=yes\nExecStart=/bin/sh -c 'kill -PIPE $$$$; @say@ alive'"),
+    Case("heeds-sigpipe", "IgnoreSIGPIPE=no\nExecStart=/bin/sh -c 'kill -PIPE $$$$; @say@ alive'"),
+    Case("reads-a-glob", "EnvironmentFile=@out@/va*\nExecStart=/bin/sh -c '@say@ $$B'"),
     Case("a-path-is-missing", "ExecStart=/bin/sh -c '@say@ start'", unit="ConditionPathExists=/no/such/path"),
     Case(
         "stopped",

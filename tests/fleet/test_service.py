@@ -76,6 +76,22 @@ def test_stop_terminates_then_kills_the_whole_group() -> None:
     assert (service.sub, service.result) == (Sub.FAILED, "timeout")
 
 
+def test_the_final_signal_may_be_another_one_or_none() -> None:
+    service = started("ExecStart=/bin/a\nFinalKillSignal=SIGQUIT\n")
+    service.stop()
+    assert Kill(signal.SIGQUIT, True) in service.timer(90.0)
+    service = started("ExecStart=/bin/a\nSendSIGKILL=no\n")
+    service.stop()
+    assert not any(isinstance(action, Kill) for action in service.timer(90.0))
+    assert service.result == "timeout"
+
+
+def test_an_aborted_service_has_its_own_timeout() -> None:
+    service = started("ExecStart=/bin/a\nWatchdogSec=1\nWatchdogSignal=USR1\nTimeoutAbortSec=7\n")
+    actions = service.timer(1.0, "watchdog")
+    assert Kill(signal.SIGUSR1, True) in actions and Arm(7.0) in actions
+
+
 def test_exec_stop_runs_before_anything_is_killed() -> None:
     """The remaining processes get SIGTERM afterwards."""
     service = started("ExecStart=/bin/a\nExecStop=/bin/s\n")

@@ -5,20 +5,20 @@ from __future__ import annotations
 from fleet.container.arguments import image_source
 from fleet.unitfile import parser, secrets
 
-from ...unit.messages import ReadSecrets
+from ...unit.messages import ReadSecrets, ReadSpecifiers
 from ..call import Call
 from ..verbs.deploy import FetchArguments
 
 
 async def fetch_image(call: Call, args: FetchArguments) -> str:
     """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
-    ports, machine = call.host.ports, call.host.machine
-    here = parser.MachineSpecifiers(machine, call.fleet.machine_name(machine), ports.processes.boot_id)
+    ports, machine = call.host.ports, call.actor.system.find("machine")
+    here = await call.ask(machine, ReadSpecifiers())
     container, engine = parser.load(args.unit, args.content, here)[0].container, ports.containers
     if container is None or engine is None:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))
-    kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((login,)))
+    kept = await call.ask(machine, ReadSecrets((login,)))
     source = image_source(container, kept)
     why: str = await call.actor.outcome(lambda done: engine.fetch(args.unit, source, lambda why: done(why, None)))
     return why

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import pytest
 from msgspec.structs import replace
 
 from actors.leader.decisions import Pass
@@ -19,6 +20,7 @@ from fleet.records import (
     ORDERS,
     PLACES,
     REBALANCE,
+    STATES,
     UNITS,
     Desired,
     Drain,
@@ -28,6 +30,7 @@ from fleet.records import (
     PlannedMove,
     RebalancePlan,
     Record,
+    StateRecord,
     key_of,
     name_in,
 )
@@ -88,6 +91,22 @@ def test_units_leave_a_drained_machine() -> None:
     turn = stored.begin()
     drain(turn)
     assert changes(turn) == [("delete", "m2/b.service")] and turn.moved["drain"] == 1
+
+
+@pytest.mark.parametrize("most", [1, 2])
+def test_a_drain_stops_as_many_instances_at_once_as_their_template_allows(most: int) -> None:
+    stored = Stored()
+    text = f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nMaxUnavailable={most}\n"
+    record = replace(new_record(text), desired=Desired.LAUNCHED)
+    for unit in ("api@1.service", "api@2.service", "api@3.service"):
+        stored.put(key_of(UNITS, unit), record)
+        stored.put(key_of(PLACES, "m2", unit), PlaceRecord(text, record.hash, True))
+        state = StateRecord(unit, "loaded", "active", "running", "success", "none", 0, record.hash, 0, 1, 1, {}, 0.0)
+        stored.put(key_of(STATES, "m2", unit), state)
+    stored.put(key_of(ORDERS, "m2"), Orders(drain=Drain(900.0, 2000.0, "maintenance")))
+    turn = stored.begin()
+    drain(turn)
+    assert turn.moved["drain"] == most
 
 
 def test_a_rebalance_makes_one_move_at_a_time_and_skips_units_that_have_left() -> None:

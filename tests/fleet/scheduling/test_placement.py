@@ -218,6 +218,7 @@ def test_a_container_needs_an_engine_that_answers() -> None:
     [
         ("DynamicUser=yes", "DynamicUser"),
         ("DynamicUser=yes\nDynamicUser=no", ""),
+        ("LoadCredential=a:/a", "LoadCredential"),
         ("BindPaths=/a", "BindPaths"),
         ("BindPaths=/a\nBindPaths=", ""),
         ("ProtectSystem=strict", ""),

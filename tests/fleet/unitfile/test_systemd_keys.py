@@ -142,6 +142,7 @@ def test_a_key_that_only_systemd_implements_is_kept_for_it() -> None:
         ("[Unit]\nDescription=Warns at 90% full", "description", "Warns at 90% full"),
         ("[X-Fleet]\nX-ConditionMachineID=m1", "machine_id", "m1"),
         ("[X-Fleet]\nX-ConditionMachineOf=b", "machine_of", ["b.service"]),
+        ("[X-Fleet]\nX-Conflicts=b*", "conflicts", ["b*"]),
         ("[X-Argosy]\nMaxUnavailable=2", "max_unavailable", 2),
     ],
 )
@@ -319,3 +320,16 @@ def test_a_file_that_the_previous_release_refuses_is_not_stored_beside_it(unit: 
 def test_a_file_that_the_previous_release_reads_is_stored_beside_it() -> None:
     text = f"{SERVICE}MemoryMax=512M\nRestartSec=0.5\nRuntimeDirectory=a.d/b\nEnvironment=A=%%d\nCPUQuota=20%\n"
     assert readings.to_store("a.service", text, ["m2"]) == (text, [])
+
+
+@pytest.mark.parametrize(("access", "of_a_step"), [("main", "none"), ("exec", "exec"), ("all", "all")])
+def test_notify_access_decides_whether_other_commands_may_notify(access: str, of_a_step: str) -> None:
+    found = spec(f"NotifyAccess={access}\nExecStop=/bin/b")
+    assert execution.arguments(found, found.exec_stop[0], False, "").access == of_a_step
+
+
+def test_a_plan_names_a_prefix_that_changes_its_meaning() -> None:
+    text = f"{SERVICE}User=db\nExecStop=!!/bin/b\n"
+    assert readings.changes("a.service", text, dialect.marked(text)) == [
+        "ExecStop: the prefix !! applies as in systemd"
+    ]

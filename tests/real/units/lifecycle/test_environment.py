@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import pwd
 from pathlib import Path
 from typing import Any
 
 import pytest
+
+from runners.machine.facts import architecture
 
 from ....waiting import wait_until
 from ...cluster import Cluster, port_offset
@@ -32,6 +35,8 @@ def test_environment_and_specifiers(cluster: Cluster, tmp_path: Path) -> None:
             f"EnvironmentFile={tmp_path}/vars",
             "EnvironmentFile=-/no/such/file",
             "Environment=WHERE=%H:%m:%b:%p:%N",
+            'Environment="SYSTEM=%v %a %o"',
+            "PassEnvironment=HOME",
             f"WorkingDirectory={tmp_path}",
             "UMask=0027",
             "Nice=3",
@@ -48,6 +53,8 @@ def test_environment_and_specifiers(cluster: Cluster, tmp_path: Path) -> None:
     assert env["FROM_FILE"] == "a b"
     assert env["BOTH"] == "file", "a file is read when the unit starts and wins, as in systemd"
     assert env["WHERE"] == f"{row['machine']}:{machine['id']}:{boot}:env:env@blue"
+    assert env["SYSTEM"] == f"{platform.release()} {architecture()} {platform.freedesktop_os_release()['ID']}"
+    assert env["HOME"], "only PassEnvironment= gives it to a unit without User="
     assert env["ARGOSY_MACHINE"] == row["machine"]
     assert env["ARGOSY_UNIT"] == "env@blue.service"
     assert env["ARGOSY_FENCE"] == str(row["fence"])
