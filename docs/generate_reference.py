@@ -177,7 +177,7 @@ def unit_keys() -> Iterator[str]:
     )
     supported: dict[str, Iterable[str]] = {
         **keys.KEYS,
-        "Container": container_keys.KEYS.keys() - container_keys.REFUSED.keys(),
+        "Container": {*container_keys.KEYS, *container_keys.TRANSLATED} - container_keys.REFUSED.keys(),
         "Timer": timer.KEYS["Timer"],
     }
     for section in sorted(supported, key=list(DESCRIBED_IN).index):

@@ -9,9 +9,10 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import ClassVar
 
-from fleet.container import arguments
+from fleet.container import arguments, assembly, variables
 from fleet.container.arguments import ContainerRun
 from fleet.container.section import ContainerSpec
 from fleet.recovery import Notes
@@ -137,16 +138,27 @@ class ContainerDriver(Driver):
         return here.container_endpoint or here.endpoint
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Inside | ContainerRun:
-        environment = {**context.environment, **context.read_files(self._container.environment_files, read_legacy)}
+        of_service, ports = context.environment, context.notes.ports
+        if not action.step.startswith("start.") and self._container.has_own_environment:
+            return Inside(action.command.expand(of_service), variables.of_argosy(of_service, ports))
+        container = assembly.at_start(self._container, self.spec, of_service)
+        if container.has_own_environment:
+            files = context.read_files(container.environment_files, partial(variables.read_file, of_service))
+            environment = variables.of_container(container, of_service, files, ports)
+        else:
+            environment = {**of_service, **context.read_files(container.environment_files, read_legacy)}
         if not action.step.startswith("start."):
             return Inside(action.command.expand(environment), environment)
         labels = {"argosy.generation": str(context.notes.fence)}
         return arguments.run_arguments(
-            self._container, context.unit, environment, labels, context.notes.ports, context.container_secrets
+            container, context.unit, environment, labels, ports, context.container_secrets, of_service
         )
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Inside:
-        return Inside(argv, context.environment)
+        if not self._container.has_own_environment:
+            return Inside(argv, context.environment)
+        terminal = {name: value for name, value in context.environment.items() if name == "TERM"}
+        return Inside(argv, variables.of_argosy(context.environment, context.notes.ports) | terminal)
 
     def instance(self, unit: str, workload: Workload) -> Instance:
         targets = tcp_targets(self._container, workload.notes.ports)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from actors.operator.arguments import DropIn, UnitFile
+from fleet.container import companions
 from fleet.unitfile import dropins, limits, names, syntax
 from fleet.unitfile.syntax import Problem, UnitFileError
 from kernel.text import TextError
@@ -27,10 +28,18 @@ def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFil
 
     ``with_folders``: a folder stands for the unit files in it.
     """
-    reader, found = FileReader(), []
+    reader, found, parts = FileReader(), [], []
     try:
         for path in paths:
-            found += reader.read_folder(Path(path)) if with_folders and os.path.isdir(path) else [reader.read(path)]
+            if with_folders and os.path.isdir(path):
+                found += reader.read_folder(Path(path))
+            elif path.endswith(companions.SUFFIXES):
+                parts.append(path)
+            else:
+                found.append(reader.read(path))
+        for path in parts:
+            if not reader.has_added(Path(path)):
+                raise _error(path, "it is stored as a part of the containers that name it; give their files too")
     except UnitFileError as error:
         die(str(error), USAGE)
     finally:
@@ -45,7 +54,12 @@ class FileReader:
     def __init__(self) -> None:
         self._notes: dict[str, None] = {}
         self._folders = DropInFolders()
+        self._added: set[Path] = set()  # .volume and .image files
         self._files = self._size = 0
+
+    def has_added(self, file: Path) -> bool:
+        """Whether a ``.volume`` or ``.image`` file has become a part of a container."""
+        return file.absolute() in self._added
 
     def take_notes(self) -> list[str]:
         """What was skipped or renamed since the last call."""
@@ -56,15 +70,20 @@ class FileReader:
         """The unit files in a folder; everything else that is visible there gets a note."""
         files, others = unit_files(folder)
         found = [self.read(str(file)) for file in files]
-        skipped = [other for other in others if not self._folders.is_used(other)]
+        skipped = [other for other in others if not self._folders.is_used(other) and not self.has_added(other)]
         self._note(skipped_note(folder, skipped, "a unit file, or a folder with drop-ins of one"))
         if not found:
             raise _error(folder, f"there are no unit files ({', '.join(f'*{end}' for end in names.FILE_SUFFIXES)})")
         return found
 
     def read(self, path: str) -> UnitFile:
-        """A unit file, with the drop-ins from all folders beside it that apply to it."""
+        """A unit file, with the drop-ins from all folders beside it that apply to it.
+
+        A ``.volume`` or ``.image`` file is no unit: it is returned as a part of a container, to be checked.
+        """
         file, content = Path(path), _text(path)
+        if path.endswith(companions.SUFFIXES):
+            return UnitFile("any.container", companions.user_of(file.name), _shown(path), [self._companion(file)])
         try:
             file_name = names.of_file(file.name)
             name = names.parse(file_name)
@@ -75,6 +94,7 @@ class FileReader:
         suffix = Path(file_name).suffix if file_name.endswith(names.FILE_SUFFIXES) else name.suffix
         aliases = _aliases(content, name)
         shared = self._dropins(file, dropins.folders(name, suffix, aliases), len(content))
+        shared += self._companions(file, content, shared)
         size = len(content) + _size(shared)
         of_instances: dict[str, list[DropIn]] = {}
         for instance in self._folders.instances(file.parent, name, suffix) if name.is_template else ():
@@ -83,6 +103,7 @@ class FileReader:
             own, *others = (names.parse(one.full.replace("@", f"@{instance}", 1)) for one in (name, *aliases))
             size += len(content)
             of_instances[instance] = self._dropins(file, dropins.folders(own, suffix, others), size)
+            of_instances[instance] += self._companions(file, content, of_instances[instance])
             size += _size(of_instances[instance])
         self._files, self._size = self._files + 1, self._size + size
         if excess := limits.of_command(self._files, self._size):
@@ -105,6 +126,34 @@ class FileReader:
                 size += len(found[-1].content)
                 dropins.check_size(str(file), len(found), size)
         return found
+
+    def _companions(self, file: Path, content: str, parts: list[DropIn]) -> list[DropIn]:
+        """What a container takes from its directory, in the form of drop-ins; the parser reports missing files."""
+        if not any("[Container]" in text for text in (content, *(part.content for part in parts))):
+            return []
+        settings = syntax.read("", UnitFile(file.name, content, _shown(file), parts).merged()[0]).settings
+        wanted, needs_directory = companions.needs([] if limits.of_file("", settings) else settings)
+        if len(wanted) > companions.FILES_MAX:
+            raise _error(file, f"companions_max: it names more than {companions.FILES_MAX} .volume and .image files")
+        found = [self._companion(file.parent / name) for name in wanted if os.path.isfile(file.parent / name)]
+        if needs_directory:
+            directory = _shown(os.path.abspath(file.parent))
+            found.append(DropIn("directory", companions.directory_part(directory)))
+            self._note(f"{_shown(file)}: its relative paths are below {directory} on the machine that runs the unit")
+        return found
+
+    def _companion(self, file: Path) -> DropIn:
+        """A ``.volume`` or ``.image`` file with its own drop-ins."""
+        text = _text(file)
+        try:
+            name = names.parse(f"{file.stem}.service")
+        except names.NameError_ as error:
+            raise _error(file, str(error)) from None
+        parts = self._dropins(file, dropins.folders(name, file.suffix)[:1], len(text))
+        self._added.add(file.absolute())
+        return DropIn(
+            file.name, companions.embedded(file.name, UnitFile(file.name, text, file.name, parts).merged()[0])
+        )
 
     def _note(self, text: str) -> None:
         if text:

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import Any
 
-from ..unitfile import secrets
-from ..unitfile.spec import ExecCommand
-from .section import LOG_OPTIONS_DEFAULT, ContainerSpec, mounted_at
+from ..unitfile import legacy, secrets, variables
+from . import mounts
+from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
 
-#: Variables of the machine that a container does not inherit, because its image sets them.
-_IMAGES_OWN = frozenset({"PATH", "LANG", "HOME", "USER", "LOGNAME", "SHELL"})
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
+#: The paths that the engine hides, and those that it makes read-only, unless it is given other lists.
+_MASKED = """
+    /proc/acpi /proc/asound /proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug /proc/scsi
+    /proc/timer_list /proc/timer_stats /sys/devices/virtual/powercap /sys/firmware
+""".split()
+_READ_ONLY = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 
 
 def port_number(name: str, ports: dict[str, int]) -> int:
@@ -29,24 +34,30 @@ def port_number(name: str, ports: dict[str, int]) -> int:
     raise ValueError(f"PublishPort: unknown Port= {name!r}; [X-Argosy] has: {listed}")
 
 
-def _expanded(words: list[str], environment: dict[str, str]) -> list[str]:
-    return ExecCommand(("", *words)).expand(environment)[1:]
-
-
 def create_arguments(
-    spec: ContainerSpec, unit: str, environment: dict[str, str], labels: dict[str, str], ports: dict[str, int]
+    spec: ContainerSpec,
+    unit: str,
+    environment: dict[str, str],
+    labels: dict[str, str],
+    ports: dict[str, int],
+    of_service: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     """The body of the engine's ``POST /containers/create``.
 
-    ``environment``: variables of the machine and of EnvironmentFile=, which [Container] Environment=
-    overrides.  ``ports``: the numbers chosen for each Port=, in the order of the unit file.
-    Raises ``ValueError`` for a PublishPort= that names no Port=.
+    ``environment``: variables of the container, which [Container] Environment= overrides.  ``ports``: the numbers
+    chosen for each Port=, in the order of the unit file.  ``of_service``: the variables for Exec=, if the container has
+    its own environment.  Raises ``ValueError`` for a PublishPort= that names no Port=.
     """
-    variables = {k: v for k, v in environment.items() if k not in _IMAGES_OWN} | spec.environment
+    if spec.has_own_environment:
+        command = variables.expand(spec.exec, of_service or {})
+    else:
+        command = legacy.expand(spec.exec, environment | spec.environment)
+        environment = {name: value for name, value in environment.items() if name not in IMAGES_OWN}
+    zone = {"TZ": spec.timezone} if spec.timezone not in ("", "local") else {}
     exposed = [f"{p.port}/{p.protocol}" for p in spec.publish] + spec.expose
     out: dict[str, Any] = {
         "Image": spec.image,
-        "Env": [f"{key}={value}" for key, value in variables.items()],
+        "Env": [f"{key}={value}" for key, value in (zone | environment | spec.environment).items()],
         "Labels": {"argosy.unit": unit, **spec.labels, **labels},
         "StopTimeout": spec.stop_timeout,
         "AttachStdin": False,
@@ -57,7 +68,7 @@ def create_arguments(
         "HostConfig": _host_config(spec, ports),
     }
     optional: dict[str, Any] = {
-        "Cmd": _expanded(spec.exec, environment | spec.environment),
+        "Cmd": command,
         "Entrypoint": spec.entrypoint,
         "User": f"{spec.user}:{spec.group}" if spec.group else spec.user,
         "WorkingDir": spec.working_dir,
@@ -97,20 +108,21 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
         "RestartPolicy": {"Name": "no", "MaximumRetryCount": 0},  # its supervisor restarts it
         "LogConfig": _log_config(spec),
     }
-    tmpfs = dict(spec.tmpfs)
-    if spec.read_only and spec.read_only_tmpfs:
-        mounted = set(mounted_at(spec))
-        tmpfs.update({path: "" for path in _TMPFS_OF_READ_ONLY if path not in mounted})
+    if spec.masked or spec.unmasked:
+        out["MaskedPaths"] = _without(_MASKED, spec.unmasked) + spec.masked
+        out["ReadonlyPaths"] = _without(_READ_ONLY, spec.unmasked)
     optional: dict[str, Any] = {
         "Binds": spec.binds,
-        "Mounts": spec.volumes + spec.mounts,
-        "Tmpfs": tmpfs,
+        "Mounts": spec.volumes + spec.mounts + _zone_mounts(spec),
+        "Tmpfs": spec.tmpfs | dict.fromkeys(_scratch(spec), "exec" if spec.has_full_scratch else ""),
         "PortBindings": bindings,
         "CapAdd": spec.add_capabilities,
         "CapDrop": spec.drop_capabilities,
         "ReadonlyRootfs": spec.read_only,
         "Memory": spec.memory,
+        "MemorySwap": spec.memory_and_swap,
         "NanoCpus": spec.nano_cpus,
+        "CpuShares": spec.cpu_shares,
         "Ulimits": [{"Name": n, "Soft": soft, "Hard": hard} for n, (soft, hard) in spec.ulimits.items()],
         "Devices": [
             {"PathOnHost": source, "PathInContainer": target, "CgroupPermissions": rights}
@@ -126,9 +138,27 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
         "Init": spec.run_init,
         "GroupAdd": spec.group_add,
         "OomScoreAdj": spec.oom_score_adjust,
+        "Annotations": spec.annotations,
+        "UsernsMode": "host" if spec.shares_users else "",
     }
     out.update({key: value for key, value in optional.items() if value})
     return out
+
+
+def _without(paths: Iterable[str], patterns: list[str]) -> list[str]:
+    return [path for path in paths if not any(fnmatchcase(path, pattern) for pattern in patterns)]
+
+
+def _scratch(spec: ContainerSpec) -> list[str]:
+    """The directories that ReadOnly= leaves writable, and that have no mount of their own."""
+    mounted = mounted_at(spec)
+    return [path for path in _TMPFS_OF_READ_ONLY if spec.read_only and spec.read_only_tmpfs and path not in mounted]
+
+
+def _zone_mounts(spec: ContainerSpec) -> list[dict[str, Any]]:
+    """The machine's file of the time zone, which the image may lack."""
+    path = "/etc/localtime" if spec.timezone == "local" else f"/usr/share/zoneinfo/{spec.timezone}"
+    return [mounts.bind(path, path, ["ro"])] if spec.timezone and path not in mounted_at(spec) else []
 
 
 def _log_config(spec: ContainerSpec) -> dict[str, Any]:
@@ -156,13 +186,26 @@ class ImageSource:
     retries: int
     retry_delay: float  # seconds; doubled with each attempt
     login: dict[str, str] | None  # username and password of its registry
+    platform: str = ""  # empty: the machine's
 
 
 def image_source(spec: ContainerSpec, kept: Mapping[str, bytes]) -> ImageSource:
     """The source of a container's image; ``kept``: secrets, with the login of its registry if there is one."""
     login = kept.get(secrets.login_of(secrets.registry_of(spec.image))) if spec.pull != "never" else None
     known = json.loads(login) if login is not None else None
-    return ImageSource(spec.image, spec.pull, spec.retry, spec.retry_delay, known)
+    return ImageSource(spec.image, spec.pull, spec.retry, spec.retry_delay, known, spec.platform)
+
+
+@dataclass(frozen=True, slots=True)
+class Preparation:
+    """What Podman does for a container and the engine does not; see the fields of ``ContainerSpec``."""
+
+    directories: tuple[tuple[str, int], ...] = ()
+    optional_devices: tuple[str, ...] = ()
+    #: tmpfs mounts that become anonymous volumes if the image has files there
+    scratch: tuple[str, ...] = ()
+    owned_volumes: tuple[VolumeSpec, ...] = ()
+    chowned: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +216,7 @@ class ContainerRun:
     source: ImageSource
     name: str = ""  # empty: derived from the unit's name
     secrets: tuple[tuple[secrets.Secret, bytes], ...] = ()  # as files
+    preparation: Preparation = Preparation()
 
 
 def run_arguments(
@@ -182,12 +226,20 @@ def run_arguments(
     labels: dict[str, str],
     ports: dict[str, int],
     kept: Mapping[str, bytes],
+    of_service: Mapping[str, str] | None = None,
 ) -> ContainerRun:
     """The container of a unit.
 
     ``kept``: what :func:`secret_names` asked for; raises ``ValueError`` if one of the
     container's is missing, or cannot be a variable.
     """
-    variables, files = secrets.resolve(spec.secrets, kept)
-    create = create_arguments(spec, unit, {**environment, **variables}, labels, ports)
-    return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files))
+    of_secrets, files = secrets.resolve(spec.secrets, kept)
+    create = create_arguments(spec, unit, environment | of_secrets, labels, ports, of_service)
+    preparation = Preparation(
+        tuple(spec.directories),
+        tuple(spec.optional_devices),
+        tuple(_scratch(spec)) if spec.has_full_scratch else (),
+        tuple(v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options),
+        tuple(spec.chowned),
+    )
+    return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation)

@@ -1,7 +1,8 @@
 """The keys of [Container]: those of Quadlet, podman-systemd.unit(5).
 
-Each is in ``KEYS`` (and has an effect, or is refused with the reason) or in ``IGNORED``
-(harmless here, with the reason).
+Each is in ``KEYS`` (and has an effect, or is refused with the reason) or in ``IGNORED`` (harmless here, with the
+reason).  A handler takes one word of its key, as Podman's command line would: ``words.py`` has split the value, and
+its specifiers and variables are replaced.
 """
 
 from __future__ import annotations
@@ -11,13 +12,14 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import secrets, syntax
-from . import values
+from . import mounts, values
 from .section import ContainerSpec
-from .values import absolute, finite, matching
+from .values import absolute, boolean, finite, matching
 
 #: Labels with this prefix are reserved for Argosy.
 LABEL_PREFIX = "argosy."
-Parser = Callable[[ContainerSpec, str], None]
+#: Sets a value in the spec; returns a warning if its effect differs from that in Podman, and raises ``ValueError``.
+Parser = Callable[[ContainerSpec, str], str | None]
 
 #: Keys that have no effect here, each with the reason why that is harmless.
 IGNORED = {
@@ -26,18 +28,14 @@ IGNORED = {
     "HealthLogDestination": "the engine keeps the results of the health checks",
     "HealthMaxLogCount": "the engine keeps the results of the last health checks",
     "HealthMaxLogSize": "the engine limits what it keeps of a health check",
-    "HttpProxy": "the engine passes on the proxies of its own configuration",
     "StartWithPod": "there are no pods",
 }
 _MAPS = "the Docker Engine maps user ids for all containers or for none"
 _STARTUP = "the Docker Engine has no check of its own for the start; HealthStartPeriod= gives it time"
-_MASKED = "the Docker Engine masks a fixed set of paths"
 _REMAP = "it is deprecated by Quadlet itself, and the Docker Engine has no user id maps per container"
 #: Keys of Quadlet that the Docker Engine cannot support, each with the reason.
 REFUSED = {
-    "Annotation": "the Docker Engine keeps labels: Label= is accepted",
     "ContainersConfModule": "it configures Podman, and containers run in the Docker Engine",
-    "EnvironmentHost": "a unit does not see the environment of its machine; Environment= is accepted",
     "GIDMap": _MAPS,
     "GlobalArgs": "it is for Podman's command line, and containers run in the Docker Engine",
     "HealthStartupCmd": _STARTUP,
@@ -47,25 +45,21 @@ REFUSED = {
     "HealthStartupTimeout": _STARTUP,
     "IP": "a unit moves between machines and cannot own an address; PublishPort= is accepted",
     "IP6": "a unit moves between machines and cannot own an address; PublishPort= is accepted",
-    "Mask": _MASKED,
     "NetworkAlias": "names in the networks of one engine end at its machine; Announce= is accepted",
-    "Pod": "pods are not supported; MachineOf= places units together",
-    "PodmanArgs": "it is for Podman's command line, and containers run in the Docker Engine",
+    "Pod": "the Docker Engine has no pods; MachineOf= places units together",
     "RemapGid": _REMAP,
     "RemapUid": _REMAP,
     "RemapUidSize": _REMAP,
     "RemapUsers": _REMAP,
-    "Rootfs": "only images are supported: Image= is accepted",
-    "SecurityLabelNested": "the Docker Engine does not nest security labels",
-    "ServiceName": "a unit is named after its file",
+    "Rootfs": "the Docker Engine runs only images: Image= is accepted",
     "SubGIDMap": _MAPS,
     "SubUIDMap": _MAPS,
-    "Timezone": "the Docker Engine has no time zones; Environment=TZ=... is accepted where the image has them",
     "UIDMap": _MAPS,
-    "Unmask": _MASKED,
-    "UserNS": _MAPS,
-    "VolatileTmp": "it is deprecated by Quadlet itself; Tmpfs=/tmp is accepted",
 }
+#: Podman's networks and log drivers that the engine replaces with its own default.
+_PODMANS_NETWORKS = ("pasta", "slirp4netns", "private", "podman")
+_PODMANS_LOG_DRIVERS = ("k8s-file", "passthrough", "passthrough-tty")
+_LOG_DRIVERS = ("json-file", "local", "journald", "none")
 
 
 def _refused(reason: str) -> Parser:
@@ -90,106 +84,131 @@ def _choice(attribute: str, accepted: tuple[str, ...]) -> Parser:
 
 
 def _listed(attribute: str, parse: Callable[[str], list[Any]]) -> Parser:
+    return lambda spec, value: getattr(spec, attribute).extend(parse(value))
+
+
+def _each(attribute: str, parse: Callable[[str], list[Any]]) -> Parser:
+    """A list whose items are separated by commas or white space."""
+    return _listed(attribute, lambda value: [item for word in _items(value) for item in parse(word)])
+
+
+def _items(value: str) -> list[str]:
+    return value.replace(",", " ").split()
+
+
+def _word(attribute: str) -> Parser:
+    return lambda spec, value: getattr(spec, attribute).append(value)
+
+
+def _one(check: Callable[[str], str]) -> Callable[[str], list[str]]:
+    return lambda value: [check(value)]
+
+
+def _pair(attribute: str, check: Callable[[str], str], needs_value: bool = True) -> Parser:
     def take(spec: ContainerSpec, value: str) -> None:
-        found: list[Any] = getattr(spec, attribute)
-        if value:
-            found += parse(value)
-        else:
-            found.clear()
+        key, equals, text = value.partition("=")
+        if not key or (needs_value and not equals):
+            raise ValueError(f"{value!r} is not NAME=VALUE")
+        getattr(spec, attribute)[check(key)] = text
 
     return take
 
 
-def _words(check: Callable[[str], str]) -> Callable[[str], list[str]]:
-    return lambda value: [check(word) for word in syntax.split_words(value)]
-
-
-def _pairs(attribute: str, check: Callable[[str, str], None]) -> Parser:
+def _ports(attribute: str, parse: Callable[[str], list[Any]]) -> Parser:
     def take(spec: ContainerSpec, value: str) -> None:
-        found: dict[str, str] = getattr(spec, attribute)
-        if not value:
-            found.clear()
-        for word in syntax.split_words(value):
-            key, equals, text = word.partition("=")
-            if not equals or not key:
-                raise ValueError(f"{word!r} is not NAME=VALUE")
-            check(key, text)
-            found[key] = text
+        found: list[Any] = getattr(spec, attribute)
+        for word in _items(value):
+            if len(found) <= values.PORT_RANGE_MAX:
+                found += parse(word)
+            if len(found) > values.PORT_RANGE_MAX:
+                raise ValueError(f"ports_max: at most {values.PORT_RANGE_MAX} ports; use Network=host for more")
 
     return take
 
 
 def _image(spec: ContainerSpec, value: str) -> None:
-    if value.endswith((".image", ".build")):
-        raise ValueError(f"{value!r}: units of that kind are not supported; use the name of an image")
-    # the reference grammar of distribution, without its length rules
-    part = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
-    domain = r"(?:[A-Za-z0-9.-]+(?::\d+)?|\[[0-9a-fA-F:]+\](?::\d+)?)"
-    form = rf"(?:{domain}/)?{part}(?:/{part})*(?::[\w][\w.-]{{0,127}})?(?:@[a-z0-9]+:[0-9a-fA-F]{{32,}})?"
-    if not re.fullmatch(form, value, re.ASCII):
-        raise ValueError(f"{value!r} is not an image like docker.io/library/nginx:1.27")
-    spec.image = value
+    if value.endswith(".build"):
+        raise ValueError(f"{value!r}: .build files are not supported; push the image to a registry and name it here")
+    spec.image = values.image(value)
 
 
-def _variable(key: str, _: str) -> None:
-    if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_.]*", key):
-        raise ValueError(f"{key!r} is not the name of a variable")
+def _entrypoint(spec: ContainerSpec, value: str) -> str | None:
+    listed = values.words(value)
+    spec.entrypoint = [value] if listed is None else listed or [""]  # the empty word removes the image's
+    if listed is None and " " in value:
+        return 'as in Podman, this is the name of one program; arguments need a list like ["/bin/sh", "-c"]'
+    return None
 
 
-def _label(key: str, _: str) -> None:
+def _environment(spec: ContainerSpec, value: str) -> None:
+    name, equals, text = value.partition("=")
+    if not name:
+        raise ValueError(f"{value!r} is not NAME=VALUE")
+    if equals:
+        spec.environment[name] = text
+    else:
+        spec.environment.pop(name, None)
+        spec.passed_variables.append(name)
+
+
+def _environment_host(spec: ContainerSpec, value: str) -> None:
+    if boolean(value):
+        spec.passed_variables.append("*")
+
+
+def _group_add(spec: ContainerSpec, value: str) -> str | None:
+    groups = _items(value)
+    check = matching(r"[A-Za-z0-9_.][A-Za-z0-9_.-]*", "a group")
+    spec.group_add += [check(group) for group in groups if group != "keep-groups"]
+    return "keep-groups has no effect: no user starts the container" if "keep-groups" in groups else None
+
+
+def label_name(key: str) -> str:
+    """The name of a label that a unit may set."""
     if key.startswith(LABEL_PREFIX):
         raise ValueError(f"{key!r}: labels that start with {LABEL_PREFIX} are Argosy's own")
+    return key
 
 
-def _sysctl(key: str, _: str) -> None:
-    if not re.fullmatch(r"[a-z0-9_]+(\.[A-Za-z0-9_/-]+)+", key):
-        raise ValueError(f"{key!r} is not a kernel parameter like net.core.somaxconn")
+def _annotation(spec: ContainerSpec, value: str) -> str:
+    _pair("annotations", str)(spec, value)
+    return "needs Docker Engine 24 or later; earlier ones ignore it"
 
 
-def _volume(spec: ContainerSpec, value: str) -> None:
-    if not value:
-        spec.binds.clear()
-        spec.anonymous_volumes.clear()
-        spec.volumes.clear()
-        return
-    source, colon, rest = value.partition(":")
-    if not colon:
-        spec.anonymous_volumes.append(absolute(source))
-        return
-    target, _, written = rest.partition(":")
-    absolute(target)
-    options = [o for o in written.split(",") if o]
-    accepted = ("ro", "rw", "z", "Z", "nocopy", *values.PROPAGATION)
-    for option in options:
-        if option not in accepted:
-            raise ValueError(f"option {option!r} is not one of {', '.join(accepted)}")
-    if source.startswith("/"):
-        if "z" in options or "Z" in options:  # only this form relabels; it also creates a missing source
-            spec.binds.append(f"{source}:{target}:{','.join(options)}")
-        else:
-            spec.volumes.append(values.bind(source, target, options))
-    elif source.endswith(".volume"):
-        raise ValueError(f"{source!r}: units of that kind are not supported; use the name of a volume")
-    elif values.VOLUME_NAME.fullmatch(source):
-        spec.binds.append(f"{source}:{target}" + (f":{','.join(options)}" if options else ""))
-    else:
-        raise ValueError(f"{source!r} is neither an absolute path nor the name of a volume")
+def _secret(value: str) -> list[secrets.Secret]:
+    options = sorted(value.split(","), key=lambda option: not option.startswith("source="))
+    return [secrets.parse(re.sub(r",[UG]ID=", lambda name: name[0].lower(), ",".join(options).removeprefix("source=")))]
 
 
-def _tmpfs(spec: ContainerSpec, value: str) -> None:
-    if not value:
-        spec.tmpfs.clear()
-        return
-    target, _, options = value.partition(":")
-    spec.tmpfs[absolute(target)] = options
+def _network(spec: ContainerSpec, value: str) -> str | None:
+    if value in _PODMANS_NETWORKS:
+        spec.networks.append("bridge")
+        return f"{value} is Podman's; the container is on the engine's bridge"
+    spec.networks += values.network(value)
+    return None
 
 
-def _ulimit(spec: ContainerSpec, value: str) -> None:
-    if value:
-        name, limits = values.ulimit(value)
-        spec.ulimits[name] = limits
-    else:
-        spec.ulimits.clear()
+def _ulimit(spec: ContainerSpec, value: str) -> str | None:
+    if value == "host":
+        return "host has no effect: the container has the limits of the engine"
+    spec.ulimits.update(map(values.ulimit, _items(value)))
+    return None
+
+
+def _device(spec: ContainerSpec, value: str) -> None:
+    spec.devices += values.device(value.removeprefix("-"))
+    if value.startswith("-"):
+        spec.optional_devices.append(spec.devices[-1][0])
+
+
+def _unmasked(value: str) -> list[str]:
+    return ["*" if path.lower() == "all" else absolute(path) for path in value.split(":")]
+
+
+def _user_namespace(spec: ContainerSpec, value: str) -> None:
+    if value != "host":
+        raise ValueError(f"{value} is not supported: {_MAPS}")
+    spec.shares_users = True
 
 
 def _seccomp(value: str) -> str:
@@ -204,29 +223,27 @@ def _security_label(key: str) -> Parser:
 
 
 def _security_label_disable(spec: ContainerSpec, value: str) -> None:
-    if syntax.boolean(value):
+    if boolean(value):
         spec.security_labels["disable"] = ""
     else:
         spec.security_labels.pop("disable", None)
 
 
+def _security_label_nested(_: ContainerSpec, value: str) -> None:
+    if boolean(value):
+        raise ValueError("is not supported: the Docker Engine does not nest security labels")
+
+
 def _health_cmd(spec: ContainerSpec, value: str) -> None:
-    if value.lower() == "none":
-        spec.health_cmd = ["NONE"]
-    elif value.startswith("["):
-        words = values.words(value)
-        spec.health_cmd = words if words[:1] in (["CMD"], ["CMD-SHELL"]) else ["CMD", *words]
-    else:
-        spec.health_cmd = ["CMD-SHELL", value] if value else []
+    if spec.health_interval:
+        spec.health_cmd = values.health_test(value)
     spec.health_given = True
 
 
 def _health(attribute: str, parse: Callable[[str], Any], zero: bool = False) -> Parser:
     def take(spec: ContainerSpec, value: str) -> None:
-        if value == "disable":
-            raise ValueError("'disable' is Podman's; a time like 30s is accepted, or HealthCmd=none")
         found = parse(value)
-        if found < 0 or (found == 0 and not zero):
+        if found == 0 and not zero:
             raise ValueError(f"{value!r}: must be greater than zero")
         setattr(spec, attribute, found)
         spec.health_given = True
@@ -234,61 +251,80 @@ def _health(attribute: str, parse: Callable[[str], Any], zero: bool = False) -> 
     return take
 
 
+def _health_interval(spec: ContainerSpec, value: str) -> None:
+    spec.health_interval = 0.0 if value == "disable" else finite(value)
+    spec.health_given = True
+    if not spec.health_interval:  # Podman then runs the check only on demand
+        spec.health_cmd = ["NONE"]
+
+
 def _notify(spec: ContainerSpec, value: str) -> None:
-    if value != "healthy" and syntax.boolean(value):
-        raise ValueError("a container is not handed a notification socket; Notify=healthy waits for its HealthCmd=")
-    spec.notify_healthy = value == "healthy"
+    spec.notify_healthy = value.lower() == "healthy"
+    if not spec.notify_healthy and boolean(value):
+        raise ValueError("the Docker Engine passes no notification socket; Notify=healthy waits for HealthCmd=")
 
 
-def _log_option(key: str, _: str) -> None:
-    if not re.fullmatch(r"[a-z][a-z0-9-]*", key):
-        raise ValueError(f"{key!r} is not the name of an option of a log driver")
+def _log_driver(spec: ContainerSpec, value: str) -> str | None:
+    if value in _PODMANS_LOG_DRIVERS:
+        return f"{value} is Podman's; the output goes to the unit's log"
+    return _choice("log_driver", _LOG_DRIVERS)(spec, value)
 
 
 KEYS: dict[str, Parser] = {
     "Image": _image,
-    "Exec": _parsed("exec", syntax.split_words),
-    "Entrypoint": _parsed("entrypoint", values.words),
+    "Exec": _word("exec"),
+    "Entrypoint": _entrypoint,
     "ContainerName": _parsed("name", matching(r"[A-Za-z0-9][A-Za-z0-9_.-]+", "a name: letters, digits and _ . -")),
-    "Environment": _pairs("environment", _variable),
+    "Environment": _environment,
     "EnvironmentFile": _listed("environment_files", values.environment_file),
+    "EnvironmentHost": _environment_host,
+    "HttpProxy": _parsed("passes_proxies", boolean),
+    "Timezone": _parsed("timezone", matching(r"[\w+-]+(/[\w+-]+)*", "a time zone like Europe/Berlin, or local")),
     "WorkingDir": _parsed("working_dir", absolute),
-    "HostName": _parsed("hostname", matching(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,62})", "a host name")),
+    "HostName": _parsed("hostname", matching(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}", "a host name")),
     "User": _parsed("user", matching(r"[A-Za-z0-9_.-]+(:[A-Za-z0-9_.-]+)?", "a user or USER:GROUP")),
     "Group": _parsed("group", matching(r"[A-Za-z0-9_.-]+", "a group")),
-    "GroupAdd": _listed("group_add", _words(matching(r"[A-Za-z0-9_.][A-Za-z0-9_.-]*", "a group"))),
-    "Label": _pairs("labels", _label),
-    "RunInit": _parsed("run_init", syntax.boolean),
-    "Volume": _volume,
-    "Secret": _listed("secrets", lambda value: [secrets.parse(value)]),
-    "Mount": _listed("mounts", values.mount),
-    "Tmpfs": _tmpfs,
-    "ReadOnly": _parsed("read_only", syntax.boolean),
-    "ReadOnlyTmpfs": _parsed("read_only_tmpfs", syntax.boolean),
-    "ShmSize": _parsed("shm_size", syntax.size),
-    "Network": _listed("networks", values.network),
-    "PublishPort": _listed("publish", values.publish),
-    "ExposeHostPort": _listed("expose", values.expose),
-    "AddHost": _listed("hosts", values.add_host),
-    "DNS": _listed("dns", _words(values.address)),
-    "DNSOption": _listed("dns_options", syntax.split_words),
-    "DNSSearch": _listed("dns_search", _words(matching(r"[A-Za-z0-9_.-]+", "a domain"))),
+    "GroupAdd": _group_add,
+    "UserNS": _user_namespace,
+    "Label": _pair("labels", label_name, needs_value=False),
+    "Annotation": _annotation,
+    "RunInit": _parsed("run_init", boolean),
+    "Volume": mounts.take_volume,
+    "Secret": _listed("secrets", _secret),
+    "Mount": mounts.take_mount,
+    "Tmpfs": mounts.take_tmpfs,
+    "VolatileTmp": mounts.take_volatile_tmp,
+    "ReadOnly": _parsed("read_only", boolean),
+    "ReadOnlyTmpfs": _parsed("read_only_tmpfs", boolean),
+    "ShmSize": _parsed("shm_size", values.size),
+    "Network": _network,
+    "PublishPort": _ports("publish", values.publish),
+    "ExposeHostPort": _ports("expose", values.expose),
+    "AddHost": _each("hosts", values.add_host),
+    "DNS": _each("dns", _one(values.address)),
+    "DNSOption": _each("dns_options", _one(str)),
+    "DNSSearch": _each("dns_search", _one(matching(r"[A-Za-z0-9_.-]+", "a domain"))),
     "Memory": _parsed("memory", values.memory),
     "PidsLimit": _parsed("pids_limit", values.pids),
     "Ulimit": _ulimit,
-    "AddCapability": _listed("add_capabilities", _words(values.capability)),
-    "DropCapability": _listed("drop_capabilities", _words(values.capability)),
-    "AddDevice": _listed("devices", values.device),
-    "Sysctl": _pairs("sysctls", _sysctl),
-    "NoNewPrivileges": _parsed("no_new_privileges", syntax.boolean),
+    "AddCapability": _each("add_capabilities", _one(values.capability)),
+    "DropCapability": _each("drop_capabilities", _one(values.capability)),
+    "AddDevice": _device,
+    "Sysctl": _pair(
+        "sysctls", matching(r"[a-z0-9_]+(\.[A-Za-z0-9_/-]+)+", "a kernel parameter like net.core.somaxconn")
+    ),
+    "Mask": _listed("masked", lambda value: [absolute(path) for path in value.split(":")]),
+    "Unmask": _listed("unmasked", _unmasked),
+    "NoNewPrivileges": _parsed("no_new_privileges", boolean),
     "SeccompProfile": _parsed("seccomp_profile", _seccomp),
     "AppArmor": _parsed("apparmor", matching(r"\S+", "the name of a profile")),
     "SecurityLabelDisable": _security_label_disable,
     "SecurityLabelFileType": _security_label("filetype"),
     "SecurityLabelLevel": _security_label("level"),
+    "SecurityLabelNested": _security_label_nested,
     "SecurityLabelType": _security_label("type"),
     "HealthCmd": _health_cmd,
-    "HealthInterval": _health("health_interval", finite),
+    "HealthInterval": _health_interval,
     "HealthTimeout": _health("health_timeout", finite),
     "HealthRetries": _health("health_retries", values.between(1, 1000)),
     "HealthStartPeriod": _health("health_start_period", finite, zero=True),
@@ -297,11 +333,13 @@ KEYS: dict[str, Parser] = {
     "Pull": _choice("pull", ("missing", "always", "never", "newer")),
     "Retry": _parsed("retry", values.between(0, 100)),
     "RetryDelay": _parsed("retry_delay", finite),
-    "StopSignal": _parsed("stop_signal", lambda value: values.parse_signal(value).name if value else ""),
-    "StopTimeout": _parsed("stop_timeout", values.between(0, 86_400)),
-    "ReloadCmd": _parsed("reload_cmd", syntax.split_words),
-    "ReloadSignal": _parsed("reload_signal", lambda value: int(values.parse_signal(value)) if value else 0),
-    "LogDriver": _choice("log_driver", ("json-file", "local", "journald", "none")),
-    "LogOpt": _pairs("log_options", _log_option),
+    "StopSignal": _parsed("stop_signal", values.stop_signal),
+    "StopTimeout": _parsed("stop_timeout", values.between(-1, 86_400)),
+    "ReloadCmd": _word("reload_cmd"),
+    "ReloadSignal": _parsed("reload_signal", values.any_signal),
+    "LogDriver": _log_driver,
+    "LogOpt": _pair("log_options", matching(r"[a-z][a-z0-9-]*", "the name of an option of a log driver")),
     **{key: _refused(reason) for key, reason in REFUSED.items()},
 }
+#: Keys that have no handler, because ``reading.py`` turns them into other keys or into a name of the unit.
+TRANSLATED = ("PodmanArgs", "ServiceName")

@@ -13,6 +13,8 @@ PIDS_DEFAULT = 2048
 #: How much of a container's output the engine keeps; the unit's log is copied from it.
 LOG_DRIVER_DEFAULT = "json-file"
 LOG_OPTIONS_DEFAULT = {"max-size": "10m", "max-file": "3"}
+#: Variables of the machine that a container does not inherit, because its image sets them.
+IMAGES_OWN = frozenset({"PATH", "LANG", "HOME", "USER", "LOGNAME", "SHELL"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,22 +28,48 @@ class Publish:
 
 
 @dataclass(slots=True)
+class VolumeSpec:
+    """The settings of a ``.volume`` file."""
+
+    name: str
+    driver: str = ""
+    options: dict[str, str] = field(default_factory=dict)  # of the driver
+    labels: dict[str, str] = field(default_factory=dict)
+    copies: bool = True  # whether it starts with the image's files
+    #: the owner of a new volume; -1 leaves an id as it is
+    uid: int = -1
+    gid: int = -1
+
+
+@dataclass(slots=True)
 class ContainerSpec:
     """The settings of a [Container] section, with Quadlet's defaults; times in seconds."""
 
     image: str = ""
-    exec: list[str] = field(default_factory=list)
+    platform: str = ""  # OS/ARCHITECTURE[/VARIANT] of the image; empty: the machine's
+    exec: list[str] = field(default_factory=list)  # its variables are replaced at the start
     entrypoint: list[str] = field(default_factory=list)
     name: str = ""
     environment: dict[str, str] = field(default_factory=dict)
     #: (path, whether it is optional); the files are read when the container starts
     environment_files: list[tuple[str, bool]] = field(default_factory=list)
+    #: variables of the service that the container gets; ``*`` ends a prefix
+    passed_variables: list[str] = field(default_factory=list)
+    passes_proxies: bool = True
+    #: As in Podman, the service's variables are not the container's, and its environment files have Podman's syntax.
+    #: False in the legacy dialect, and if it makes no difference.
+    has_own_environment: bool = False
+    #: keys with variables that only the machine knows; if there are any, ``options`` has the words of all keys
+    late_keys: set[str] = field(default_factory=set)
+    options: list[tuple[str, str]] = field(default_factory=list)
+    timezone: str = ""
     working_dir: str = ""
     hostname: str = ""
     user: str = ""
     group: str = ""
     group_add: list[str] = field(default_factory=list)
     labels: dict[str, str] = field(default_factory=dict)
+    annotations: dict[str, str] = field(default_factory=dict)
     run_init: bool = False
     # storage
     binds: list[str] = field(default_factory=list)
@@ -50,8 +78,15 @@ class ContainerSpec:
     mounts: list[dict[str, Any]] = field(default_factory=list)
     anonymous_volumes: list[str] = field(default_factory=list)
     tmpfs: dict[str, str] = field(default_factory=dict)
+    volume_files: dict[str, VolumeSpec] = field(default_factory=dict)  # by the volume's name
+    #: mount points whose files are given to the container's user before each start
+    chowned: list[str] = field(default_factory=list)
+    #: (path, mode) of directories of the machine that are created before the start; from [Service]
+    directories: list[tuple[str, int]] = field(default_factory=list)
     read_only: bool = False
     read_only_tmpfs: bool = True
+    #: whether the directories that ReadOnly= leaves writable allow execution and keep the image's files
+    has_full_scratch: bool = False
     shm_size: int = 0  # bytes; 0: the engine's default
     # network
     networks: list[str] = field(default_factory=list)
@@ -64,12 +99,18 @@ class ContainerSpec:
     secrets: list[Secret] = field(default_factory=list)
     # limits and privileges
     memory: int = 0  # bytes; 0: no limit
+    memory_and_swap: int = 0  # bytes; 0: twice the memory; from [Service]'s MemorySwapMax=
     nano_cpus: int = 0  # 0: no limit; from [Service]'s CPUQuota=
+    cpu_shares: int = 0  # 0: the default of 1024; from [Service]'s CPUWeight=
     pids_limit: int = PIDS_DEFAULT  # -1: no limit
     ulimits: dict[str, tuple[int, int]] = field(default_factory=dict)
     add_capabilities: list[str] = field(default_factory=list)
     drop_capabilities: list[str] = field(default_factory=list)
     devices: list[tuple[str, str, str]] = field(default_factory=list)
+    optional_devices: list[str] = field(default_factory=list)  # left out on machines that lack them
+    masked: list[str] = field(default_factory=list)
+    unmasked: list[str] = field(default_factory=list)  # patterns
+    shares_users: bool = False  # UserNS=host
     sysctls: dict[str, str] = field(default_factory=dict)
     no_new_privileges: bool = False
     seccomp_profile: str = ""
@@ -91,7 +132,7 @@ class ContainerSpec:
     retry: int = 3
     retry_delay: float = 2.0
     stop_signal: str = ""  # empty: the image's, which is SIGTERM if it names none
-    stop_timeout: int = 10
+    stop_timeout: int = 10  # -1: no limit
     reload_cmd: list[str] = field(default_factory=list)
     reload_signal: int = 0
     # output
@@ -122,8 +163,6 @@ def finish(spec: ContainerSpec) -> list[tuple[str, str]]:
     network = spec.networks[0] if spec.networks else "bridge"
     if spec.publish and network in ("host", "none"):
         out.append(("PublishPort", f"has no meaning with Network={network}"))
-    if spec.hostname and network == "host":
-        out.append(("HostName", "has no meaning with Network=host"))
     if spec.reload_cmd and spec.reload_signal:
         out.append(("ReloadSignal", "excludes ReloadCmd"))
     if spec.log_options and spec.log_driver == "none":
@@ -152,7 +191,24 @@ def mounted_at(spec: ContainerSpec) -> list[str]:
     return [t.rstrip("/") or "/" for t in (*out, *spec.anonymous_volumes, *spec.tmpfs)]
 
 
+def named_volumes(spec: ContainerSpec) -> list[str]:
+    """The volumes whose data the engine keeps; one with a device or another driver has its data elsewhere."""
+    found = [bind.partition(":")[0] for bind in spec.binds if not bind.startswith("/")]
+    return found + [
+        mount["Source"]
+        for mount in spec.mounts
+        if mount["Type"] == "volume" and "Source" in mount and "DriverConfig" not in mount.get("VolumeOptions", ())
+    ]
+
+
+def knows_registry(spec: ContainerSpec) -> bool:
+    """Whether the registry of the image is known before the start."""
+    first, slash, _ = spec.image.partition("/")
+    return "$" not in (first if slash else first.partition(":")[0])
+
+
 def secret_names(spec: ContainerSpec) -> list[str]:
     """The secrets that a container needs."""
-    login = [] if spec.pull == "never" else [secrets.login_of(secrets.registry_of(spec.image))]
+    needs_login = spec.pull != "never" and knows_registry(spec)
+    login = [secrets.login_of(secrets.registry_of(spec.image))] if needs_login else []
     return list(dict.fromkeys([secret.name for secret in spec.secrets] + login))

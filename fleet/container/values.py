@@ -7,7 +7,11 @@ import math
 import re
 import signal
 from collections.abc import Callable
-from typing import Any
+from decimal import Decimal
+
+import msgspec
+
+from kernel._aliases import keep_old_names
 
 from ..unitfile import syntax
 from ..unitfile.values import signal_number
@@ -15,9 +19,15 @@ from .section import Publish
 
 #: The smallest memory limit that the engine accepts, in bytes.
 MEMORY_BYTES_MIN = 6 * 1024 * 1024
-#: The maximum number of ports in a range of PublishPort=.
-PORT_RANGE_MAX = 1000
-PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
+#: The maximum number of ports in PublishPort=, and in ExposeHostPort=.
+PORT_RANGE_MAX = 4096
+#: The highest limit on processes that the kernel accepts.
+PIDS_MAX = 4_194_304
+_PART = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
+_DOMAIN = r"(?:[A-Za-z0-9.-]+(?::\d+)?|\[[0-9a-fA-F:]+\](?::\d+)?)"
+_IMAGE = re.compile(
+    rf"(?:{_DOMAIN}/)?{_PART}(?:/{_PART})*(?::[\w][\w.-]{{0,127}})?(?:@[a-z0-9]+:[0-9a-fA-F]{{32,}})?", re.ASCII
+)
 VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
 _CAPABILITIES = """
     ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE
@@ -73,14 +83,65 @@ def matching(pattern: str, accepted: str) -> Callable[[str], str]:
     return check
 
 
-def words(value: str) -> list[str]:
-    """A command line, or a list of strings as in JSON."""
-    if value.startswith("["):
-        words = re.findall(r'"((?:[^"\\]|\\.)*)"', value)
-        if not re.fullmatch(r'\[\s*("(?:[^"\\]|\\.)*"\s*(,\s*"(?:[^"\\]|\\.)*"\s*)*)?\]', value):
-            raise ValueError(f'{value!r} is not a list of strings like ["/bin/sh", "-c"]')
-        return [re.sub(r"\\(.)", r"\1", word) for word in words]
-    return syntax.split_words(value)
+def words(value: str) -> list[str] | None:
+    """The words of a list of strings in JSON; None for any other text."""
+    try:
+        found = msgspec.json.decode(value, type=list[str])
+    except msgspec.DecodeError:
+        return None
+    return found
+
+
+def boolean(value: str) -> bool:
+    """A boolean; Quadlet takes everything that is not one of its words for yes as no."""
+    if value.lower() in ("y", "t"):
+        raise ValueError(f"Quadlet reads {value!r} as no; write yes or no")
+    return bool(value) and syntax.boolean(value)
+
+
+def size(value: str) -> int:
+    """Bytes of a size such as ``512m``, ``1.5g`` or ``2GiB`` (base 1024)."""
+    match = re.fullmatch(r"(\d{1,20}(?:\.\d{1,20})?)\s*(?:([kmgtp])i?)?b?", value.lower())
+    if match is None:
+        raise ValueError(f"{value!r} is not a size: a number with K, M, G or T")
+    return int(Decimal(match[1]) * 1024 ** " kmgtp".index(match[2] or " "))
+
+
+def image(value: str) -> str:
+    """The name of an image: the reference grammar of distribution, without its length rules."""
+    name = value.removeprefix("docker://")
+    if not _IMAGE.fullmatch(name):
+        raise ValueError(f"{value!r} is not an image like docker.io/library/nginx:1.27")
+    return name
+
+
+def health_test(value: str) -> list[str]:
+    """The engine's form of a health command, as Podman derives it."""
+    listed = words(value)
+    first, *rest = (value.split(" ", 1) if listed is None else listed) or ["NONE"]
+    kind = first.upper()
+    if kind == "NONE":
+        return [kind]
+    if kind not in ("CMD", "CMD-SHELL"):
+        return ["CMD", first, *rest] if listed and rest else ["CMD-SHELL", first if listed else value]
+    if not rest:
+        raise ValueError(f"a command is missing after {first}")
+    return [kind, *(rest[0].split() if kind == "CMD" and listed is None else rest)]
+
+
+def any_signal(value: str) -> int:
+    """A signal by its number or its name in any case, including those like SIGRTMIN+3."""
+    match = re.fullmatch(r"(?:SIG)?RT(?:MIN\+(\d\d?)|MAX-(\d\d?))", value.upper())
+    if match is None:
+        return signal_number(value.upper())
+    found = signal.SIGRTMIN + int(match[1]) if match[1] else signal.SIGRTMAX - int(match[2])
+    return number(str(found), signal.SIGRTMIN, signal.SIGRTMAX)
+
+
+def stop_signal(value: str) -> str:
+    """A signal for the engine: its name, or its number if it has none."""
+    found = any_signal(value)
+    return parse_signal(str(found)).name if found in tuple(signal.Signals) else str(found)
 
 
 def parse_signal(value: str) -> signal.Signals:
@@ -96,81 +157,8 @@ def environment_file(value: str) -> list[tuple[str, bool]]:
     return [(absolute(value.removeprefix("-")), value.startswith("-"))]
 
 
-_MOUNT_NAMES = {
-    "src": "source",
-    "dst": "target",
-    "destination": "target",
-    "ro": "readonly",
-    "tmpfs-size": "size",
-    "tmpfs-mode": "mode",
-    "bind-propagation": "propagation",
-}
-_MOUNT_OPTIONS = {
-    "bind": {"source", "target", "readonly", "propagation"},
-    "volume": {"source", "target", "readonly"},
-    "tmpfs": {"target", "readonly", "size", "mode"},
-}
-
-
-def bind(source: str, target: str, options: list[str]) -> dict[str, Any]:
-    """A bind mount of a path of the machine."""
-    out: dict[str, Any] = {"Type": "bind", "Source": source, "Target": target, "ReadOnly": "ro" in options}
-    propagation = [o for o in options if o in PROPAGATION]
-    if propagation:
-        out["BindOptions"] = {"Propagation": propagation[-1]}
-    return out
-
-
-def mount(value: str) -> list[dict[str, Any]]:
-    """A mount, in the syntax of Podman's ``--mount``."""
-    options: dict[str, str] = {}
-    for word in value.split(","):
-        key, equals, text = word.strip().partition("=")
-        options[_MOUNT_NAMES.get(key, key)] = text if equals else "yes"
-    kind = options.pop("type", "volume")
-    if kind not in _MOUNT_OPTIONS:
-        raise ValueError(f"type {kind!r} is not one of {', '.join(_MOUNT_OPTIONS)}")
-    for key in options:
-        if key not in _MOUNT_OPTIONS[kind]:
-            accepted = ", ".join(sorted(_MOUNT_OPTIONS[kind]))
-            raise ValueError(f"option {key!r} is not one of {accepted}, which type={kind} takes")
-    if "target" not in options:
-        raise ValueError("a target= is missing: type=bind,source=/on/machine,target=/in/container")
-    out: dict[str, Any] = {
-        "Type": kind,
-        "Target": absolute(options["target"]),
-        "ReadOnly": syntax.boolean(options.get("readonly", "no")),
-    }
-    if kind == "bind":
-        out["Source"] = absolute(options.get("source", ""))
-        propagation = options.get("propagation", "")
-        if propagation and propagation not in PROPAGATION:
-            raise ValueError(f"propagation {propagation!r} is not one of {', '.join(PROPAGATION)}")
-        if propagation:
-            out["BindOptions"] = {"Propagation": propagation}
-    elif kind == "volume":
-        if "source" in options:
-            out["Source"] = matching(VOLUME_NAME.pattern, "the name of a volume")(options["source"])
-    else:
-        out["TmpfsOptions"] = _tmpfs_options(options)
-    return [out]
-
-
-def _tmpfs_options(options: dict[str, str]) -> dict[str, int]:
-    out = {}
-    if "size" in options:
-        out["SizeBytes"] = syntax.size(options["size"])
-    if "mode" in options:
-        if not re.fullmatch(r"0?[0-7]{3,4}", options["mode"]):
-            raise ValueError(f"mode {options['mode']!r} is not octal like 1777")
-        out["Mode"] = int(options["mode"], 8)
-    return out
-
-
 def device(value: str) -> list[tuple[str, str, str]]:
     """(device, path in the container, permissions)."""
-    if value.startswith("-"):
-        raise ValueError("optional devices are not supported; use the path of an existing device")
     source, *rest = value.split(":")
     rights = "rwm"
     if rest and re.fullmatch(r"[rwm]+", rest[-1]):
@@ -183,12 +171,13 @@ def device(value: str) -> list[tuple[str, str, str]]:
 
 def network(value: str) -> list[str]:
     """The name of a network."""
-    if value.endswith((".network", ".container")):
-        raise ValueError(f"{value!r}: units of that kind are not supported; use the name of a network")
+    name = value.partition(":")[0]
+    if name.endswith(".network"):
+        raise ValueError(f"{name!r}: .network files are not supported; use the name of a network of the engine")
+    if name.endswith(".container") or value.startswith("container:"):
+        raise ValueError(f"{value!r}: a container cannot join the network of another; use MachineOf= and a network")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", value):
-        raise ValueError(f"{value!r} is not host, bridge, none or the name of a network of the engine")
-    if value in ("pasta", "slirp4netns", "private"):
-        raise ValueError(f"{value!r} is Podman's; host, bridge, none or the name of a network are accepted")
+        raise ValueError(f"{value!r} is not host, bridge, none or the name of a network of the engine, without options")
     return [value]
 
 
@@ -246,20 +235,22 @@ def expose(value: str) -> list[str]:
 
 
 def add_host(value: str) -> list[str]:
-    """A line for /etc/hosts."""
-    name, colon, address = value.partition(":")
+    """Lines for /etc/hosts; ``;`` separates several names."""
+    names, colon, address = value.partition(":")
     try:
         if address != "host-gateway":
             ipaddress.ip_address(address.strip("[]"))
     except ValueError:
         colon = ""
-    if not colon or not re.fullmatch(r"[A-Za-z0-9_.-]+", name):
+    if not colon or not re.fullmatch(r"[A-Za-z0-9_.-]+(;[A-Za-z0-9_.-]+)*", names):
         raise ValueError(f"{value!r} is not NAME:ADDRESS or NAME:host-gateway")
-    return [f"{name}:{address.strip('[]')}"]
+    return [f"{name}:{address.strip('[]')}" for name in names.split(";")]
 
 
 def address(value: str) -> str:
-    """An IP address."""
+    """The IP address of a name server."""
+    if value == "none":
+        raise ValueError("none is not supported: the Docker Engine always writes /etc/resolv.conf")
     try:
         return str(ipaddress.ip_address(value))
     except ValueError:
@@ -291,13 +282,16 @@ def ulimit(value: str) -> tuple[str, tuple[int, int]]:
 
 
 def memory(value: str) -> int:
-    """A memory limit in bytes."""
-    number = syntax.size(value)
-    if number < MEMORY_BYTES_MIN:
+    """A memory limit in bytes; 0 for none."""
+    number = size(value)
+    if 0 < number < MEMORY_BYTES_MIN:
         raise ValueError(f"{value!r} is too small: the engine takes 6M or more")
     return number
 
 
 def pids(value: str) -> int:
     """A limit on processes; -1 for none."""
-    return number(value, -1, 4_194_304) or -1
+    return min(number(value, -1, 2**63 - 1), PIDS_MAX) or -1
+
+
+keep_old_names(globals())

@@ -140,7 +140,7 @@ def _alias(draft: Draft[UnitSpec], value: str) -> None:
     """Add aliases: those of a template are templates, and those of an instance follow from them (systemd.unit(5))."""
     if not value.strip():
         draft.spec.aliases.clear()
-    for word in value.split():
+    for word in value.split() if draft.is_legacy else value.replace('"', "").split():
         alias = names.parse(draft.expand(word) if draft.name.instance or "%" not in word else word.replace("%i", "x"))
         if alias.suffix != draft.name.suffix:
             raise ValueError(f"{word}: the alias of a {draft.name.suffix} ends in {draft.name.suffix}, too")

@@ -21,6 +21,16 @@ FILE_SUFFIXES = (*SUFFIXES, ".container")
 #: Unit types of systemd and Podman that are not supported.
 _FOREIGN = "socket path device mount automount swap slice scope target pod volume network kube build image"
 FOREIGN = tuple(f".{kind}" for kind in _FOREIGN.split())
+#: Why Quadlet's other files are no units.
+_OF_QUADLET = {
+    ".volume": "a .volume file is a part of the containers that name it in Volume=",
+    ".image": "an .image file is a part of the containers that name it in Image=",
+    ".network": ".network files are not supported; create the network in the engine, and name it in Network=",
+    ".build": ".build files are not supported; push the image to a registry, and name it in Image=",
+    ".pod": "the Docker Engine has no pods; MachineOf= places containers together",
+    ".kube": "the Docker Engine does not run Kubernetes YAML; write a .container file for each container",
+    ".artifact": "the Docker Engine does not mount OCI artifacts; put the files into an image or a volume",
+}
 _LEGAL = re.compile(r"^[A-Za-z0-9:_.\\@-]+$")
 _RANGE = re.compile(r"\{(\d+)\.\.(\d+)\}|\{([^{}]+)\}")
 #: Braces that are meant as a range of numbers or letters, but written in another way: {1-3}, {a..c}, {1,3-5}.
@@ -76,6 +86,8 @@ def of_file(file_name: str) -> str:
     stem, dot, last = file_name.rpartition(".")
     if dot + last.lower() in (*FILE_SUFFIXES, *FOREIGN):
         return stem + dot + last.lower()
+    if reason := _OF_QUADLET.get(dot + last.lower()):
+        raise NameError_(reason)
     if stem.lower().endswith(FILE_SUFFIXES):
         raise NameError_(f"its name ends in .{last}; if it is a unit file, rename it to {stem}")
     return file_name
@@ -91,9 +103,8 @@ def _parse(name: str) -> UnitName:
     name = name.removesuffix(".container") + ".service" if name.endswith(".container") else name
     if not name.endswith(SUFFIXES):
         if name.endswith(FOREIGN):
-            raise NameError_(
-                f"unit {name!r}: units of this kind are not supported; a file ends in .service, .timer or .container"
-            )
+            other = "units of this kind are not supported; a file ends in .service, .timer or .container"
+            raise NameError_(f"unit {name!r}: {_OF_QUADLET.get(name[name.rindex('.') :], other)}")
         name += ".service"
     if len(name) > NAME_CHARS_MAX:
         raise NameError_(f"unit {name[:40]!r}...: at most {NAME_CHARS_MAX} characters")

@@ -14,7 +14,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
-from ..container import keys as container_keys
+from ..container import legacy as legacy_container
+from ..container import reading
 from ..container import section as container
 from . import command_lines, names, native, resets, rules, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
@@ -58,7 +59,7 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
     Instances of a template whose file has no specifiers share everything but their names.
     """
     name = names.parse(unit)
-    if name.template and "%" not in text and "Alias" not in text:
+    if name.template and not any(part in text for part in ("%", "Alias", "@.volume")):
         try:
             return _of_instances(name.template, text).renamed(name)
         except UnitFileError:
@@ -160,6 +161,7 @@ class _Reader:
 
     def __init__(self, draft: Draft[Any], origins: Origins, has_systemd: bool) -> None:
         self._is_timer = isinstance(draft.spec, TimerSpec)
+        self._is_container = False
         self.draft = draft
         self._origins = origins
         self._has_systemd = has_systemd
@@ -174,12 +176,16 @@ class _Reader:
         parsed = syntax.read(self.draft.file, text, self.draft.dialect)
         self.problems += parsed.problems
         self.warnings += [f"{self._position(line)}: {warning}" for line, warning in parsed.warnings]
-        for setting in parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys):
+        settings = parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys)
+        self._is_container = not self._is_timer and any(setting.section == "Container" for setting in settings)
+        for setting in settings:
             if len(self.problems) >= syntax.PROBLEMS_MAX:
                 break
             self.take(setting)
             self.warnings += [f"{self._at(setting)}: {setting.key}: {warning}" for warning in self.draft.warnings]
             self.draft.warnings.clear()
+        if self._is_container:
+            self._read_container(settings)
         self.finish()
         if self.draft.is_legacy and not self._is_timer:
             self.draft.spec.legacy_environment_files = bool(self.draft.spec.environment_files)
@@ -188,9 +194,9 @@ class _Reader:
     def take(self, setting: Setting) -> None:
         """Apply one assignment."""
         section, key = setting.section, setting.key
-        if section == "Container" and not self._is_timer:
-            self._take_container(setting)
-        elif section == "Quadlet" and not self._is_timer:
+        if self._is_container and reading.is_own(setting):
+            return
+        if section == "Quadlet" and not self._is_timer:
             self.draft.notes.append(f"{self._at(setting)}: [Quadlet] is for podman's generator")
         elif section not in self._keys and section.startswith("X-"):
             self._take_extension(setting)
@@ -218,28 +224,22 @@ class _Reader:
         else:
             self.warnings.append(f"{self._at(setting)}: [{section}] is not used here")
 
-    def _take_container(self, setting: Setting) -> None:
-        key, spec = setting.key, self.draft.spec
-        spec.container = spec.container or container.ContainerSpec()
-        if key in container_keys.KEYS:
-            try:
-                value = self.draft.expand(setting.value)
-            except ValueError as error:
-                self._complain(setting, str(error))
-                return
-            self._set(setting, container_keys.KEYS[key], spec.container, value)
-        elif key in container_keys.IGNORED:
-            reason = container_keys.IGNORED[key]
-            self.warnings.append(f"{self._at(setting)}: {key}: accepted, and without effect: {reason}")
-        else:
-            hint = syntax.nearest(key, {*container_keys.KEYS, *container_keys.IGNORED})
-            self._complain(setting, f"unknown key in [Container]{hint}")
+    def _read_container(self, settings: list[Setting]) -> None:
+        """Read [Container], which depends on the variables, ports and limits of the other sections."""
+        findings = (legacy_container.read if self.draft.is_legacy else reading.read)(self.draft, settings)
+        for setting in settings:
+            if setting.section == "Container":
+                self._lines.setdefault(setting.key, setting.line)
+        for setting, text in findings.problems:
+            self._complain(setting, text)
+        self.warnings += [f"{self._at(setting)}: {setting.key}: {text}" for setting, text in findings.warnings]
+        self.draft.notes += [f"{self._at(setting)}: {setting.key}: {text}" for setting, text in findings.notes]
 
     def _take_unknown(self, setting: Setting) -> None:
         section, key = setting.section, setting.key
         if section == "Service" and key in native.KEYS and not self._is_timer:
             self._set(setting, _take_native, (self.draft, key), setting.value)
-            if not self._has_systemd or self.draft.spec.container is not None:
+            if not self._has_systemd and not self._is_container:
                 self.warnings.append(f"{self._at(setting)}: {key}: {_NEEDED if key in native.NEEDED else _NATIVE}")
             return
         reason = self._ignored.get(section, {}).get(key)

@@ -18,7 +18,13 @@ from .timer import TimerSpec
 #: The most characters of a value, and the most machines, that a message shows.
 _SHOWN_CHARS_MAX, _SHOWN_MACHINES_MAX = 200, 5
 #: Fields of a spec whose values would not tell a user what changes.
-_EXPLAINED = {"legacy_environment_files": "EnvironmentFile: the files are read exactly as systemd reads them"}
+_EXPLAINED = {
+    "legacy_environment_files": "EnvironmentFile: the files are read exactly as systemd reads them",
+    "has_own_environment": "Container: as in Podman, variables of [Service] replace ${NAME} and stay outside the "
+    "container, and its environment files are taken literally",
+    "has_full_scratch": "Container ReadOnly: /run, /tmp and /var/tmp allow execution and keep the image's files",
+    "options": "Container: variables that only the machine knows are replaced at each start",
+}
 
 
 def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") -> tuple[str, list[str]]:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection
 from dataclasses import replace
 
-from ..container import keys, section
+from ..container import section
 from ..container.section import ContainerSpec
 from ..scheduling import placement
 from ..volumes import usage
@@ -17,9 +16,7 @@ from .spec import ExecCommand, HealthCheck, UnitSpec
 #: The maximum number of units in each of MachineOf=, Conflicts= and Replaces=.
 PEERS_MAX = 200
 #: Keys of [Service] that containers do not accept.
-_FOR_PROCESSES = (
-    "ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost ExecReload ExecCondition PIDFile User Group"
-).split()
+_FOR_PROCESSES = ("ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost ExecReload ExecCondition PIDFile").split()
 
 #: Pairs of a key and its error message.
 Problems = list[tuple[str, str]]
@@ -89,7 +86,7 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
 def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[str], is_readable: bool) -> Problems:
     """Check a unit whose main process is a container."""
     reason = "is for processes; a container has Exec=, User=, ReloadCmd= in [Container]"
-    problems = [(key, reason) for key in _FOR_PROCESSES if key in given and key not in keys.KEYS]
+    problems = [(key, reason) for key in _FOR_PROCESSES if key in given]
     if spec.secrets:
         problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
     if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
@@ -109,18 +106,10 @@ def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[st
 
 
 def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
-    """Give a container the limits of [Service], and the unit the commands of its container."""
-    limits = spec.resources
-    if math.isfinite(limits.memory_max) and not inner.memory:
-        inner.memory = int(limits.memory_max)
-    if math.isfinite(limits.cpu_quota):
-        inner.nano_cpus = int(limits.cpu_quota * 1e9)
-    if math.isfinite(limits.tasks_max):
-        inner.pids_limit = int(limits.tasks_max)
-    inner.oom_score_adjust = inner.oom_score_adjust or spec.oom_score_adjust
+    """Give a unit the commands and the stop timeout of its container."""
     spec.exec_start = [ExecCommand(("container",))]
     spec.exec_reload = [ExecCommand(tuple(inner.reload_cmd))] if inner.reload_cmd else []
-    spec.timeout_stop_sec = float(inner.stop_timeout)
+    spec.timeout_stop_sec = float(inner.stop_timeout) if inner.stop_timeout >= 0 else syntax.INFINITY
 
 
 def _placement_problems(spec: UnitSpec) -> Problems:

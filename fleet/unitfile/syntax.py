@@ -102,20 +102,24 @@ def read(file: str, text: str, dialect: Dialect = Dialect.CURRENT) -> Parsed:
 def _lines(text: str) -> Iterator[tuple[int, int, str]]:
     """(number, indentation, text) of each line with its continuations; without comments and empty lines.
 
-    systemd keeps the white space at both ends of the lines that it joins, and Quadlet does not.
+    systemd keeps the white space at both ends of the lines that it joins, and adds a space.  Quadlet does neither, and
+    continues a line after any backslash.
     """
     is_trimmed = _QUADLET.search(text.replace("\ufeff", "")) is not None
     pieces: list[str] = []
     start = indent = 0
     for number, raw in enumerate([*_LINE_END.split(text), ""], 1):
         line = raw.removeprefix("\ufeff")  # each drop-in may begin with a byte order mark
-        content = line.lstrip(WHITESPACE)
+        content = line.lstrip(None if is_trimmed else WHITESPACE)  # to Quadlet, a no-break space is white space too
         if content.startswith(("#", ";")):
             continue
         if not pieces:
             start, indent = number, len(line) - len(content)
         if is_trimmed:
-            line = content.rstrip(WHITESPACE)
+            line = content.rstrip()
+        if is_trimmed and line.endswith("\\"):
+            pieces.append(line[:-1])
+            continue
         if _is_continued(line):
             pieces.append(line[:-1] + " ")
             continue

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from ..container.section import named_volumes
 from ..records import VolumeCopy, VolumeOperation, VolumePhase
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
@@ -33,9 +34,7 @@ def used(spec: UnitSpec) -> list[str]:
     """The named volumes and state directories of a unit, including shared ones."""
     found = [f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())]
     if spec.container is not None:
-        found += [bind.partition(":")[0] for bind in spec.container.binds if not bind.startswith("/")]
-        mounts = spec.container.mounts
-        found += [mount["Source"] for mount in mounts if mount["Type"] == "volume" and "Source" in mount]
+        found += named_volumes(spec.container)
     return list(dict.fromkeys([*found, *spec.with_volumes]))
 
 

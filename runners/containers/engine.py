@@ -201,9 +201,9 @@ class Engine:
                 continue
         return out
 
-    def create(self, body: dict[str, Any], name: str) -> str:
+    def create(self, body: dict[str, Any], name: str, platform: str = "") -> str:
         """Create a container; returns its id."""
-        created = self.call(CHANGE_S_MAX, lambda client: client.create_container_from_config(body, name))
+        created = self.call(CHANGE_S_MAX, lambda client: client.create_container_from_config(body, name, platform))
         return str(created["Id"])
 
     def start(self, container: str) -> None:
@@ -263,6 +263,24 @@ class Engine:
             self.call(CHANGE_S_MAX, lambda client: client.create_volume(name))
         return str(self._query(lambda client: client.inspect_volume(name))["Mountpoint"])
 
+    def user_and_mounts(self, container: str) -> tuple[str, dict[str, str]]:
+        """The user of a container, which may be its image's, and the path on this machine of each mount point."""
+        found = self._query(lambda client: client.inspect_container(container))
+        return found["Config"].get("User", ""), {m["Destination"]: m.get("Source", "") for m in found["Mounts"]}
+
+    def archive(self, container: str, path: str, limit: int) -> bytes:
+        """The first ``limit`` bytes of a tar archive of a path in a container; none if it does not exist."""
+
+        def work(client: Any) -> bytes:
+            url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
+            headers = {"Accept-Encoding": "identity"}
+            with client.get(url, params={"path": path}, headers=headers, stream=True, timeout=CHANGE_S_MAX) as response:
+                if response.status_code not in (200, 404):
+                    raise Refused(f"{path} in the image cannot be read: {response.text.strip()}", response.status_code)
+                return bytes(response.raw.read(limit)) if response.ok else b""
+
+        return self.call(CHANGE_S_MAX, work)
+
     def has_image(self, image: str) -> bool:
         """Whether an image is on this machine."""
         try:
@@ -271,13 +289,13 @@ class Engine:
             return False
         return True
 
-    def pull(self, image: str, login: dict[str, str] | None, begun: Callable[[Any], None]) -> None:
+    def pull(self, image: str, login: dict[str, str] | None, begun: Callable[[Any], None], platform: str = "") -> None:
         """Pull an image; closing the stream that ``begun`` gets cancels that.
 
         The engine reports progress line by line, and an error as one of the lines.
         """
         has_tag = "@" in image or ":" in image.rsplit("/", 1)[-1]
-        wanted = {"fromImage": image if has_tag else f"{image}:latest"}
+        wanted = {"fromImage": image if has_tag else f"{image}:latest"} | ({"platform": platform} if platform else {})
 
         def work(client: Any) -> None:
             from .docker_api import CancellableStream, encode_header

@@ -81,7 +81,7 @@ class ImagePull:
                 interrupt_stream(stream)
 
         try:
-            self._calls.engine.pull(source.image, source.login, begun)
+            self._calls.engine.pull(source.image, source.login, begun, source.platform)
         finally:
             self._stream = None
             self._raise_if_cancelled()

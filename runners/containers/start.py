@@ -14,6 +14,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .image_pull import Cancelled, ImagePull
+from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
 
 #: Attempts to use a name whose previous container is still being removed, and seconds between them.
@@ -53,6 +54,7 @@ class ContainerStart:
         self._fenced = fenced
         self._report = report
         self._image = ImagePull(context.calls, unit)
+        self._preparer = Preparer(self._engine, wanted, self._unit_labels)
 
     def cancel(self, number: int) -> None:
         """Cancel the start, as if the container had ended by this signal."""
@@ -78,8 +80,10 @@ class ContainerStart:
         if existing.started:
             return existing  # by an earlier call that was not answered, or by another handle
         try:
+            if self._preparer.sets_owners:
+                await self._call(lambda: self._preparer.set_owners(existing.id, self._raise_if_cancelled))
             await self._call(self._check_fence)
-        except (Cancelled, LeaseOver, OSError):
+        except (Cancelled, LeaseOver, OSError, Refused):
             await self._call(lambda: self._engine.remove(existing.id, False))
             raise
         self.sent.add(existing.id)
@@ -108,7 +112,8 @@ class ContainerStart:
                 await self._pull()
                 body = await self._call(self._body)
             try:
-                return await self._inspect(await self._call(partial(self._engine.create, body, name)))
+                create = partial(self._engine.create, body, name, self._wanted.source.platform)
+                return await self._inspect(await self._call(create))
             except Refused as error:
                 if error.status != 409:
                     raise
@@ -150,7 +155,7 @@ class ContainerStart:
 
     def _body(self) -> dict[str, Any]:
         """What the engine is asked to create."""
-        create = self._wanted.create
+        create = self._preparer.prepare()
         labels = {
             **create.get("Labels", {}),
             **self._unit_labels,

@@ -7,6 +7,7 @@ import tomllib
 from collections.abc import Iterator
 from pkgutil import resolve_name
 
+from fleet.container import companion_keys
 from fleet.container import keys as container_keys
 from fleet.unitfile import keys, native, timer
 from host import config
@@ -46,7 +47,9 @@ def unit_keys() -> Iterator[str]:
     tables = {
         "service": (keys.KEYS, keys.IGNORED, {"Service": native.KEYS}),
         "timer": (timer.KEYS, timer.IGNORED),
-        "container": ({"Container": container_keys.KEYS}, {"Container": container_keys.IGNORED}),
+        "container": ({"Container": [*container_keys.KEYS, *container_keys.TRANSLATED, *container_keys.IGNORED]},),
+        "volume": ({"Volume": [*companion_keys.KEYS["Volume"], *companion_keys.IGNORED["Volume"]]},),
+        "image": ({"Image": [*companion_keys.KEYS["Image"], *companion_keys.IGNORED["Image"]]},),
     }
     for suffix, of_suffix in tables.items():
         for table in of_suffix:

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 
 from fleet.container import section
 from fleet.container.arguments import ContainerRun, run_arguments
-from fleet.container.keys import KEYS
 from fleet.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process, Session, Started
 from kernel.sim import SimMachine, World
 from runners.containers.port import Containers
@@ -128,10 +127,7 @@ class Backend(ABC):
 
 
 def container() -> ContainerRun:
-    spec = section.ContainerSpec()
-    for key, value in {"Image": IMAGE, "Pull": "never", "Network": "none", "Exec": "/bin/sleep 1000"}.items():
-        KEYS[key](spec, value)
-    section.finish(spec)
+    spec = section.ContainerSpec(image=IMAGE, pull="never", networks=["none"], exec=["/bin/sleep", "1000"])
     return run_arguments(spec, "u.service", ENVIRONMENT, {"argosy.generation": "1"}, {}, {})
 
 

@@ -15,7 +15,7 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
     ports, machine = call.host.ports, call.actor.system.find("machine")
     here = await call.ask(machine, ReadSpecifiers())
     container, engine = parser.load(args.unit, args.content, here)[0].container, ports.containers
-    if container is None or engine is None:
+    if container is None or engine is None or "Image" in container.late_keys:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))
     kept = await call.ask(machine, ReadSecrets((login,)))

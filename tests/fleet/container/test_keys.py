@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from fleet.container import arguments, keys, section
 from fleet.container.section import ContainerSpec
+
+from .requests import body, host, load, problems, warnings
 
 QUADLET = set(
     """Image Rootfs Pull Retry RetryDelay AutoUpdate Exec Entrypoint WorkingDir RunInit ContainerName
@@ -24,33 +24,20 @@ QUADLET = set(
 )
 
 
-def spec(*lines: str, image: str = "docker.io/library/nginx:1.27") -> ContainerSpec:
-    out = ContainerSpec()
-    for line in (f"Image={image}", *lines):
-        key, _, value = line.partition("=")
-        keys.KEYS[key](out, value)
-    return out
-
-
-def body(*lines: str, ports: dict[str, int] | None = None, **environment: str) -> dict[str, Any]:
-    found = spec(*lines)
-    assert not section.finish(found)
-    return arguments.create_arguments(found, "web.service", environment, {}, ports or {})
-
-
-def host(*lines: str, ports: dict[str, int] | None = None) -> dict[str, Any]:
-    return dict(body(*lines, ports=ports)["HostConfig"])
+def spec(*lines: str) -> ContainerSpec:
+    found = load(*lines).container
+    assert found is not None
+    return found
 
 
 def refusal(line: str) -> str:
-    with pytest.raises(ValueError) as caught:
-        spec(line)
-    return str(caught.value)
+    ((_, text),) = problems(line)
+    return text
 
 
 def test_every_key_of_quadlet_is_handled() -> None:
     """Honoured, refused with a reason, or ignored with a reason; no key is both."""
-    assert set(keys.KEYS) | set(keys.IGNORED) == QUADLET
+    assert {*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED} == QUADLET
     assert not set(keys.KEYS) & set(keys.IGNORED)
 
 
@@ -58,6 +45,7 @@ def test_every_key_of_quadlet_is_handled() -> None:
 def test_unsupported_keys_are_refused_with_the_reason(key: str) -> None:
     """Never silently."""
     assert refusal(f"{key}=x") == f"is not supported: {keys.REFUSED[key]}"
+    assert not problems(f"{key}=x", f"{key}=")
 
 
 def test_a_minimal_container() -> None:
@@ -65,7 +53,7 @@ def test_a_minimal_container() -> None:
     assert body() == {
         "Image": "docker.io/library/nginx:1.27",
         "Env": [],
-        "Labels": {"argosy.unit": "web.service"},
+        "Labels": {"argosy.unit": "web.service", "argosy.generation": "0"},
         "StopTimeout": 10,
         "AttachStdin": False,
         "AttachStdout": False,
@@ -85,7 +73,7 @@ def test_the_process() -> None:
     """Exec is split and its variables replaced as in ExecStart; the image's own variables stay its own."""
     found = body(
         "Exec=serve --port ${PORT} 'a b' $LIST",
-        "Entrypoint=/bin/sh -c",
+        'Entrypoint=["/bin/sh", "-c"]',
         "User=app",
         "Group=staff",
         "WorkingDir=/srv",
@@ -95,18 +83,15 @@ def test_the_process() -> None:
         "StopSignal=QUIT",
         "StopTimeout=30",
         'Environment=A=1 "B=two words"',
-        "Environment=LIST='x y'",
         'Label=tier=front "d=x y"',
-        PORT="8080",
-        PATH="/usr/bin",
-        A="0",
+        "[Service]\nEnvironment=LIST='x y' A=0\n[X-Argosy]\nPort=http",
     )
-    assert found["Cmd"] == ["serve", "--port", "8080", "a b", "x", "y"]
+    assert found["Cmd"] == ["serve", "--port", "31000", "a b", "x", "y"]
     assert found["Entrypoint"] == ["/bin/sh", "-c"]
-    assert found["Env"] == ["PORT=8080", "A=1", "B=two words", "LIST=x y"]
+    assert found["Env"] == ["PORT_HTTP=31000", "PORT=31000", "A=1", "B=two words"]
     assert (found["User"], found["WorkingDir"], found["Hostname"]) == ("app:staff", "/srv", "web")
     assert (found["StopSignal"], found["StopTimeout"]) == ("SIGQUIT", 30)
-    assert found["Labels"] == {"argosy.unit": "web.service", "tier": "front", "d": "x y"}
+    assert found["Labels"] == {"argosy.unit": "web.service", "argosy.generation": "0", "tier": "front", "d": "x y"}
     assert found["HostConfig"]["Init"] is True
     assert found["HostConfig"]["GroupAdd"] == ["audio", "27"]
 
@@ -114,7 +99,9 @@ def test_the_process() -> None:
 def test_an_entrypoint_may_be_a_list_in_json() -> None:
     """As Podman takes it."""
     assert body('Entrypoint=["/bin/a b", "-c"]')["Entrypoint"] == ["/bin/a b", "-c"]
-    assert "is not a list of strings" in refusal('Entrypoint=["/bin/sh", x]')
+    assert body("Entrypoint=top -b")["Entrypoint"] == ["top -b"]
+    assert "the name of one program" in warnings("Entrypoint=top -b")[0]
+    assert body("Entrypoint=")["Entrypoint"] == [""]
 
 
 def test_an_empty_assignment_resets_a_list() -> None:
@@ -187,20 +174,14 @@ def test_mounts() -> None:
     )
     assert found["Mounts"] == [
         {"Type": "bind", "Target": "/a", "ReadOnly": True, "Source": "/srv"},
-        {
-            "Type": "tmpfs",
-            "Target": "/t",
-            "ReadOnly": False,
-            "TmpfsOptions": {"SizeBytes": 64 * 1024**2, "Mode": 0o1777},
-        },
         {"Type": "volume", "Target": "/v", "ReadOnly": False, "Source": "data"},
     ]
-    assert found["Tmpfs"] == {"/run": "size=10m", "/tmp": ""}
+    assert found["Tmpfs"] == {"/t": "size=67108864,mode=1777,exec", "/run": "size=10m,exec", "/tmp": "exec"}
 
 
 def test_a_read_only_container_gets_temporary_file_systems() -> None:
     """ReadOnlyTmpfs=yes is Podman's default; what is mounted there otherwise stays."""
-    assert host("ReadOnly=yes", "Volume=/srv:/run")["Tmpfs"] == {"/tmp": "", "/var/tmp": ""}
+    assert host("ReadOnly=yes", "Volume=/srv:/run")["Tmpfs"] == {"/tmp": "exec", "/var/tmp": "exec"}
     found = host("ReadOnly=yes", "ReadOnlyTmpfs=no")
     assert found["ReadonlyRootfs"] is True
     assert "Tmpfs" not in found
@@ -225,16 +206,19 @@ def test_ports() -> None:
     assert sorted(found["ExposedPorts"]) == ["443/tcp", "53/udp", "7000/tcp", "7001/tcp", "80/tcp", "90/tcp", "91/tcp"]
 
 
-@pytest.mark.parametrize(("name", "number"), [("http", 31000), ("PORT", 31000), ("PORT_ADMIN", 31001)])
+@pytest.mark.parametrize(
+    ("name", "number"), [("http", 31000), ("PORT", 31000), ("admin", 31001), ("${PORT_ADMIN}", 31001)]
+)
 def test_a_published_port_may_be_one_of_the_units_own(name: str, number: int) -> None:
     """By the name of its Port=, or of the variable it is told in."""
-    found = host(f"PublishPort={name}:80", ports={"http": 31000, "admin": 31001})
+    found = host(f"PublishPort={name}:80", "[X-Argosy]\nPort=http admin")
     assert found["PortBindings"] == {"80/tcp": [{"HostIp": "", "HostPort": str(number)}]}
 
 
 def test_publishing_an_unknown_port_name_is_refused() -> None:
     """Said when the numbers are known."""
-    found = spec("PublishPort=htp:80")
+    assert problems("PublishPort=htp:80") == [("PublishPort", "names htp, but the unit has no such Port=")]
+    found = spec("PublishPort=htp:80", "[X-Argosy]\nPort=htp")
     assert found.named_ports() == ["htp"]
     with pytest.raises(ValueError, match="unknown Port= 'htp'; .X-Argosy. has: http"):
         arguments.create_arguments(found, "web.service", {}, {}, {"http": 1})
@@ -351,42 +335,34 @@ def test_settings_for_the_supervisor() -> None:
     ("line", "text"),
     [
         ("Image=Nginx:1:2", "'Nginx:1:2' is not an image like docker.io/library/nginx:1.27"),
-        ("Image=web.image", "'web.image': units of that kind are not supported; use the name of an image"),
         ("Pull=allways", "'allways' is not one of missing, always, never, newer (did you mean always?)"),
-        ("Volume=data.volume:/a", "'data.volume': units of that kind are not supported; use the name of a volume"),
-        ("Volume=./a:/a", "'./a' is neither an absolute path nor the name of a volume"),
+        ("Volume=a/b:/a", "'a/b' is neither a path nor the name of a volume"),
+        ("Mount=type=imag,target=/a", "type 'imag' is not one of bind, volume, tmpfs"),
+        ("Environment==1", "'=1' is not NAME=VALUE"),
+        ("LogDriver=json", "'json' is not one of json-file, local, journald, none (did you mean json-file?)"),
+        ("ReadOnly=y", "Quadlet reads 'y' as no; write yes or no"),
         ("Volume=/a:b", "'b': an absolute path"),
         (
-            "Volume=/a:/b:U",
-            "option 'U' is not one of ro, rw, z, Z, nocopy, shared, slave, private, rshared, rslave, rprivate",
+            "Volume=/a:/b:X",
+            "option 'X' is not one of ro, rw, z, Z, U, nocopy, shared, slave, private, rshared, rslave, rprivate",
         ),
-        ("Mount=type=image,target=/a", "type 'image' is not one of bind, volume, tmpfs"),
         ("Mount=type=bind,source=/a", "a target= is missing: type=bind,source=/on/machine,target=/in/container"),
         (
             "Mount=type=tmpfs,target=/a,source=/b",
-            "option 'source' is not one of mode, readonly, size, target, which type=tmpfs takes",
+            "option 'source' is not one of U, mode, noatime, noexec, notmpcopyup, readonly, rw, size, target, "
+            "tmpcopyup, which type=tmpfs takes",
         ),
         ("PublishPort=0:80", "'0' is not a port or a range of ports: 1 to 65535"),
         ("PublishPort=8000-8002:80-81", "8000-8002 and 80-81 are not ranges of one length"),
         ("PublishPort=80:80/icmp", "'icmp' is not one of tcp, udp, sctp"),
         ("PublishPort=PORT:80-81", "'PORT' is one port, and 80-81 are 2"),
-        ("Network=web.network", "'web.network': units of that kind are not supported; use the name of a network"),
-        ("Network=container:db", "'container:db' is not host, bridge, none or the name of a network of the engine"),
         ("AddCapability=NET_ADMN", "unknown capability 'NET_ADMN' (did you mean NET_ADMIN?)"),
         ("Ulimit=nofiles=1", "unknown limit 'nofiles' (did you mean nofile?); NAME=SOFT[:HARD] is accepted"),
         ("Ulimit=nofile=2:1", "'nofile=2:1': the soft limit is above the hard one"),
         ("Memory=1M", "'1M' is too small: the engine takes 6M or more"),
         ("Label=argosy.unit=x", "'argosy.unit': labels that start with argosy. are Argosy's own"),
-        ("Environment=A", "'A' is not NAME=VALUE"),
-        ("EnvironmentFile=web.env", "'web.env': an absolute path"),
-        ("Notify=yes", "a container is not handed a notification socket; Notify=healthy waits for its HealthCmd="),
-        ("HealthInterval=disable", "'disable' is Podman's; a time like 30s is accepted, or HealthCmd=none"),
         ("HealthInterval=infinity", "'infinity': expected a finite time span, such as 30s"),
         ("StopSignal=SIGNOPE", "unknown signal 'SIGNOPE' (did you mean SIGFPE?)"),
-        ("StopSignal=40", "unknown signal '40'"),
-        ("LogDriver=k8s-file", "'k8s-file' is not one of json-file, local, journald, none (did you mean json-file?)"),
-        ("AddDevice=-/dev/fuse", "optional devices are not supported; use the path of an existing device"),
-        ("DNS=none", "'none' is not an address like 192.0.2.1"),
         ("AddHost=db", "'db' is not NAME:ADDRESS or NAME:host-gateway"),
         ("ContainerName=-x", "'-x' is not a name: letters, digits and _ . -"),
     ],
@@ -402,21 +378,113 @@ def test_errors_name_the_accepted_values(line: str, text: str) -> None:
         (["Group=staff"], ("Group", "needs a User=")),
         (["User=a:b", "Group=c"], ("Group", "User=a:b names a group already")),
         (["Network=a", "Network=b"], ("Network", "one network, not a, b")),
-        (["Network=host", "PublishPort=80:80"], ("PublishPort", "has no meaning with Network=host")),
-        (["Network=host", "HostName=a"], ("HostName", "has no meaning with Network=host")),
         (["ReloadCmd=a", "ReloadSignal=HUP"], ("ReloadSignal", "excludes ReloadCmd")),
         (["HealthCmd=none", "HealthOnFailure=kill"], ("HealthOnFailure", "needs a HealthCmd=")),
         (["HealthCmd=none", "Notify=healthy"], ("Notify", "needs a HealthCmd=")),
-        (["LogDriver=none", "LogOpt=max-size=1m"], ("LogOpt", "has no meaning with LogDriver=none")),
         (["Volume=/a:/x", "Tmpfs=/x/"], ("Volume", "/x is mounted twice")),
         (["PublishPort=80:80", "PublishPort=80:81"], ("PublishPort", "80/tcp is published twice")),
     ],
 )
 def test_rules_between_keys(lines: list[str], problem: tuple[str, str]) -> None:
     """Found once the whole section is read."""
-    assert section.finish(spec(*lines)) == [problem]
+    assert problems(*lines) == [problem]
 
 
 def test_an_image_is_needed() -> None:
     """The only key that a container cannot do without."""
     assert section.finish(ContainerSpec()) == [("Image", "a container needs one")]
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("Image=web.build", ".build files are not supported"),
+        ("Image=web.image", "web.image is missing"),
+        ("Volume=data.volume:/a", "data.volume is missing"),
+        ("Volume=./a:/a", "whose directory is unknown"),
+        ("EnvironmentFile=web.env", "whose directory is unknown"),
+        ("Volume=/a:/b:O", "the Docker Engine has no such option"),
+        ("Volume=/a:/b:noexec", "the Docker Engine has no such option"),
+        ("Mount=type=volume,src=vol,dst=/a,subpath=b", "the Docker Engine has no such option"),
+        ("Mount=type=image,target=/a", "the Docker Engine mounts bind, volume, tmpfs"),
+        ("Tmpfs=/a:noswap", "the Docker Engine has no option 'noswap'"),
+        ("Network=web.network", ".network files are not supported"),
+        ("Network=container:db", "cannot join the network of another"),
+        ("Network=db.container", "cannot join the network of another"),
+        ("Notify=yes", "passes no notification socket"),
+        ("DNS=none", "always writes /etc/resolv.conf"),
+        ("UserNS=keep-id", "maps user ids for all containers or for none"),
+        ("SecurityLabelNested=yes", "does not nest security labels"),
+        ("PodmanArgs=--privileged", "no key of [Container] stands for this option"),
+        ("PodmanArgs=--cpus 2", "use CPUQuota= in [Service]"),
+        ("PodmanArgs=--memory", "--memory needs a value"),
+        ("ExposeHostPort=1-4000,5000-9000", "ports_max: at most 4096 ports"),
+    ],
+)
+def test_what_cannot_work_is_refused_with_the_reason(line: str, reason: str) -> None:
+    assert reason in refusal(line)
+
+
+@pytest.mark.parametrize(
+    ("line", "field", "value"),
+    [
+        ("Memory=1.5GiB", "Memory", 3 * 2**29),
+        ("PidsLimit=8765432", "PidsLimit", 4_194_304),
+        ("AddHost=a;b:192.0.2.1", "ExtraHosts", ["a:192.0.2.1", "b:192.0.2.1"]),
+        ("DNS=192.0.2.1,192.0.2.2", "Dns", ["192.0.2.1", "192.0.2.2"]),
+        ("Annotation=a=1 b=2", "Annotations", {"a": "1", "b": "2"}),
+        ("UserNS=host", "UsernsMode", "host"),
+        ("Network=pasta", "NetworkMode", "bridge"),
+        ("VolatileTmp=yes", "Tmpfs", {"/tmp": "rw,size=512M,mode=1777,exec"}),
+        ("Tmpfs=/a:noexec,notmpcopyup", "Tmpfs", {"/a": "noexec"}),
+        ("Unmask=ALL", "MaskedPaths", []),
+        ("Unmask=/proc/sys*:/proc/irq", "ReadonlyPaths", ["/proc/bus", "/proc/fs"]),
+        ("Volume=data:/a:U,z,exec", "Binds", ["data:/a:z"]),
+        ("Mount=type=bind,src=/a,dest=/b,relabel=private,ro=true", "Binds", ["/a:/b:ro,Z"]),
+        ("PodmanArgs=--memory 64m --init", "Memory", 64 * 2**20),
+        ("PodmanArgs=--cap-add=CHOWN -v data:/a", "Binds", ["data:/a"]),
+    ],
+)
+def test_forms_of_podman(line: str, field: str, value: object) -> None:
+    assert host(line)[field] == value
+
+
+def test_masks_add_to_those_of_the_engine() -> None:
+    assert {"/proc/kcore", "/a", "/b"} <= set(host("Mask=/a:/b")["MaskedPaths"])
+
+
+def test_a_time_zone_comes_from_the_machine() -> None:
+    found = body("Timezone=Europe/Berlin")
+    assert found["Env"] == ["TZ=Europe/Berlin"]
+    assert [(m["Source"], m["ReadOnly"]) for m in found["HostConfig"]["Mounts"]] == [
+        ("/usr/share/zoneinfo/Europe/Berlin", True)
+    ]
+    assert [m["Target"] for m in host("Timezone=local")["Mounts"]] == ["/etc/localtime"]
+    assert "is not a time zone" in refusal("Timezone=../../etc/shadow")
+
+
+def test_signals_without_a_name_and_secrets_with_a_source() -> None:
+    assert body("StopSignal=SIGRTMIN+3")["StopSignal"] == "37"
+    (secret,) = spec("Secret=type=env,source=db,target=DB").secrets
+    assert (secret.name, secret.is_variable, secret.target) == ("db", True, "DB")
+
+
+def test_a_service_name_is_an_alias() -> None:
+    assert load("ServiceName=front").aliases == ["front.service"]
+    assert load('[Install]\nAlias="a.service" b.service').aliases == ["a.service", "b.service"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "warning"),
+    [
+        (["Network=host", "PublishPort=80:80"], "PublishPort: has no effect with Network=host"),
+        (["LogOpt=path=/var/log/a"], "LogOpt: path has no effect"),
+        (["LogDriver=k8s-file"], "LogDriver: k8s-file is Podman's"),
+        (["GroupAdd=keep-groups"], "GroupAdd: keep-groups has no effect"),
+        (["Ulimit=host"], "Ulimit: host has no effect"),
+        (["AutoUpdate=registry"], "AutoUpdate: accepted, and without effect"),
+    ],
+)
+def test_what_has_no_effect_gets_a_warning_and_does_not_reach_the_engine(lines: list[str], warning: str) -> None:
+    assert [found.startswith(warning) for found in warnings(*lines)] == [True]
+    assert host(*lines) == host(*lines[:-1])

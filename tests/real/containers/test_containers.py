@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 import pytest
 
-from fleet.container import arguments, section
-from fleet.container.keys import KEYS
+from fleet.container import arguments
+from fleet.unitfile import dialect, parser
 from fleet.workloads import (
     Empty,
     Ended,
@@ -89,13 +89,11 @@ class Unit:
             raise AssertionError(f"{error}; events: {self.events}") from None
 
     def run(self, *lines: str, invocation: str = "a" * 32, ports: dict[str, int] | None = None) -> None:
-        spec = section.ContainerSpec()
-        for line in (f"Image={IMAGE}", "Pull=never", "Network=none", *lines):
-            key, _, value = line.partition("=")
-            if key == "Network":
-                spec.networks.clear()
-            KEYS[key](spec, value)
-        assert not section.finish(spec)
+        network = [] if any(line.startswith("Network=") for line in lines) else ["Network=none"]
+        own = ["[X-Argosy]", *(f"Port={name}" for name in ports or ())]
+        text = "\n".join(("[Container]", f"Image={IMAGE}", "Pull=never", *network, *lines, *own))
+        spec = parser.load(self.name, dialect.marked(text))[0].container
+        assert spec is not None
         asked = arguments.run_arguments(spec, self.name, {"ARGOSY_UNIT": self.name}, {}, ports or {}, {})
 
         def go() -> None:

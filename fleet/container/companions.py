@@ -1,0 +1,118 @@
+"""What a container's file takes from its directory: ``.volume`` and ``.image`` files, and relative paths.
+
+The client adds them to the unit's text, as it adds drop-ins, so the cluster stores nothing else.  The section [Volume]
+of ``data.volume`` becomes [Volume data.volume], and the directory becomes ``X-Directory=`` in [Quadlet].
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import posixpath
+import re
+from collections.abc import Callable, Iterable
+from urllib.parse import quote, unquote
+
+from ..unitfile.syntax import Setting
+from . import mounts, podman_args, words
+from .words import Findings, Word
+
+#: The suffixes of the files, each with the name of its section.
+KINDS = {".volume": "Volume", ".image": "Image"}
+SUFFIXES = tuple(KINDS)
+#: The maximum number of such files for one container.
+FILES_MAX = 50
+DIRECTORY_KEY = "X-Directory"
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(volume|image)")
+_HEADER = re.compile(r"^[ \t]*\[([^\]\n]*)\][ \t\r]*$", re.MULTILINE)
+
+
+def file_of(section: str) -> str:
+    """The name of the file that a section was taken from; empty if it is the container's own."""
+    name = section.partition(" ")[2]
+    return name if _NAME.fullmatch(name) else ""
+
+
+def embedded(name: str, text: str) -> str:
+    """The text of a ``.volume`` or ``.image`` file as a part of a container's, line for line.
+
+    A last assignment, which changes nothing, shows that the file exists even if it has no other.
+    """
+    kind = KINDS[name[name.rindex(".") :]]
+    return _HEADER.sub(lambda header: f"[{header[1]} {name}]", text) + f"\n\n[{kind} {name}]\nServiceName=\n"
+
+
+def directory_part(directory: str) -> str:
+    """The part of a container's text that names the directory of its file."""
+    return f"[Quadlet]\n{DIRECTORY_KEY}={quote(directory)}\n"
+
+
+def directory_of(settings: Iterable[Setting]) -> str:
+    """The reverse of :func:`directory_part`; empty if there is none."""
+    found = [s.value for s in settings if (s.section, s.key) == ("Quadlet", DIRECTORY_KEY)]
+    return unquote(found[-1]) if found else ""
+
+
+def user_of(name: str) -> str:
+    """The text of the simplest container that uses this file."""
+    line = f"Image={name}" if name.endswith(".image") else f"Image=any\nVolume={name}:/any"
+    return f"[Container]\n{line}\n"
+
+
+def needs(settings: list[Setting]) -> tuple[list[str], bool]:
+    """The files that a unit names and does not contain yet, and whether it needs its directory."""
+    files: dict[str, None] = {}
+    paths: list[str] = []
+
+    def note_file(name: str) -> str:
+        files[name] = None
+        return name
+
+    def note_path(path: str) -> str:
+        paths.append(path)
+        return path
+
+    given = words.of_section((s for s in settings if s.section == "Container"), Findings())
+    for word in podman_args.translated(given, Findings()):
+        try:
+            resolved(word, note_file, note_path)
+        except ValueError:
+            continue  # the parser reports it
+    contained = {file_of(setting.section) for setting in settings}
+    missing = [name for name in files if _NAME.fullmatch(name) and name not in contained]
+    return missing, bool(paths) and not directory_of(settings)
+
+
+def resolved(word: Word, of_file: Callable[[str], str], of_path: Callable[[str], str]) -> str:
+    """A word with the name of a file or a relative path in it replaced; raises ``ValueError``.
+
+    As in Quadlet, this precedes specifiers and variables.
+    """
+
+    def source(text: str) -> str:
+        return of_path(text) if text.startswith(".") else of_file(text) if text.endswith(".volume") else text
+
+    text = word.text
+    if word.key == "Image" and text.endswith(".image"):
+        return of_file(text)
+    if word.key == "EnvironmentFile":
+        path = text.removeprefix("-")
+        return text if re.match(r"/|%[^%]", path) else text.removesuffix(path) + of_path(path)
+    if word.key == "Volume" and ":" in text:
+        first, _, rest = text.partition(":")
+        return f"{source(first)}:{rest}"
+    if word.key == "Mount":
+        options = (option.partition("=") for option in mounts.fields(text))
+        line = io.StringIO()
+        csv.writer(line, lineterminator="").writerow(
+            key + equals + (source(value) if key in ("src", "source") else value) for key, equals, value in options
+        )
+        return line.getvalue()
+    return text
+
+
+def below(directory: str, path: str) -> str:
+    """A relative path made absolute, as a word whose specifiers and variables are yet to be replaced."""
+    if not directory.startswith("/"):
+        raise ValueError(f"{path!r} is relative to the unit's file, whose directory is unknown; use an absolute path")
+    return posixpath.normpath(posixpath.join(directory.replace("%", "%%").replace("$", "$$"), path))

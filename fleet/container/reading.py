@@ -1,0 +1,246 @@
+"""Reads the container of a unit as Quadlet, systemd and Podman do, one after the other."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from ..unitfile import legacy, names, syntax
+from ..unitfile import variables as command_variables
+from ..unitfile.draft import Draft
+from ..unitfile.spec import UnitSpec
+from ..unitfile.syntax import Setting
+from . import assembly, companion_keys, companions, keys, mounts, podman_args, section, service, variables, words
+from .section import ContainerSpec
+from .values import VOLUME_NAME
+from .words import Findings, Word
+
+_KNOWN = frozenset((*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED))
+#: Paths whose files are no data: devices, sockets and the like.
+_TRANSIENT = re.compile(r"/(dev|proc|sys|run|var/run|tmp)(/.*)?|/etc/localtime")
+
+
+def is_own(setting: Setting) -> bool:
+    """Whether an assignment is for :func:`read`, not for the handlers of services."""
+    is_directory = (setting.section, setting.key) == ("Quadlet", companions.DIRECTORY_KEY)
+    return setting.section == "Container" or is_directory or bool(companions.file_of(setting.section))
+
+
+def read(draft: Draft[UnitSpec], settings: list[Setting]) -> Findings:
+    """Fill the container of a unit whose other sections have been read.  ``settings``: those of all sections."""
+    reader = _Reader(draft, settings)
+    reader.read()
+    draft.spec.container = reader.inner
+    return reader.findings
+
+
+class _Reader:
+    """Takes each word through the steps: files and paths, specifiers, variables, and the handler of its key."""
+
+    def __init__(self, draft: Draft[UnitSpec], settings: list[Setting]) -> None:
+        self.inner = ContainerSpec()
+        self.findings = Findings()
+        self._draft = draft
+        self._spec = draft.spec
+        self._settings = settings
+        self._directory = companions.directory_of(settings)
+        self._replacer = variables.Replacer(variables.of_file(draft.spec))
+        self._files: dict[str, list[Setting]] = {}
+        for setting in settings:
+            if name := companions.file_of(setting.section):
+                self._files.setdefault(name, []).append(setting)
+        self._volumes: dict[str, str] = {}  # the name of the volume of each file
+        self._defaults: list[Word] = []  # from an .image file
+        self._options: list[tuple[str, str]] = []
+        self._assignments: dict[str, Setting] = {}  # the last one of each key that counts
+        self._used: set[str] = set()  # variables
+
+    def read(self) -> None:
+        """Read all words, and apply the rules between them."""
+        given = words.of_section(self._known_settings(), self.findings)
+        for word in podman_args.translated(given, self.findings):
+            self._take(word)
+        for word in self._defaults:
+            if word.key not in self._assignments:
+                self._take(word)
+        self._finish()
+
+    def _known_settings(self) -> Iterable[Setting]:
+        for setting in self._settings:
+            if setting.section != "Container":
+                continue
+            if setting.key in _KNOWN:
+                yield setting
+            elif len(self.findings.problems) < syntax.PROBLEMS_MAX:
+                self.findings.refuse(setting, f"unknown key in [Container]{syntax.nearest(setting.key, {*_KNOWN})}")
+
+    def _take(self, word: Word) -> None:
+        if len(self.findings.problems) >= syntax.PROBLEMS_MAX:
+            return
+        self._assignments[word.key] = word.setting
+        try:
+            if word.key in keys.IGNORED:
+                self.findings.warn(word.setting, f"accepted, and without effect: {keys.IGNORED[word.key]}")
+            elif word.key == "ServiceName":
+                self._take_service_name(word)
+            else:
+                text = companions.resolved(word, lambda name: self._of_file(name, word), self._of_path)
+                self._take_option(replace(word, text=self._draft.expand(text)))
+        except ValueError as error:
+            self.findings.refuse(word.setting, str(error))
+
+    def _take_service_name(self, word: Word) -> None:
+        own, wanted = self._draft.name, names.parse_name(f"{word.text}.service")
+        if wanted.full in (own.full, own.template):
+            return
+        if "@" in own.full + wanted.full:
+            self.findings.warn(word.setting, "accepted, and without effect: a template is named after its file")
+            return
+        self._spec.aliases.append(wanted.full)
+        self.findings.warn(word.setting, f"the unit is named after its file, {own.full}; {wanted.full} is an alias")
+
+    # -- files beside the unit's ---------------------------------------------------------------------
+
+    def _of_path(self, path: str) -> str:
+        return companions.below(self._directory, path)
+
+    def _of_file(self, name: str, user: Word) -> str:
+        """The image or the volume that a file describes."""
+        if name not in self._files:
+            raise ValueError(f"{name} is missing: the file must be beside this one when it is submitted")
+        if name.endswith(".image"):
+            image = companion_keys.image_file(name, self._files[name], user.setting, self.findings)
+            self.inner.platform, self._defaults = image.platform, image.defaults
+            return image.image
+        if name not in self._volumes:
+            volume = companion_keys.volume_file(name, self._files[name], self._expand_early, self.findings)
+            self.inner.volume_files[volume.name], self._volumes[name] = volume, volume.name
+        return self._volumes[name]
+
+    def _expand_early(self, text: str) -> str:
+        text = self._draft.expand(text)
+        self._used.update(variables.names_in(text))
+        if any(name not in self._replacer.environment for name in variables.names_in(text)):
+            raise ValueError(assembly.NEEDED_EARLY)
+        return self._replacer.replace(text)
+
+    # -- variables -----------------------------------------------------------------------------------
+
+    def _take_option(self, word: Word) -> None:
+        """Give a word to its handler, unless it has variables that only the machine knows."""
+        key, text = word.key, self._with_port_name(word)
+        self._options.append((key, text))
+        referred = variables.names_in(text)
+        self._used.update(referred)
+        late = [name for name in referred if variables.may_be_set_later(name, self._spec)]
+        unknown = [name for name in referred if name not in self._replacer.environment]
+        for remark in command_variables.warnings([text]):
+            self.findings.warn(word.setting, remark)
+        for name in unknown:
+            if name not in late and command_variables.NAME.fullmatch(name):
+                remedy = f"set it there, or write $${{{name}}} to leave it to a shell in the container"
+                self.findings.warn(word.setting, f"${{{name}}} is empty, because [Service] does not set it; {remedy}")
+        if key in assembly.COMMANDS:
+            self._replacer.count(text)
+        elif late and key not in keys.REFUSED:
+            self.inner.late_keys.add(key)
+            if {*late} & {*unknown}:
+                self._postpone(word)
+                return
+        if warning := keys.KEYS[key](self.inner, text if key in assembly.COMMANDS else self._replacer.replace(text)):
+            self.findings.warn(word.setting, warning)
+
+    def _with_port_name(self, word: Word) -> str:
+        """``PublishPort=${PORT}:80`` with the name of that Port=, whose number the scheduler knows."""
+        match = re.fullmatch(r"((?:.*:)?)\$\{(\w+)\}(:[^:]*)", word.text) if word.key == "PublishPort" else None
+        ports = variables.port_variables(dict(self._spec.ports)) if match else {}
+        if match is None or match[2] not in ports or match[2] in self._spec.environment:
+            return word.text
+        return match[1] + ports[match[2]] + match[3]
+
+    def _postpone(self, word: Word) -> None:
+        if word.key in assembly.KNOWN_EARLY:
+            raise ValueError(assembly.NEEDED_EARLY)
+        source = word.text.partition(":")[0]
+        if word.key == "Volume" and not source.startswith(("/", "$")) and "$" in source:
+            raise ValueError(f"the name of a volume {assembly.NEEDED_EARLY}")
+        if word.key == "Volume" and VOLUME_NAME.fullmatch(source):
+            keys.KEYS["Volume"](self.inner, f"{source}:/{len(self._options)}")  # the scheduler needs only its name
+        elif word.key == "Image":
+            self._replacer.count(word.text)
+            self.inner.image = variables.partly_replaced(word.text, self._replacer.environment)
+            if not section.knows_registry(self.inner):
+                self.findings.warn(word.setting, "the registry is not known before the start, so no login is used")
+        elif word.key == "User":
+            self.inner.user = word.text.partition(":")[0]  # Group= needs one
+        elif word.key == "PublishPort":
+            self.findings.warn(word.setting, "is not known before the start: the scheduler and HealthCheck= ignore it")
+
+    # -- rules between keys --------------------------------------------------------------------------
+
+    def _finish(self) -> None:
+        inner, spec = self.inner, self._spec
+        for key, warning in assembly.complete(inner, spec):
+            self.findings.warn(self._assignments[key], warning)
+        inner.stop_timeout = service.stop_timeout(inner, spec, self._settings, "StopTimeout" in self._assignments)
+        inner.options = self._options if inner.late_keys else []
+        inner.has_own_environment = self._needs_own_environment()
+        service.check(inner, spec, self._settings, self.findings)
+        self._warn_about_variables()
+        self._warn_about_data()
+
+    def _needs_own_environment(self) -> bool:
+        inner, spec = self.inner, self._spec
+        if spec.environment or spec.environment_files or spec.pass_environment or spec.directories:
+            return True
+        if inner.environment_files or inner.passed_variables or inner.late_keys:
+            return True
+        if any(secret.is_variable and secret.target in section.IMAGES_OWN for secret in inner.secrets):
+            return True
+        if any(name in inner.environment for word in inner.exec for name in variables.names_in(word)):
+            return True
+        return legacy.expand(inner.exec, {}) != command_variables.expand(inner.exec, {})
+
+    def _warn_about_variables(self) -> None:
+        """Say so if variables of [Service] seem to be meant for the container."""
+        inner, used = self.inner, self._used
+        of_service = {s.key: s for s in self._settings if s.section == "Service"}
+        unused = [name for name in self._spec.environment if name not in used and not variables.is_passed(inner, name)]
+        remedy = "they are for ${NAME} in [Container], whose own key sets variables inside"
+        if unused:
+            listed = ", ".join(unused[:5])
+            self.findings.warn(of_service["Environment"], f"the container does not get {listed}: {remedy}")
+        if self._spec.environment_files and not used and not inner.passed_variables and not inner.environment_files:
+            self.findings.warn(of_service["EnvironmentFile"], f"the container does not get these variables: {remedy}")
+
+    def _warn_about_data(self) -> None:
+        """Say where files are not where Podman would have them, or not for good."""
+        inner, spec = self.inner, self._spec
+        if inner.tmpfs and (setting := self._assignments.get("Tmpfs") or self._assignments.get("Mount")):
+            self.findings.note(setting, "a tmpfs starts empty; Podman copies the image's files to it")
+        setting = self._assignments.get("Volume") or self._assignments.get("Mount")
+        if setting is None or spec.is_global or spec.machine_id:
+            return
+        managed = tuple(f"{path}/" for path in (*spec.with_volumes, *(path for path, _ in inner.directories)))
+        paths = mounts.writable_paths(inner) + self._late_writable_paths()
+        left = [
+            path
+            for path in dict.fromkeys(paths)
+            if not _TRANSIENT.fullmatch(path) and not f"{path}/".startswith(managed)
+        ]
+        if left:
+            self.findings.warn(
+                setting,
+                f"what is written to {', '.join(left)} stays behind when the unit moves to another machine; "
+                "use a named volume or MachineID=, or mount it with :ro",
+            )
+
+    def _late_writable_paths(self) -> list[str]:
+        parts = [[*text.split(":", 2), ""] for key, text in self.inner.options if key == "Volume" and ":" in text]
+        known = self._replacer.environment
+        return [
+            source
+            for source, _, options, *_ in parts
+            if any(name not in known for name in variables.names_in(source)) and "ro" not in options.split(",")
+        ]

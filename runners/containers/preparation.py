@@ -1,0 +1,100 @@
+"""What Podman does for a container and the Docker Engine does not.  Everything here blocks."""
+
+from __future__ import annotations
+
+import io
+import os
+import posixpath
+import tarfile
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from fleet.container.arguments import ContainerRun
+from fleet.container.section import VolumeSpec
+
+from . import owners
+from .engine import Engine, Missing
+
+#: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
+_HEAD_BYTES, _ACCOUNTS_BYTES_MAX = 16 * 1024, 1024 * 1024
+
+
+class Preparer:
+    """Prepares one start.  ``labels``: those by which a container that is left over is found and removed."""
+
+    def __init__(self, engine: Engine, wanted: ContainerRun, labels: dict[str, str]) -> None:
+        self._engine = engine
+        self._run = wanted
+        self._wanted = wanted.preparation
+        self._labels = labels
+        self._new_volumes: list[VolumeSpec] | None = None
+
+    @property
+    def sets_owners(self) -> bool:
+        """Whether :meth:`set_owners` has anything to do."""
+        return bool(self._wanted.owned_volumes or self._wanted.chowned)
+
+    def prepare(self) -> dict[str, Any]:
+        """Create the unit's directories; returns the request that creates the container on this machine."""
+        if self.sets_owners and not self._engine.base_url.startswith("unix://"):
+            raise ValueError(f"the owner of a volume cannot be set: the engine at {self._engine.base_url} is remote")
+        for path, mode in self._wanted.directories:
+            if not os.path.isdir(path):
+                os.makedirs(path, exist_ok=True)
+                os.chmod(path, mode)
+        if self._new_volumes is None:  # the engine fills them when it creates the container
+            self._new_volumes = [volume for volume in self._wanted.owned_volumes if self._is_empty(volume.name)]
+        create = dict(self._run.create)
+        options = create["HostConfig"] = dict(create.get("HostConfig", {}))
+        if absent := {path for path in self._wanted.optional_devices if not os.path.exists(path)}:
+            options["Devices"] = [device for device in options["Devices"] if device["PathOnHost"] not in absent]
+        if filled := self._filled(self._wanted.scratch):  # the engine copies files to a volume, but not to a tmpfs
+            options["Tmpfs"] = {path: flags for path, flags in options["Tmpfs"].items() if path not in filled}
+            create["Volumes"] = {**create.get("Volumes", {}), **{path: {} for path in filled}}
+        return create
+
+    def _is_empty(self, volume: str) -> bool:
+        try:
+            with os.scandir(self._engine.volume(volume, create=False)) as entries:
+                return next(entries, None) is None
+        except Missing:
+            return True
+
+    def _filled(self, paths: tuple[str, ...]) -> list[str]:
+        """Those of the directories in which the image has files; a container that never starts shows them."""
+        if not paths:
+            return []
+        body = {"Image": self._run.source.image, "Cmd": ["none"], "Labels": self._labels, "NetworkDisabled": True}
+        probe = self._engine.create(body, "", self._run.source.platform)
+        try:
+            return [path for path in paths if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]
+        finally:
+            self._engine.remove(probe, force=True)
+
+    def set_owners(self, container: str, check: Callable[[], None]) -> None:
+        """Set the owners of the volumes of a container that has not started.  ``check`` raises to end this early."""
+        for volume in self._new_volumes or ():
+            os.chown(self._engine.volume(volume.name, create=False), volume.uid, volume.gid)
+        if not self._wanted.chowned:
+            return
+        user, sources = self._engine.user_and_mounts(container)
+        uid, gid = owners.ids_of(user, lambda path: self._text(container, path))
+        for target in self._wanted.chowned:
+            owners.chown_tree(sources[posixpath.normpath(f"/{target.lstrip('/')}")], uid, gid, check)
+
+    def _text(self, container: str, path: str) -> str:
+        """A plain file of a container; empty if it has none."""
+        data = self._engine.archive(container, path, _ACCOUNTS_BYTES_MAX)
+        with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
+            entry = archive.next()
+            if entry is not None and entry.isfile() and (file := archive.extractfile(entry)) is not None:
+                return file.read(_ACCOUNTS_BYTES_MAX).decode("utf-8", "replace")
+        return ""
+
+
+def _has_two_entries(head: bytes) -> bool:
+    """Whether the beginning of an archive has more than the directory itself."""
+    with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(head), mode="r:") as archive:
+        return archive.next() is not None and archive.next() is not None
+    return False
