@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from fleet.recovery import End, Found, Notes, recover
 from fleet.service import Service
@@ -124,3 +125,10 @@ def test_a_restart_on_request_is_continued_and_is_not_a_completion() -> None:
     new = Service(old.spec)
     recover(new, Notes.load(Notes(invocation="i").followed(old, 1.0).dump()), found())
     assert new.sub is Sub.AUTO_RESTART
+
+
+def test_the_last_five_runs_are_kept() -> None:
+    notes, ended = Notes.load(FORMER), service()
+    for began in range(10, 17):
+        notes = replace(notes, began=began).followed(ended, began + 0.5)
+    assert [run.began for run in notes.runs] == [12, 13, 14, 15, 16]

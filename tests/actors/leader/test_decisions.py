@@ -32,6 +32,7 @@ from fleet.records import (
     Record,
     StateRecord,
     key_of,
+    load_moves,
     name_in,
 )
 from fleet.unitfile import parser
@@ -107,6 +108,12 @@ def test_a_drain_stops_as_many_instances_at_once_as_their_template_allows(most: 
     turn = stored.begin()
     drain(turn)
     assert turn.moved["drain"] == most
+
+
+def test_the_last_ten_moves_of_a_unit_are_kept() -> None:
+    view = Stored(a="m1").begin().view
+    (step,) = [step for number in range(12) for step in view.moved("a.service", "m1", "m2", str(number))]
+    assert [move.why for move in load_moves(step[2])] == [str(number) for number in range(2, 12)]
 
 
 def test_a_rebalance_makes_one_move_at_a_time_and_skips_units_that_have_left() -> None:

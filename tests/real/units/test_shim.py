@@ -407,6 +407,9 @@ def test_an_environment_file_that_is_no_plain_file_is_refused_at_once(base: Path
     os.mkfifo(base / "pipe")
     with pytest.raises(OSError, match="not a plain file"):
         unit.processes.read_environment(str(base / "pipe"))
+    (base / "large").write_bytes(b"#" * (1024 * 1024 + 1))
+    with pytest.raises(OSError, match="at most 1048576 bytes"):
+        unit.processes.read_environment(str(base / "large"))
 
 
 def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> None:

@@ -71,6 +71,15 @@ def test_a_privileged_command_keeps_its_prefix_and_the_owner_of_its_directories(
     assert {f'ExecStart={passed}"/bin/a"', "User=db"} <= set(unit_file.text(process, CONTEXT).splitlines())
 
 
+def test_each_command_beside_the_start_is_a_service_of_its_own() -> None:
+    assert paths.service_name("api@1.service", "start.0") == "api@1.service"
+    assert paths.service_name("api@1.service", "stop.0") == "api@1:stop.0.service"
+
+
+def test_a_manual_start_waits_at_most_five_minutes() -> None:
+    assert "ExecStart=-flock --timeout 300 " in unit_file.gate_text("u.service")
+
+
 def test_services_have_object_paths() -> None:
     from runners.systemd.bus import path_of
 

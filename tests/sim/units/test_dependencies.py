@@ -118,6 +118,10 @@ def test_upheld_units_are_started_again(stage: Stage) -> None:
     stage.end("kept")
     stage.world.run(1)
     stage.until("keeper", "kept")
+    stage.end("kept")
+    stage.world.run(2)
+    assert "kept" not in stage.running(), "at most every 5 s"
+    stage.until("keeper", "kept")
     stage.do("unit.stop", "keeper")
     stage.end("kept")
     stage.world.run(12)
