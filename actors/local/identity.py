@@ -26,10 +26,7 @@ class Identity:
     #: processors and bytes that units may reserve; 0 is unknown, and without limit
     cpus: float = 0.0
     memory: int = 0
-    tasks: int = 0  # how many processes and threads it can have; 0 is unknown
     architecture: str = ""  # as systemd names it
-    kernel: str = ""  # its version
-    release: tuple[tuple[str, str], ...] = ()  # the fields of os-release(5)
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs the processes of units
     #: the slot of the running system image; empty on a machine without slots
@@ -39,6 +36,9 @@ class Identity:
     is_system_damaged: Callable[[], bool] = lambda: False
     #: when this host's certificate expires, in seconds since 1970; 0 without TLS
     certificate_end: Callable[[], float] = lambda: 0.0
+    tasks: int = 0  # how many processes and threads it can have; 0 is unknown
+    kernel: str = ""  # its version
+    release: tuple[tuple[str, str], ...] = ()  # the fields of os-release(5)
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
