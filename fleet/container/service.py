@@ -23,6 +23,7 @@ _NO_PROCESS = "it is for the processes of a service, and the engine creates the 
 #: Keys that processes have and containers do not, with the reason.
 WITHOUT_EFFECT = {
     **dict.fromkeys(("UMask", "Nice", "GuessMainPID", "NotifyAccess", "ExitType"), _NO_PROCESS),
+    **dict.fromkeys(("PermissionsStartOnly", "IgnoreSIGPIPE"), _NO_PROCESS),
     "WorkingDirectory": "WorkingDir= in [Container] sets the directory inside",
     "SupplementaryGroups": "GroupAdd= in [Container] sets the groups inside",
     "StandardOutput": "the output of a container goes to the unit's log",

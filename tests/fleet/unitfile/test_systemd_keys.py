@@ -333,3 +333,9 @@ def test_a_plan_names_a_prefix_that_changes_its_meaning() -> None:
     assert readings.changes("a.service", text, dialect.marked(text)) == [
         "ExecStop: the prefix !! applies as in systemd"
     ]
+
+
+@pytest.mark.parametrize("key", ["PermissionsStartOnly", "IgnoreSIGPIPE"])
+def test_a_key_for_processes_has_no_effect_on_a_container(key: str) -> None:
+    said = remarks("a.service", f"[Container]\nImage=a:1\n[Service]\n{key}=yes\n")
+    assert f"{key}: accepted, and without effect" in said
