@@ -15,11 +15,14 @@ from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
+from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join(dependencies.RELATIONS).encode())
+#: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
+UNSTORED_SPECS_MAX = 20_000
 
 
 @lru_cache(SHARED_MAX)
@@ -57,6 +60,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
         self._items = {name_in(UNITS, key): item for key, item in items.items()}
         self._aliases: dict[str, str] | None = None
         self._related: set[str] | None = None  # units whose files may name others
+        self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # of those, each with the text that it came from
+        self._relations: tuple[dict[str, UnitSpec], set[str]] | None = None  # those that do, and the units they name
+        self._instances: Members | None = None  # by template
 
     def update(self, unit: str, item: Item | None) -> bool:
         """Apply a unit's new record, or its removal (None); False if aliases may have changed: reread all units."""
@@ -65,6 +71,12 @@ class StoredUnits(Mapping[str, StoredUnit]):
             self._items[unit] = item
         elif before is not None:
             del self._items[unit]
+        if item is None:
+            self._specs.pop(unit, None)
+        if any(one is not None and _may_relate(one.value) for one in (before, item)):
+            self._relations = None
+        if self._instances is not None and "@" in unit:
+            keep(self._instances, names.parse(unit).template, unit, item is not None)
         if self._related is not None:
             self._related.discard(unit)
             if item is not None and _may_relate(item.value):
@@ -93,7 +105,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
             for unit, item in self._items.items():
                 if b"Alias=" in item.value and not unit.endswith(".timer"):
                     try:
-                        spec = parser.load(unit, self[unit].record.content)[0]
+                        spec = parser.load_shared(unit, self[unit].record.content)
                     except ValueError:
                         continue
                     self._aliases.update(dict.fromkeys(spec.aliases, unit))
@@ -129,10 +141,34 @@ class StoredUnits(Mapping[str, StoredUnit]):
         source = self.source(unit)
         if not source or not unit.endswith(".service"):
             return None
+        value = self._items[source].value
+        content = unit_record(value).content
+        if self._is_parsed(unit, content):
+            return self._specs[unit][1]
         try:
-            return self.by_own_names(parser.load_shared(unit, self[source].record.content))
+            spec: UnitSpec | None = self.by_own_names(parser.load_shared(unit, content))
         except ValueError:
-            return None
+            spec = None
+        if _may_relate(value):
+            if len(self._specs) > len(self._items) + UNSTORED_SPECS_MAX:
+                self._specs = {name: known for name, known in self._specs.items() if name in self._items}
+            self._specs[unit] = content, spec
+        return spec
+
+    def _is_parsed(self, unit: str, content: str) -> bool:
+        return unit in self._specs and self._specs[unit][0] == content
+
+    def size(self, unit: str) -> int:
+        """The bytes of a unit's record, or of its template's; 0 if neither is stored."""
+        source = self.source(unit)
+        return len(self._items[source].value) if source else 0
+
+    def unparsed(self, units: list[str]) -> list[str]:
+        """The units whose files must still be parsed to tell what a command about these units does to others."""
+        maybe = self._maybe_related()
+        wanted = [*sorted(maybe), *(unit for unit in units if unit not in maybe and self.source(unit) in maybe)]
+        services = [unit for unit in wanted if unit.endswith(".service")]
+        return [unit for unit in services if not self._is_parsed(unit, self[self.source(unit)].record.content)]
 
     def _maybe_related(self) -> set[str]:
         if self._related is None:
@@ -141,20 +177,33 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
-        named = {other for spec in self.related().values() for others in spec.related.values() for other in others}
-        maybe = self._maybe_related()
+        named, maybe = self._find_relations()[1], self._maybe_related()
         return bool(maybe) and any(unit in named or self.source(unit) in maybe for unit in units)
 
     def related(self) -> dict[str, UnitSpec]:
-        """The units whose files name other units."""
-        found = {unit: self.spec(unit) for unit in sorted(self._maybe_related())}
-        return {unit: spec for unit, spec in found.items() if spec is not None and not spec.name.is_template}
+        """The units whose files name other units; callers must not change the result."""
+        return self._find_relations()[0]
+
+    def _find_relations(self) -> tuple[dict[str, UnitSpec], set[str]]:
+        if self._relations is None:
+            found = {unit: self.spec(unit) for unit in sorted(self._maybe_related())}
+            specs = {unit: spec for unit, spec in found.items() if spec is not None and not spec.name.is_template}
+            named = {other for spec in specs.values() for others in spec.related.values() for other in others}
+            self._relations = specs, named
+        return self._relations
 
     def instances(self, template: str) -> list[str]:
         """The instances of a template, without those that a rollout runs beside them."""
-        start = template.partition("@")[0] + "@"
-        found = [names.parse(unit) for unit in self._items if unit.startswith(start)]
-        return sorted(n.full for n in found if n.template == template and not n.instance.startswith("surge-"))
+        return [unit for unit in self.all_instances(template) if "@surge-" not in unit]
+
+    def all_instances(self, template: str) -> list[str]:
+        """The stored instances of a template."""
+        if self._instances is None:
+            self._instances = {}
+            for unit in self._items:
+                if "@" in unit:
+                    keep(self._instances, names.parse(unit).template, unit, True)
+        return sorted(self._instances.get(template, ()))
 
     def created(self, unit: str) -> int:
         """The revision that created a unit."""
@@ -176,8 +225,8 @@ class StoredUnits(Mapping[str, StoredUnit]):
             template = self[self.source(unit)].record
             if unit.endswith(".timer"):
                 parser.load_timer(unit, template.content)
-            else:
-                parser.load_shared(unit, template.content)
+            elif self.spec(unit) is None:
+                parser.load(unit, template.content)  # raises the problems
             record = new_record(template.content, template)
         changed = replace(record, desired=Desired(desired), run=record.run + again)
         return commands.put(key_of(UNITS, unit), changed.dump()) if changed != stored else None

@@ -109,7 +109,10 @@ class View:
             self._classify(unit, spec)
             self._note_target(unit)
             self._note_missing(unit)
-        self._build_graph()
+        #: computed on first use, and again after a change that concerns it; the two sets belong to it
+        self._graph: Graph | None = None
+        self._named: set[str] = set()
+        self._involved: set[str] = set()
         self._avoided_polled_at = now
 
     def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
@@ -121,8 +124,6 @@ class View:
             for _ in range(min(keys, len(self._unread))):
                 self.update(self._unread.pop())
             self._settle_stale()
-            if not self._unread:
-                self._build_graph()
         return not self._unread
 
     def _index_places(self, items: Items) -> None:
@@ -196,8 +197,8 @@ class View:
         touched = {unit, *self._note_target(unit)}
         if before is not spec:
             self.placements.set_spec(unit, spec)
-            if not self._unread and any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
-                self._build_graph()
+            if any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
+                self._graph = None
             if spec is not None and before is not None:
                 self._settle_stale()
                 # its new rules may leave no room for others
@@ -236,13 +237,25 @@ class View:
         self.timers_of[now] += 1
         return {before, now} - {""}
 
-    def _build_graph(self) -> None:
-        """Relate the units that have rules about others, and those that these name."""
+    @property
+    def graph(self) -> Graph:
+        """The dependencies of the units that have rules about others, and of those that these name."""
+        return self._graph or self._build_graph()
+
+    @property
+    def involved(self) -> set[str]:
+        """Units that depend on others, or that others depend on."""
+        if self._graph is None:
+            self._build_graph()
+        return self._involved
+
+    def _build_graph(self) -> Graph:
         related = {unit: spec for unit in self.related if (spec := self.specs[unit]) is not None}
         self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
         named = {other: spec for other in self._named if (spec := self.specs.get(other)) is not None}
-        self.graph = Graph(dict(sorted({**related, **named}.items())))
-        self.involved = self.graph.involved
+        graph = self._graph = Graph(dict(sorted({**related, **named}.items())))
+        self._involved = graph.involved
+        return graph
 
     def _update_machine(self, machine: str) -> set[str]:
         self._settle_stale()
@@ -451,18 +464,17 @@ class View:
         """
         specs = {unit: spec for unit in sorted(among) if (spec := self._wanted(unit)) is not None}
         rank = {unit: spec.priority for unit, spec in specs.items()}
-        for unit in self.followers:
-            spec = self._wanted(unit)
-            if spec is None:
-                continue
-            followed, seen = list(spec.machine_of), {unit}
+        followers = [spec for unit in self.followers if (spec := self._wanted(unit)) is not None]
+        seen: set[str] = set()  # a more important follower has reached these, and all that they follow
+        for follower in sorted(followers, key=lambda one: -one.priority):
+            followed = list(follower.machine_of)
             while followed:
                 peer = followed.pop()
                 peers = self._wanted(peer)
                 if peers is not None and peer not in seen:
                     seen.add(peer)
                     if peer in rank:
-                        rank[peer] = max(rank[peer], spec.priority)
+                        rank[peer] = max(rank[peer], follower.priority)
                     followed += peers.machine_of
         return {unit: specs[unit] for unit in sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))}
 

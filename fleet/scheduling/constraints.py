@@ -6,10 +6,11 @@ all of them must hold.
 
 from __future__ import annotations
 
-import fnmatch
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+
+from . import globs
 
 #: The maximum weight of an affinity.
 WEIGHT_MAX = 100
@@ -52,7 +53,7 @@ class Rule:
             return have is None
         if self.operator in ("in", "not in"):
             return (have in self.values) is (self.operator == "in")
-        matches = have is not None and any(fnmatch.fnmatchcase(have, pattern) for pattern in self.values)
+        matches = have is not None and any(globs.matches(have, pattern) for pattern in self.values)
         return matches is (self.operator == "like")
 
 
@@ -79,9 +80,9 @@ class Affinity:
     def holds(self, metadata: Mapping[str, str], units: set[str]) -> bool:
         """Whether a machine with this metadata and these units matches."""
         if self.key == UNIT_KEY:
-            return any(fnmatch.fnmatchcase(unit, self.pattern) for unit in units)
+            return any(globs.matches(unit, self.pattern) for unit in units)
         have = metadata.get(self.key)
-        return have is not None and fnmatch.fnmatchcase(have, self.pattern)
+        return have is not None and globs.matches(have, self.pattern)
 
 
 def affinity(text: str) -> Affinity:

@@ -233,20 +233,32 @@ def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[
                 queue.append(other)
                 out.launch.append(other)
         out.requisites += [(unit, other) for other in spec.related.get("Requisite", ()) if other in specs]
+    opponents = _naming(specs, ("Conflicts",))
     for unit in sorted(seen):
         spec = find(unit)
         against = list(spec.related.get("Conflicts", ())) if spec is not None else []
-        against += [other for other, one in specs.items() if unit in one.related.get("Conflicts", ())]
+        against += opponents.get(unit, ())
         out.stop += [other for other in dict.fromkeys(against) if other in specs and other not in seen]
     return out
 
 
 def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:
     seen, queue = set(units), list(units)
+    dependents = _naming(specs, _FOLLOWS)
     for unit in queue:  # the queue grows during the loop
-        for other, spec in sorted(specs.items()):
-            if other not in seen and any(unit in spec.related.get(key, ()) for key in _FOLLOWS):
+        for other in sorted(dependents.get(unit, ())):
+            if other not in seen:
                 seen.add(other)
                 queue.append(other)
     found = queue[len(units) :]
     return Plan(stop=found) if verb == "stop" else Plan(restart=found)
+
+
+def _naming(specs: Mapping[str, UnitSpec], keys: tuple[str, ...]) -> dict[str, list[str]]:
+    """By unit, the units that name it in one of these keys."""
+    found: dict[str, list[str]] = {}
+    for unit, spec in specs.items():
+        for key in keys:
+            for other in spec.related.get(key, ()):
+                found.setdefault(other, []).append(unit)
+    return found

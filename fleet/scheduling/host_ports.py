@@ -31,6 +31,19 @@ class HostPort:
         return str(self.number) if self.protocol == "tcp" else f"{self.number}/{self.protocol}"
 
 
+def first_conflict(mine: list[HostPort], theirs: list[HostPort]) -> HostPort | None:
+    """The first of one unit's ports that conflicts with one of another unit's."""
+    if not theirs:
+        return None
+    exact = set(theirs)
+    widest = {(port.number, port.protocol): port for port in sorted(theirs, key=lambda port: port.address in _ALL)}
+    for port in mine:
+        other = widest.get((port.number, port.protocol))
+        if port in exact or (other is not None and port.excludes(other)):
+            return port
+    return None
+
+
 def host_ports(spec: UnitSpec, ports: Mapping[str, int]) -> list[HostPort]:
     """The ports of a unit whose Port= have these numbers; 0 is not chosen yet.
 
@@ -47,9 +60,10 @@ def tcp_targets(container: ContainerSpec, ports: Mapping[str, int]) -> dict[int,
 
 
 def _published(container: ContainerSpec, ports: Mapping[str, int]) -> Iterator[tuple[HostPort, int]]:
+    numbers = dict(ports)
     for port in container.publish:
         is_named = port.host and not port.host.isdigit()
-        number = port_number(port.host, dict(ports)) if is_named else int(port.host or 0)
+        number = port_number(port.host, numbers) if is_named else int(port.host or 0)
         if number:
             yield HostPort(number, port.protocol, port.address), port.port
 

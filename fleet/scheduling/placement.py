@@ -7,7 +7,6 @@ Placement=pack) or reserves resources (Cpu=, Memory=).  Pure: the same answer fo
 
 from __future__ import annotations
 
-import fnmatch
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -20,7 +19,9 @@ from ..sizes import format_size
 from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Links, Volumes
-from .host_ports import fixed_ports
+from . import globs
+from .host_ports import first_conflict, fixed_ports
+from .load import Load
 from .members import Members, keep
 
 #: If more than this share of the machines is lost at once, the network is probably at fault: no unit moves.
@@ -111,6 +112,8 @@ class Placements:
     _by_load: SortedList[tuple[int, str]] | None = None
     #: by machine, units whose rules affect others there (Conflicts=, Replaces=); computed on first use
     _binding: dict[str, set[str]] = field(default_factory=dict)
+    #: by machine; computed on first use
+    _loads: dict[str, Load] = field(default_factory=dict)
 
     def place(self, unit: str, machine: str) -> None:
         """Count a unit as placed on a machine."""
@@ -122,6 +125,8 @@ class Placements:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
+        if machine in self._loads:
+            self._loads[machine].set(unit, self.units.get(unit))
         if machine in self._binding and self._binds(unit):
             self._binding[machine].add(unit)
 
@@ -135,6 +140,8 @@ class Placements:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) - 1, machine))
         here.discard(unit)
+        if machine in self._loads:
+            self._loads[machine].set(unit, None)
         if machine in self._binding:
             self._binding[machine].discard(unit)
 
@@ -161,7 +168,12 @@ class Placements:
         if self._links is not None and spec is not None:
             self._links.add(spec)
         for machine in self.where.get(unit, ()):
-            self._binding.pop(machine, None)
+            if machine in self._binding:
+                self._binding[machine].discard(unit)
+                if self._binds(unit):
+                    self._binding[machine].add(unit)
+            if machine in self._loads:
+                self._loads[machine].set(unit, spec)
 
     def by_load(self) -> Iterable[str]:
         """Machines, those with the fewest units first, then by id."""
@@ -190,13 +202,23 @@ class Placements:
 
     def reserved(self, machine: str, without: Iterable[str] = ()) -> tuple[float, int]:
         """Processors and bytes that units on a machine reserve, including those that are leaving."""
-        cpus, memory = 0.0, 0
-        for unit in (self.on.get(machine, set()) | self.leaving.get(machine, set())).difference(without):
-            spec = self.units.get(unit)
-            if spec is not None:
-                cpus += spec.cpu
-                memory += spec.memory
+        load, here, ignored = self.load(machine), self.on.get(machine, set()), set(without)
+        cpus, memory = load.cpus, load.memory
+        for sign, units in ((1, self.leaving.get(machine, set()) - here - ignored), (-1, ignored & here)):
+            for unit in sorted(units):
+                spec = self.units.get(unit)
+                if spec is not None:
+                    cpus += sign * spec.cpu
+                    memory += sign * spec.memory
         return cpus, memory
+
+    def load(self, machine: str) -> Load:
+        """What the units that are placed on a machine use together."""
+        if machine not in self._loads:
+            load = self._loads[machine] = Load()
+            for unit in self.on.get(machine, ()):
+                load.set(unit, self.units.get(unit))
+        return self._loads[machine]
 
 
 def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
@@ -300,8 +322,8 @@ def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -
 
 def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without: Iterable[str] = ()) -> str:
     """Why a unit does not fit: MaxPerMachine=, ports, Cpu=, Memory=.  ``without``: units to ignore."""
-    if spec.max_per_machine:
-        kin = [u for u in siblings(spec, state, machine.id) if u not in set(without)]
+    if spec.max_per_machine and _sibling_count(spec, state, machine.id) >= spec.max_per_machine:
+        kin = sorted(set(siblings(spec, state, machine.id)).difference(without))
         if len(kin) >= spec.max_per_machine:
             return f"MaxPerMachine={spec.max_per_machine}: {', '.join(kin)} {'is' if len(kin) == 1 else 'are'} here"
     if fixed_ports(spec):
@@ -326,8 +348,7 @@ def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> st
         other_spec = state.units.get(other)
         if other_spec is None or other == spec.name.full:
             continue
-        theirs = fixed_ports(other_spec)
-        taken = next((port for port in mine if any(port.excludes(known) for known in theirs)), None)
+        taken = first_conflict(mine, fixed_ports(other_spec))
         if taken is not None:
             return f"port {taken} is used by {other}"
     return ""
@@ -335,20 +356,19 @@ def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> st
 
 def siblings(spec: UnitSpec, state: Placements, machine: str) -> list[str]:
     """Instances of the same template on a machine, without the unit itself."""
-    name, template = spec.name.full, spec.name.template
-    if not template:
-        return []
-    here = state.on.get(machine, ())
-    return sorted(
-        u for u in here if u != name and (s := state.units.get(u)) is not None and s.name.template == template
-    )
+    return sorted(state.load(machine).instances.get(spec.name.template, set()) - {spec.name.full})
+
+
+def _sibling_count(spec: UnitSpec, state: Placements, machine: str) -> int:
+    instances = state.load(machine).instances.get(spec.name.template, set())
+    return len(instances) - int(spec.name.full in instances)
 
 
 def matching(patterns: Iterable[str], name: str) -> str:
     """The first pattern that matches a unit's name, with or without its suffix; empty if none does."""
     stem = name[: -len(".service")] if name.endswith(".service") else name
     for pattern in patterns:
-        if fnmatch.fnmatchcase(name, pattern) or fnmatch.fnmatchcase(stem, pattern):
+        if globs.matches(name, pattern) or globs.matches(stem, pattern):
             return pattern
     return ""
 
@@ -419,7 +439,7 @@ def _ranking(spec: UnitSpec, state: Placements) -> Callable[[str], tuple[bool, b
     failed = state.failed_on.get(spec.name.full, set())
     together = Counter[str]()  # instances of the template by the value that Spread= names
     for machine, candidate in state.machines.items() if spec.spread else ():
-        together[candidate.facts.get(spec.spread, "")] += len(siblings(spec, state, machine))
+        together[candidate.facts.get(spec.spread, "")] += _sibling_count(spec, state, machine)
 
     def rank(machine: str) -> tuple[bool, bool, int, int, float, int, str]:
         candidate, units = state.machines[machine], state.on.get(machine, set())

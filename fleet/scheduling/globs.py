@@ -1,0 +1,17 @@
+"""Matches the shell patterns in unit files."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+
+#: Patterns up to this length are compiled without a further look.
+_SHORT = 256
+
+
+def matches(text: str, pattern: str) -> bool:
+    """As ``fnmatchcase``, which takes quadratic time to compile a long pattern with many unclosed brackets."""
+    if len(pattern) > _SHORT:
+        tail = pattern.rpartition("]")[2]  # each of its characters but * stands for exactly one
+        if len(tail) - tail.count("*") > len(text):
+            return False
+    return fnmatchcase(text, pattern)
