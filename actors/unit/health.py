@@ -78,11 +78,12 @@ class Health:
         """Run one check; returns whether it passed, and a description of the result."""
         try:
             self._environment = self._environment or self._commands.environment(spec)
+            target = check.target if check.command is None else shlex.join(check.command.expand(self._environment))
         except (OSError, ValueError) as error:
             return False, str(error)
         probe = Probe(
             check.kind,
-            check.target if check.command is None else shlex.join(check.command.expand(self._environment)),
+            target,
             self._environment,
             check.timeout,
             # as the unit's user: the environment is the unit's, and could make root run arbitrary code

@@ -11,6 +11,8 @@ from .draft import Draft
 from .spec import ExecCommand, UnitSpec
 
 _PREFIXES = "-@:+!"
+#: If variables add more than this to a unit's commands, both readings are taken to differ without a comparison.
+_COMPARED_CHARS_MAX = 64 * 1024
 
 
 def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
@@ -93,8 +95,12 @@ def keep_legacy_variables(spec: UnitSpec) -> None:
     """Mark the commands of a legacy unit whose arguments the current rules for variables could change."""
     has_unknown_values = bool(spec.environment_files or spec.secrets or spec.pass_environment)
 
+    inserted = 0
+
     def differs(arguments: tuple[str, ...]) -> bool:
-        if has_unknown_values and any(map(variables.is_split, arguments)):
+        nonlocal inserted
+        inserted += variables.inserted_size(arguments, spec.environment)
+        if inserted > _COMPARED_CHARS_MAX or (has_unknown_values and any(map(variables.is_split, arguments))):
             return True
         try:
             return legacy.expand(arguments, spec.environment) != variables.expand(arguments, spec.environment)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, Generic, TypeVar
 
 from . import legacy, names, quoting, syntax
@@ -44,6 +45,9 @@ class Draft(Generic[S]):
     warnings: list[str] = field(default_factory=list)  # about the assignment at hand; the parser adds its position
     health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
     has_start_timeout: bool = False
+    #: for Asserts (True) and Conditions: how many of both were in the spec when an empty value cleared that kind
+    cleared_conditions: dict[bool, int] = field(default_factory=dict)
+    secret_targets: set[tuple[bool, str]] = field(default_factory=set)  # whether it is a variable, and its name
 
     @property
     def is_legacy(self) -> bool:
@@ -118,6 +122,7 @@ _FIXED = {
 }
 
 
+@lru_cache(16)  # asked again for each specifier
 def _unescaped(text: str) -> str:
     """Reverse systemd-escape(1): - is a slash, \\xNN a byte."""
     out = bytearray()

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from . import syntax
+from .dialect import Dialect
 
 SECTION = "X-Instance "
 
@@ -38,7 +39,7 @@ def line_of(setting: syntax.Setting) -> str | None:
 @lru_cache(16)  # all instances of a template ask in a row
 def _own_texts(text: str) -> Mapping[str, str]:
     lines: dict[str, list[str]] = {}
-    for setting in syntax.read("", text).settings:
+    for setting in syntax.read("", text, Dialect.LEGACY).settings:  # as every version checks an operator's changes
         if (line := line_of(setting)) is not None:
-            lines.setdefault(setting.section.removeprefix(SECTION), []).append(f"{line}\n")
-    return {instance: "".join(own) for instance, own in lines.items()}
+            lines.setdefault(setting.section, []).append(f"{line}\n")
+    return {name.removeprefix(SECTION): "".join(own) for name, own in lines.items()}

@@ -163,8 +163,8 @@ def _relation(key: str) -> Handler:
                 draft.notes.append(f"{draft.file}: {key}={name}: there are no such units here, it counts as satisfied")
             elif names.has_slash_in_instance(name):
                 draft.notes.append(f"{draft.file}: {key}={name} is ignored: a unit's name has no '/'")
-            elif (full := _related(draft, names.parse(name))) not in listed:
-                listed.append(full)
+            else:
+                listed.append(_related(draft, names.parse(name)))
 
     return take
 
@@ -285,7 +285,7 @@ def _resource_limit(name: str) -> Handler:
 def _condition(kind: str, is_assert: bool) -> Handler:
     def take(draft: Draft[UnitSpec], value: str) -> None:
         if not value:
-            draft.spec.conditions = [c for c in draft.spec.conditions if c.is_assert is not is_assert]
+            draft.cleared_conditions[is_assert] = len(draft.spec.conditions)
         else:
             draft.spec.conditions.append(conditions.parse(draft, kind, is_assert, value))
 
@@ -335,8 +335,11 @@ def _secret(draft: Draft[UnitSpec], value: str) -> list[secrets.Secret]:
     secret = secrets.parse(draft.expand(value), in_container=False)
     if not secret.is_variable and secret.target == unit_identity.TOKEN_FILE:
         raise ValueError(f"target={secret.target}: the file of that name holds the unit's token")
-    if any((known.is_variable, known.target) == (secret.is_variable, secret.target) for known in draft.spec.secrets):
+    if not draft.spec.secrets:  # an empty value may have cleared them
+        draft.secret_targets.clear()
+    if (secret.is_variable, secret.target) in draft.secret_targets:
         raise ValueError(f"target={secret.target}: another secret of this unit has that target")
+    draft.secret_targets.add((secret.is_variable, secret.target))
     return [secret]
 
 

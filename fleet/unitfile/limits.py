@@ -42,7 +42,7 @@ def of_command(files: int, size: int) -> str:
     return ""
 
 
-def of_file(file: str, settings: list[Setting]) -> list[Problem]:
+def of_file(file: str, settings: list[Setting]) -> Problem | None:
     """The first assignment that exceeds a limit, if there is one."""
     entries = Counter[tuple[str, str]]()
     words = specifiers = 0
@@ -61,8 +61,14 @@ def of_file(file: str, settings: list[Setting]) -> list[Problem]:
             excess = f"specifiers_max: a file has at most {SPECIFIERS_MAX} specifiers"
         else:
             continue
-        return [Problem(file, setting.line, key, excess, setting.column)]
-    return []
+        return Problem(file, setting.line, key, excess, setting.column)
+    return None
+
+
+def shortened(messages: list[str], most: int) -> list[str]:
+    """Each message once, and no more than ``most`` of them."""
+    found = list(dict.fromkeys(messages))
+    return found if len(found) <= most else [*found[:most], f"and {len(found) - most} more messages"]
 
 
 def _is_foreign(setting: Setting) -> bool:

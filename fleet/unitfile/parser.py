@@ -17,7 +17,7 @@ from typing import Any
 from ..container import legacy as legacy_container
 from ..container import reading
 from ..container import section as container
-from . import command_lines, names, native, resets, rules, syntax, timer
+from . import command_lines, dropins, instances, limits, names, native, resets, rules, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, Draft, MachineSpecifiers
 from .dropins import Origins
@@ -30,6 +30,12 @@ __all__ = ["MachineSpecifiers", "check", "content_hash", "load", "load_timer", "
 
 #: The size of the cache of template files, whose instances share a spec.
 TEMPLATES_MAX = 1_024
+#: Files from this length on are parsed once, however often commands ask for them; and the size of that cache.
+LARGE_CHARS, LARGE_MAX = 4_096, 256
+#: The most warnings, and the most remarks, that are reported of one file.
+WARNINGS_MAX = 200
+#: The most characters of a section's name that are compared and shown.
+_SECTION_CHARS_MAX = 100
 #: Why a key that begins with X- has no effect.
 _FOREIGN = "it is not Argosy's"
 #: Warnings about keys that only systemd implements.
@@ -59,12 +65,15 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
     Instances of a template whose file has no specifiers share everything but their names.
     """
     name = names.parse(unit)
-    if name.template and not any(part in text for part in ("%", "Alias", "@.volume")):
+    if name.template and not any(part in text for part in ("%", "Alias", "@.volume", instances.SECTION)):
         try:
             return _of_instances(name.template, text).renamed(name)
         except UnitFileError:
             pass  # parse it again, so that the errors name the instance
-    return load(unit, text, machine)[0]
+    return (_of_large if len(text) >= LARGE_CHARS else load)(unit, text, machine)[0]
+
+
+_of_large = lru_cache(LARGE_MAX)(load)
 
 
 @lru_cache(TEMPLATES_MAX)
@@ -95,10 +104,10 @@ def check(unit: str, text: str, file: str = "", origins: Origins | None = None, 
     ``origins``: the files that the text was merged from, for the positions of problems.  ``has_systemd``: it runs
     the units, so its own keys have their effect.
     """
-    reader = _read(unit, text, Dialect.CURRENT, None, file, origins, has_systemd)
-    if reader.problems:
-        raise UnitFileError(reader.problems)
-    return reader.warnings
+    problems, warnings, _ = _read_submitted(unit, text, file, origins or Origins(), has_systemd)
+    if problems:
+        raise UnitFileError(problems)
+    return warnings
 
 
 def verify(
@@ -106,10 +115,10 @@ def verify(
 ) -> tuple[list[Problem], list[str]]:
     """All problems of a file, and all warnings and remarks; see :func:`check`."""
     try:
-        reader = _read(unit, text, Dialect.CURRENT, None, file, origins, has_systemd)
+        problems, warnings, notes = _read_submitted(unit, text, file, origins or Origins(), has_systemd)
     except names.NameError_ as error:
         return [Problem(file or unit, 0, "", str(error))], []
-    return reader.problems, reader.warnings + reader.draft.notes
+    return problems, warnings + notes
 
 
 def secret_names(spec: UnitSpec) -> list[str]:
@@ -117,6 +126,23 @@ def secret_names(spec: UnitSpec) -> list[str]:
     if spec.container is not None:
         return container.secret_names(spec.container)
     return list(dict.fromkeys(secret.name for secret in spec.secrets))
+
+
+def _read_submitted(
+    unit: str, text: str, file: str, origins: Origins, has_systemd: bool
+) -> tuple[list[Problem], list[str], list[str]]:
+    """The problems, warnings and remarks of a file; of a template, also those of instances with their own drop-ins."""
+    name = names.parse(unit)
+    own = instances.own_texts(unmarked(text)) if name.is_template else {}
+    if len(own) > dropins.INSTANCES_MAX:
+        return dropins.too_many_instances(file or name.full).problems, [], []
+    units = [name.full, *(name.full.replace("@", f"@{instance}") for instance in own)]
+    readers = [_read(one, text, Dialect.CURRENT, None, file, origins, has_systemd) for one in units]
+    return (
+        list(dict.fromkeys(problem for reader in readers for problem in reader.problems)),
+        limits.shortened([warning for reader in readers for warning in reader.warnings], WARNINGS_MAX),
+        limits.shortened([note for reader in readers for note in reader.draft.notes], WARNINGS_MAX),
+    )
 
 
 def _read_stored(unit: str, text: str, machine: MachineSpecifiers | None, file: str) -> _Reader:
@@ -140,9 +166,18 @@ def _read(
     name = names.parse(unit)
     spec = TimerSpec(name) if name.suffix == ".timer" else UnitSpec(name)
     draft = Draft(spec, name, file or name.full, machine or MachineSpecifiers(), dialect)
-    reader = _Reader(draft, origins or Origins(), has_systemd)
-    reader.read(unmarked(text))
+    text, origins = unmarked(text), origins or Origins()
+    if name.instance and not draft.is_legacy and name.instance in (own := instances.own_texts(text)):
+        in_section = Origins([1], [f"{draft.file} [{instances.SECTION}{name.instance}]"])
+        text, origins = own[name.instance], origins.instances.get(name.instance, in_section)
+    reader = _Reader(draft, origins, has_systemd)
+    reader.read(text)
     return reader
+
+
+@lru_cache(64)  # asked again for each line of a section
+def _is_misspelt(section: str, own: str) -> bool:
+    return bool(syntax.nearest(section.removeprefix("X-"), [own.removeprefix("X-")]))
 
 
 def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
@@ -174,6 +209,9 @@ class _Reader:
     def read(self, text: str) -> None:
         """Apply the assignments of a file, and complete the spec."""
         parsed = syntax.read(self.draft.file, text, self.draft.dialect)
+        if not self.draft.is_legacy and (excess := limits.of_file(self.draft.file, parsed.settings)):
+            self.problems.append(self._origins.place(excess))
+            return
         self.problems += parsed.problems
         self.warnings += [f"{self._position(line)}: {warning}" for line, warning in parsed.warnings]
         settings = parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys)
@@ -216,9 +254,11 @@ class _Reader:
 
     def _take_extension(self, setting: Setting) -> None:
         """Pass over a section of another program, unless it is one of ours that is misspelt."""
-        section = setting.section
+        if instances.line_of(setting) is not None:
+            return
+        section = setting.section[:_SECTION_CHARS_MAX]
         own = [name for name, keys in self._keys.items() if name.startswith("X-") and setting.key in keys]
-        meant = [name for name in own if syntax.nearest(section.removeprefix("X-"), [name.removeprefix("X-")])]
+        meant = [name for name in own if _is_misspelt(section, name)]
         if meant and not self.draft.is_legacy:
             self._complain(setting, f"unknown section [{section}] (did you mean {meant[0]}?)")
         else:

@@ -9,7 +9,7 @@ from dataclasses import fields, is_dataclass
 
 import msgspec
 
-from . import additions, parser, syntax
+from . import additions, instances, parser, syntax
 from .dialect import Dialect, dialect_of, marked, unmarked
 from .spec import ExecCommand, UnitSpec
 from .syntax import Problem, UnitFileError
@@ -37,6 +37,11 @@ def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") 
     current = parser.load_as(unit, text, Dialect.CURRENT)
     if stored == marked(text):
         return stored, []
+    if instances.own_texts(text):
+        if older:
+            reason = f"{_name_machines(older)} would ignore the drop-ins of its instances; finish the upgrade first"
+            raise UnitFileError([Problem(unit, 0, "", reason)])
+        return marked(text), []
     try:
         differences = list(_differences("", _legacy_spec(unit, text), current))
     except UnitFileError as error:

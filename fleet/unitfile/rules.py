@@ -25,6 +25,9 @@ Problems = list[tuple[str, str]]
 def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) -> Problems:
     """Complete a spec.  ``given``: the keys of the file; ``is_readable``: whether each of them was accepted."""
     spec = draft.spec
+    spec.related = {key: list(dict.fromkeys(others)) for key, others in spec.related.items()}
+    cleared = draft.cleared_conditions
+    spec.conditions = [one for at, one in enumerate(spec.conditions) if at >= cleared.get(one.is_assert, 0)]
     problems: Problems = []
     if spec.container is not None:
         problems += _finish_container(spec, spec.container, given, is_readable)
@@ -144,10 +147,11 @@ def _placement_problems(spec: UnitSpec) -> Problems:
 def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     """Determine which of the unit's volumes are local to a machine; a unit that keeps data is exclusive."""
     own = usage.used(spec)
+    shared = set(spec.shared_volumes)
     known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
     if own and not spec.is_global and "OnPartition" not in given:
         spec.on_partition = "stop"
     if not spec.is_global:  # a global unit has separate data on each machine
-        spec.volumes = tuple(name for name in own if name not in spec.shared_volumes)
-    missing = [name for name in spec.shared_volumes if name not in own]
+        spec.volumes = tuple(name for name in own if name not in shared)
+    missing = sorted(shared - set(own))[: syntax.PROBLEMS_MAX]
     return [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]

@@ -35,6 +35,7 @@ class ExecCommand:
         """The words with ``$VAR`` (split) and ``${VAR}`` (one word) replaced."""
         if self.no_expansion:
             return list(self.words)
+        variables.check_size(self.words[1:], environment)
         expand = legacy.expand if self.legacy_variables else variables.expand
         return [self.words[0], *expand(self.words[1:], environment)]
 

@@ -11,6 +11,9 @@ from . import quoting
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: ``$$``, or ``${`` up to the brace that closes it.  A colon ends it too: the shell's ``${A:-b}`` is left as it is.
 _REFERENCE = re.compile(r"\$\$|\$\{([^}:]*)([}:]?)")
+_MENTION = re.compile(r"\$\{?([^\s${}:]+)")
+#: The most characters that variables add to one command: ARG_MAX with the usual limit of the stack.
+INSERTED_CHARS_MAX = 2 * 1024 * 1024
 
 
 def expand(words: Iterable[str], environment: Mapping[str, str]) -> list[str]:
@@ -28,6 +31,17 @@ def expand(words: Iterable[str], environment: Mapping[str, str]) -> list[str]:
         else:
             out.append(_REFERENCE.sub(replace, word))
     return out
+
+
+def inserted_size(words: Iterable[str], environment: Mapping[str, str]) -> int:
+    """An upper bound of the characters that variables add to these words, found without replacing them."""
+    return sum(len(environment.get(name, "")) for word in words for name in _MENTION.findall(word))
+
+
+def check_size(words: Iterable[str], environment: Mapping[str, str]) -> None:
+    """Raise ``ValueError`` if variables would make these words larger than Linux lets arguments be."""
+    if inserted_size(words, environment) > INSERTED_CHARS_MAX:
+        raise ValueError(f"its variables add more than {INSERTED_CHARS_MAX} characters to a command; use a file")
 
 
 def is_split(word: str) -> bool:

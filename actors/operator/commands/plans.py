@@ -248,7 +248,7 @@ def _predict(fleet: FleetMirror, rows: list[PlanRow], files: dict[str, str], sna
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
         spec, row = specs[unit], by_unit[unit]
-        snapshot.units[unit] = spec
+        snapshot.set_spec(unit, spec)
         if spec.is_global:
             row.machine = "all that qualify"
             continue
