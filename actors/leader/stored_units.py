@@ -17,10 +17,11 @@ from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
+from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = re.compile("|".join(dependencies.RELATIONS).encode())
+_RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS]).encode())
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
 
@@ -157,6 +158,11 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def _is_parsed(self, unit: str, content: str) -> bool:
         return unit in self._specs and self._specs[unit][0] == content
+
+    def adopt_specs(self, other: StoredUnits) -> None:
+        """Take over what another snapshot of the units has parsed, as far as it holds here."""
+        if self.aliases == other.aliases:
+            self._specs = dict(other._specs)
 
     def size(self, unit: str) -> int:
         """The bytes of a unit's record, or of its template's; 0 if neither is stored."""

@@ -65,6 +65,12 @@ class UnitFile(Struct, frozen=True, omit_defaults=True):
         """Path and content of each drop-in."""
         return _parts(self.dropins)
 
+    @property
+    def size(self) -> int:
+        """The characters of the file with its drop-ins, and likewise for each instance that has its own."""
+        groups = (self.dropins, *self.instances.values())
+        return sum(len(self.content) + sum(len(part.content) for part in parts) for parts in groups)
+
     def merged(self) -> tuple[str, Origins]:
         """The file with its drop-ins, and where its lines came from; raises ``UnitFileError``."""
         of_instances = {instance: _parts(own) for instance, own in self.instances.items()}
@@ -79,6 +85,11 @@ class FilesArguments(Arguments, frozen=True):
     """A command about the units of these files."""
 
     files: list[UnitFile]
+
+    @property
+    def size(self) -> int:
+        """The characters of all files and drop-ins."""
+        return sum(file.size for file in self.files)
 
     def named_units(self) -> list[str]:
         """The units in the arguments."""

@@ -19,6 +19,7 @@ from kernel.errors import ArgosyError
 from ..leader.stored_units import StoredUnits
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
+from .commands.edits import refuse_many_units
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -77,6 +78,8 @@ def check(
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
     if right is Right.OPERATE and isinstance(arguments, FilesArguments):
+        if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
+            raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
         for file in arguments.files:
             _check_file(file, known)
     elif right is Right.ENTER:
@@ -86,13 +89,15 @@ def check(
 
 def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     """The units that a command names, with aliases resolved; patterns as they are."""
-    units = []
+    units, named = [], 0
     for text in arguments.named_units():
         if _is_pattern(text):
             units.append(text)
             continue
         found = [known.canonical(names.parse_name_or_path(name).full) for name in names.expand(text)]
         units += found
+        named += len(found)
+        refuse_many_units(named)
         if arguments.acts_on_template:
             units += [template for unit in found if (template := names.parse(unit).template) in known]
     return units

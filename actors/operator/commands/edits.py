@@ -2,24 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import NamedTuple
 
+from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import prefix_end
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
-from fleet.unitfile import names, parser, readings, syntax
+from fleet.unitfile import limits, names, parser, readings, syntax
+from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.timer import TimerSpec
 from fleet.version import KNOWS_DIALECTS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
-from ..arguments import UnitFile
+from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace, batches
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
+#: The bytes of unit files in one transaction, which the scheduler parses in one turn.
+EDIT_BATCH_BYTES = 256 * 1024
+#: The bytes of the files of all instances that one command creates.
+INSTANCE_BYTES_MAX = 64 * 1024 * 1024
+#: The names in After=, Wants= and the like, of all units of a cluster.
+DEPENDENCIES_MAX = 500_000
+#: The most problems, and the most warnings of a kind, that one command reports.
+MESSAGES_MAX = 1_000
 #: Attempts to change units that are changed concurrently.
 EDIT_TRIES = 10
 #: The store command that changes each unit.
@@ -35,8 +49,10 @@ def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: b
     """
     parse = names.parse_name_or_path if paths else names.parse_name
     out: list[str] = []
+    named = 0  # also templates without instances
     for text in texts:
         for name in names.expand(text):
+            named += 1
             unit = known.canonical(parse(name).full)
             count = replicas(known, unit) if verb else None
             if count is None:
@@ -44,12 +60,17 @@ def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: b
             elif verb == "start":
                 out += [instance(unit, number) for number in range(1, count + 1)]
             else:
-                out += [other for other in known if names.parse(other).template == unit]
+                out += known.all_instances(unit)
+            refuse_many_units(max(named, len(out)))
     if not out:
         raise BadRequest("name at least one unit")
-    if len(out) > UNITS_MAX:
-        raise BadRequest(f"units_max: {UNITS_MAX} units in one command, these are {len(out)}")
     return list(dict.fromkeys(out))
+
+
+def refuse_many_units(count: int) -> None:
+    """Refuse a command about more than :data:`UNITS_MAX` units."""
+    if count > UNITS_MAX:
+        raise BadRequest(f"units_max: a command changes at most {UNITS_MAX} units; use several commands")
 
 
 def replicas(known: StoredUnits, template: str) -> int | None:
@@ -74,59 +95,90 @@ def is_timer(unit: str) -> bool:
     return unit.endswith(".timer")
 
 
-def check_files(given: list[UnitFile], fleet: FleetMirror) -> tuple[dict[str, str], list[str]]:
-    """The texts to store for unit files and their drop-ins, by unit, and warnings; raises all problems at once."""
+class CheckedFiles(NamedTuple):
+    """The files of a command, by unit: the texts to store, and what they mean."""
+
+    texts: dict[str, str]
+    services: dict[str, UnitSpec]
+    timers: dict[str, TimerSpec]
+    warnings: list[str]
+
+    def only(self, unit: str) -> CheckedFiles:
+        """One of the files, without warnings."""
+        if is_timer(unit):
+            return CheckedFiles({unit: self.texts[unit]}, {}, {unit: self.timers[unit]}, [])
+        return CheckedFiles({unit: self.texts[unit]}, {unit: self.services[unit]}, {}, [])
+
+
+async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
+    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once."""
+    if excess := limits.of_command(len(args.files), args.size):
+        raise BadRequest(excess)
+    fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
     problems: list[syntax.Problem] = []
-    warnings: list[str] = []
-    files: dict[str, str] = {}
-    for file in given:
+    checked = CheckedFiles({}, {}, {}, [])
+    for file in args.files:
         unit, content = names.parse(file.name).full, file.content
         try:
             content, origins = file.merged()
-            warnings += parser.check(unit, content, file.path, origins, has_systemd)
+            checked.warnings.extend(parser.check(unit, content, file.path, origins, has_systemd))
+            await pace.spend(len(content))
             stored = fleet.unit(unit)
             content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
-            warnings += about_dialect
+            checked.warnings.extend(about_dialect)
+            await pace.spend(2 * len(content))
+            if is_timer(unit):
+                checked.timers[unit] = parser.load_timer(unit, content)
+            else:
+                checked.services[unit] = parser.load_shared(unit, content)
         except syntax.UnitFileError as error:
             problems += error.problems
-        if files.setdefault(unit, content) != content:
+        await pace.spend(len(content))
+        if checked.texts.setdefault(unit, content) != content:
             raise BadRequest(f"{unit} is given twice, with different content")
+        if len(problems) >= MESSAGES_MAX:
+            break
     if problems:
         raise syntax.UnitFileError(problems)
-    return files, warnings
+    return checked._replace(warnings=limits.shortened(checked.warnings, MESSAGES_MAX))
 
 
-def refuse_other_names(known: StoredUnits, files: dict[str, str]) -> None:
+def refuse_other_names(known: StoredUnits, files: CheckedFiles) -> None:
     """Refuse a name that belongs to another unit already, as its own or as an alias."""
-    taken = {alias: unit for alias, unit in known.aliases.items() if unit not in files}
-    for unit, text in files.items():
+    taken = {alias: unit for alias, unit in known.aliases.items() if unit not in files.texts}
+    for unit in files.texts:
         if unit in taken:
             raise BadRequest(f"{unit} is another name of {taken[unit]} (Alias=)")
-        for alias in parser.load(unit, text)[0].aliases if not is_timer(unit) else ():
+        for alias in files.services[unit].aliases if not is_timer(unit) else ():
             owner = taken.setdefault(alias, unit)
             if owner != unit:
                 raise BadRequest(f"{unit}: Alias={alias} is another name of {owner}")
-            if alias in known or alias in files:
+            if alias in known or alias in files.texts:
                 raise BadRequest(f"{unit}: Alias={alias} is a unit of its own")
 
 
-def refuse_cycles(known: StoredUnits, files: dict[str, str]) -> list[str]:
+def refuse_cycles(known: StoredUnits, files: CheckedFiles) -> list[str]:
     """Refuse units that would wait for each other; warn of names that no unit has yet."""
-    new = {unit: known.by_own_names(parser.load(unit, text)[0]) for unit, text in files.items() if not is_timer(unit)}
-    specs = known.related() | {unit: spec for unit, spec in new.items() if not spec.name.is_template}
+    new = {unit: known.by_own_names(spec) for unit, spec in files.services.items() if not spec.name.is_template}
+    specs = known.related() | new
+    refuse_many_dependencies(known, count_dependencies(specs.values()) - count_dependencies(known.related().values()))
+    _refuse_cycle(Graph(_with_named(known, specs)).cycle(new), BadRequest)
+    absent = (
+        f"{unit}: {key}={other} is ignored until that unit exists"
+        for unit, spec in new.items()
+        for key, others in spec.related.items()
+        for other in others
+        if not known.source(other) and other not in files.texts and names.parse(other).template not in files.texts
+    )
+    return list(islice(absent, MESSAGES_MAX))
+
+
+def _with_named(known: StoredUnits, specs: dict[str, UnitSpec]) -> dict[str, UnitSpec]:
+    """These units, and the stored ones that they are ordered with; of those, only the existence matters."""
     orders = [spec.related.get(key, ()) for spec in specs.values() for key in ("After", "Before", "BindsTo")]
-    ordered = {unit for others in orders for unit in others}
-    for unit in sorted(ordered - specs.keys()):
-        if unit in known and (spec := known.spec(unit)) is not None:
-            specs[unit] = spec
-    _refuse_cycle(Graph(specs).cycle(new), BadRequest)
-    warnings = []
-    for unit, spec in new.items():
-        for key, others in spec.related.items() if not spec.name.is_template else ():
-            absent = [o for o in others if not known.source(o) and not {o, names.parse(o).template} & set(files)]
-            warnings += [f"{unit}: {key}={other} is ignored until that unit exists" for other in absent]
-    return warnings
+    named = sorted({unit for others in orders for unit in others if unit in known and not is_timer(unit)})
+    return {unit: UnitSpec(names.parse(unit)) for unit in named} | specs
 
 
 def _refuse_cycle(cycle: list[str], error: type[Exception]) -> None:
@@ -145,13 +197,14 @@ async def change_units(
     """
     left, newest = list(units), 0
     for _ in range(EDIT_TRIES):
+        await parse_related(call, call.fleet.stored_units(), left)
         known = await _stored_now(call)
         edits: list[tuple[str, Compare, Operation]] = []
-        for part in parts(left) if in_parts and not known.are_related(left) else [left]:
+        is_divisible = in_parts and not known.are_related(left)
+        for part in list(batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES)) if is_divisible else [left]:
             edits += [(unit, known.guard(unit), step) for unit, step in change(known, part).items()]
             await call.actor.sleep(0)
-        while edits:
-            batch, edits = edits[:EDIT_BATCH], edits[EDIT_BATCH:]
+        for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
             revision = await call.transaction([guard for _, guard, _ in batch], [step for _, _, step in batch])
             if not revision:
                 break
@@ -160,6 +213,45 @@ async def change_units(
         else:
             return newest
     raise Failed("too many concurrent changes to the same units; nothing more was changed")
+
+
+async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
+    """Parse, in short turns, the files that a change of these units consults; ``known`` keeps the results."""
+    created = [unit for unit in units if unit not in known]
+    refuse_large_instances(sum(map(known.size, created)))
+    pace = Pace(call.actor)
+    for unit in known.unparsed(units):
+        known.spec(unit)
+        await pace.spend(known.size(unit))
+    if created and known.are_related(created):
+        refuse_many_dependencies(known, count_dependencies(map(known.spec, created)))
+
+
+def count_dependencies(specs: Iterable[UnitSpec | None]) -> int:
+    """How many names of other units these have in [Unit]."""
+    return sum(len(others) for spec in specs if spec is not None for others in spec.related.values())
+
+
+def refuse_many_dependencies(known: StoredUnits, more: int) -> None:
+    """Refuse to add dependencies beyond what the scheduler can relate in one turn."""
+    if more > 0 and count_dependencies(known.related().values()) + more > DEPENDENCIES_MAX:
+        raise BadRequest(
+            f"dependencies_max: all units of a cluster have at most {DEPENDENCIES_MAX} dependencies, counted for each "
+            "instance; name fewer units in After=, Wants= and the like"
+        )
+
+
+def refuse_large_instances(size: int) -> None:
+    """Refuse to create instances of this size in all: each is stored with a copy of its template's file."""
+    if size > INSTANCE_BYTES_MAX:
+        raise BadRequest(
+            f"instance_bytes_max: the files of the instances that a command creates have at most {INSTANCE_BYTES_MAX} "
+            "bytes; create fewer at a time, or shorten the template"
+        )
+
+
+def _written_bytes(step: Operation) -> int:
+    return len(commands.PutView(step).value or b"") if commands.name_of(step) == commands.PUT else 0
 
 
 def parts(units: list[str]) -> list[list[str]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import hashlib
 import re
 from collections.abc import Iterable
@@ -18,17 +17,33 @@ from brain import commands
 from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
 from fleet.scheduling import placement
-from fleet.scheduling.placement import Placements
-from fleet.unitfile import names, parser, readings
+from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
+from fleet.unitfile.spec import UnitSpec
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
+from ...leader.inventory import placements
 from ...leader.stored_units import StoredUnits, new_record
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace
 from ..verbs.deploy import ApplyArguments, PlanArguments
-from .edits import Edits, change_units, check_files, instance, is_timer, refuse_cycles, refuse_other_names
+from .edits import (
+    CheckedFiles,
+    Edits,
+    change_units,
+    check_files,
+    count_dependencies,
+    instance,
+    is_timer,
+    parse_related,
+    refuse_cycles,
+    refuse_large_instances,
+    refuse_many_dependencies,
+    refuse_many_units,
+    refuse_other_names,
+)
 from .scaling import surplus
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
@@ -97,32 +112,44 @@ class ApplyPlan:
 # -- making a plan ----------------------------------------------------------------------------------
 
 
-def _make(fleet: FleetMirror, stored: StoredVersions, files: dict[str, str], args: PlanArguments) -> ApplyPlan:
-    units, group = stored.units, _group(args)
-    refuse_other_names(units, files)
-    refuse_cycles(units, files)
-    specs = {unit: parser.load(unit, text)[0] for unit, text in files.items() if not is_timer(unit)}
-    timed = {parser.load_timer(unit, text).unit for unit, text in files.items() if is_timer(unit)}
+async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
+    checked = await check_files(call, args)
+    await parse_related(call, call.fleet.stored_units(), [])
+    stored, pace = await read_stored(call), Pace(call.actor)
+    units, group, files, specs = stored.units, _group(args), checked.texts, checked.services
+    refuse_other_names(units, checked)
+    refuse_cycles(units, checked)
+    timed = {timer.unit for timer in checked.timers.values()}
     counts = {u: spec.replicas for u, spec in specs.items() if spec.name.is_template and spec.replicas is not None}
     rows: list[PlanRow] = []
+    started = size = related = 0  # of instances
     for unit in sorted(files):
+        await pace.spend(len(files[unit]))
         row = _file_row(stored, unit, files[unit])
         rows.append(row)
         if unit in timed and row.change == "create":
             row.reason = "a timer starts it"
         if unit in counts:
-            rows += _instance_rows(units, unit, counts[unit])
+            instances = _instance_rows(units, unit, counts[unit])
+            started += sum(one.change != "destroy" for one in instances)
+            created = sum(one.change == "create" for one in instances)
+            size += created * len(files[unit])
+            related += created * count_dependencies([specs[unit]])
+            refuse_many_units(started)
+            refuse_large_instances(size)
+            rows += instances
         elif row.change == "none" and unit not in timed and not names.parse(unit).is_template:
             if units[unit].record.desired is not Desired.LAUNCHED:
                 row.change = "start"
+    refuse_many_dependencies(units, related)
     origin = _origin(args)
     verdict = _judge(units, files, group, origin)
-    warnings = _about_kept(units, verdict, group, args.origin is None) if args.prune else []
+    warnings = checked.warnings + (_about_kept(units, verdict, group, args.origin is None) if args.prune else [])
     if args.prune:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
         rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
-    _predict(fleet, [row for row in rows if row.unit not in timed], files, fleet.placements())
+    await _predict(call.fleet, [row for row in rows if row.unit not in timed], checked, units, pace)
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
@@ -160,11 +187,10 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
             if behind
             else PlanRow(unit, "none")
         )
-    before, after = unmarked(old.content).splitlines(), unmarked(content).splitlines()
-    diff = list(difflib.unified_diff(before, after, "stored", "new", lineterm="", n=1))
+    changed = diff.lines(unmarked(old.content), unmarked(content))
     reread = [f"! {change}" for change in readings.changes(unit, old.content, content)]
     reason = "versions 0.2.0 and 0.3.0 read this file differently" if reread else ""
-    return PlanRow(unit, "update", reason=reason, diff=[*reread, *diff][:DIFF_LINES_MAX])
+    return PlanRow(unit, "update", reason=reason, diff=[*reread, *changed][:DIFF_LINES_MAX])
 
 
 def _instance_rows(units: StoredUnits, template: str, count: int) -> list[PlanRow]:
@@ -233,8 +259,15 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-def _predict(fleet: FleetMirror, rows: list[PlanRow], files: dict[str, str], snapshot: Placements) -> None:
+async def _predict(
+    fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace
+) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules."""
+    stored: dict[str, UnitSpec | None] = {}
+    for unit in units:
+        stored[unit] = units.spec(unit)
+        await pace.spend(units.size(unit))
+    snapshot = placements(fleet.items, stored, fleet.wall())
     for row in rows:
         if row.change == "destroy":
             for machine in list(snapshot.where.get(row.unit, ())):
@@ -242,12 +275,14 @@ def _predict(fleet: FleetMirror, rows: list[PlanRow], files: dict[str, str], sna
     specs = {}
     for row in rows:
         parsed = names.parse(row.unit)
-        content = files.get(row.unit) or files.get(parsed.template)
+        content = files.texts.get(row.unit) or files.texts.get(parsed.template)
         if content is not None and not parsed.is_template and not is_timer(row.unit) and row.change != "destroy":
-            specs[row.unit] = parser.load(row.unit, content)[0]
+            specs[row.unit] = files.services.get(row.unit) or parser.load_shared(row.unit, content)
+            await pace.spend(len(content))
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
         spec, row = specs[unit], by_unit[unit]
+        await pace.spend(len(snapshot.units))  # some rules look at every unit
         snapshot.set_spec(unit, spec)
         if spec.is_global:
             row.machine = "all that qualify"
@@ -275,10 +310,9 @@ def _group(args: PlanArguments) -> str:
 
 async def plan(call: Call, args: PlanArguments) -> Planned:
     """Show what ``unit.apply`` would change."""
-    files, warnings = check_files(args.files, call.fleet)
-    made = _make(call.fleet, await read_stored(call), files, args)
+    made = await _make(call, args)
     changes = sum(row.change != "none" for row in made.rows)
-    return Planned(made.rows, made.token, changes, warnings + made.warnings, made.origin.application)
+    return Planned(made.rows, made.token, changes, made.warnings, made.origin.application)
 
 
 # -- applying it ------------------------------------------------------------------------------------
@@ -286,8 +320,7 @@ async def plan(call: Call, args: PlanArguments) -> Planned:
 
 async def apply(call: Call, args: ApplyArguments) -> Applied:
     """Bring the fleet to what the files say; with a plan only if nothing has changed since it was made."""
-    files, warnings = check_files(args.files, call.fleet)
-    made = _make(call.fleet, await read_stored(call), files, args)
+    made = await _make(call, args)
 
     def check(is_unchanged: bool) -> None:
         if args.plan and not is_unchanged:
@@ -300,14 +333,14 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
 
     def update(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         check(made.seen[unit].rollout == stored.revision(ROLLOUTS, unit))  # else somebody rolls it out, or did
-        return begin(stored, unit, files[unit], None, call.wall())
+        return begin(stored, unit, made.files[unit], None, call.wall())
 
     check(args.plan == made.token)
-    units = sorted({*files, *made.names("create", "start", "destroy")})
+    units = sorted({*made.files, *made.names("create", "start", "destroy")})
     await call.fleet.catch_up(UNITS, await change_units(call, units, edit))
     begun = [await transact(call, partial(update, unit=unit)) for unit in made.names("update")]
     rollouts = [one.unit for one in begun if one.change == "rollout"]
-    return Applied(made.rows, made.token, warnings + made.warnings, rollouts)
+    return Applied(made.rows, made.token, made.warnings, rollouts)
 
 
 def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:

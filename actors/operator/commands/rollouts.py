@@ -20,7 +20,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
-from .edits import check_files, refuse_cycles, refuse_other_names
+from .edits import check_files, parse_related, refuse_cycles, refuse_other_names
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 
@@ -57,15 +57,18 @@ class VersionRow(Struct, frozen=True):
 
 async def update(call: Call, args: UpdateArguments) -> Updated:
     """Give known units new files, each by a rollout; answers when these have begun."""
-    files, warnings = check_files(args.files, call.fleet)
+    checked = await check_files(call, args)
+    files, warnings = checked.texts, checked.warnings
     try:
         how = rollout.policy(args.policy) if args.policy else None
     except ValueError as error:
         raise BadRequest(f"--policy: {error}") from None
 
+    await parse_related(call, call.fleet.stored_units(), [])
+
     def change(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
-        refuse_other_names(stored.units, {unit: files[unit]})
-        refuse_cycles(stored.units, {unit: files[unit]})
+        refuse_other_names(stored.units, checked.only(unit))
+        refuse_cycles(stored.units, checked.only(unit))
         if call.keeps_rights and unit in stored.units:
             check_change(unit, stored.wanted(unit), files[unit])
         return begin(stored, unit, files[unit], how, call.wall())

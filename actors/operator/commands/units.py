@@ -60,15 +60,16 @@ class Destroyed(Struct):
 
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
     """Check and store unit files."""
-    files, warnings = check_files(args.files, call.fleet)
+    checked = await check_files(call, args)
+    files, warnings = checked.texts, checked.warnings
     changes: dict[str, str] = {}
     kept: dict[str, str] = {}  # warnings, by unit
     notes: list[str] = []
 
     def store(known: StoredUnits, left: list[str]) -> Edits:
         edits: Edits = {}
-        refuse_other_names(known, files)
-        notes[:] = refuse_cycles(known, files)
+        refuse_other_names(known, checked)
+        notes[:] = refuse_cycles(known, checked)
         for unit in left:
             kept.pop(unit, None)
             old, digest = known[unit].record if unit in known else None, parser.content_hash(files[unit])

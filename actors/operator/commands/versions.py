@@ -113,7 +113,9 @@ def _read(store: Store) -> StoredVersions:
 
 async def read_stored(call: Call) -> StoredVersions:
     """Read units, versions and rollouts together."""
-    return await call.read(_read)
+    stored = await call.read(_read)
+    stored.units.adopt_specs(call.fleet.stored_units())
+    return stored
 
 
 async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
@@ -132,7 +134,7 @@ def begin(
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
     digest = parser.content_hash(content)
-    spec = parser.load(unit, content)[0] if unit.endswith(".service") else None
+    spec = parser.load_shared(unit, content) if unit.endswith(".service") else None
     is_template = names.parse(unit).is_template
     targets = stored.units.instances(unit) if is_template else [unit]
     active = stored.active(unit)
