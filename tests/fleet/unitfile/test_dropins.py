@@ -7,9 +7,11 @@ import json
 import pytest
 
 from actors.leader.stored_units import StoredUnits
+from actors.operator.rights import Forbidden, check_change
 from brain.store import Item
 from fleet.records import UNITS, key_of
-from fleet.unitfile import dropins, parser
+from fleet.unitfile import dropins, parser, readings
+from fleet.unitfile.dialect import marked
 from fleet.unitfile.syntax import UnitFileError
 
 MAIN = "[Service]\nExecStart=/bin/one\nEnvironment=A=1\nRestart=no \\"
@@ -90,3 +92,39 @@ def test_invalid_aliases_are_refused(unit: str, alias: str, text: str) -> None:
     """Of another kind, or not of the shape of the unit's own."""
     with pytest.raises(UnitFileError, match=text):
         parser.load(unit, f"[Service]\nExecStart=/bin/x\n[Install]\nAlias={alias}\n")
+
+
+TEMPLATE = "[Service]\nExecStart=/bin/shop\nEnvironment=A=base\n"
+SHARED = ("service.d/20.conf", "[Service]\nEnvironment=B=all\n")
+
+
+def of_instance(text: str) -> tuple[str, dropins.Origins]:
+    """A template whose instance 1 has a drop-in."""
+    return dropins.merge("shop@.service", TEMPLATE, [SHARED], {"1": [SHARED, ("shop@1.service.d/10.conf", text)]})
+
+
+def test_only_its_instance_gets_a_drop_in() -> None:
+    text, _ = of_instance('[Service]\nEnvironment="A=first \\\n\u2028one" C=\\\\')
+    stored, _ = readings.to_store("shop@.service", text)
+    assert parser.verify("shop@.service", text) == ([], [])
+    assert parser.load_shared("shop@2.service", stored).environment == {"A": "base", "B": "all"}
+    assert parser.load_shared("shop@1.service", stored).environment == {"A": "first  \u2028one", "B": "all", "C": "\\"}
+
+
+def test_the_drop_ins_of_instances_are_checked_with_their_template() -> None:
+    text, origins = of_instance("[Service]\nBad=1\n")
+    [problem] = parser.verify("shop@.service", text, "shop@.service", origins)[0]
+    assert (problem.file, problem.line) == ("shop@1.service.d/10.conf", 2)
+
+
+def test_drop_ins_of_instances_wait_until_every_machine_reads_them() -> None:
+    with pytest.raises(UnitFileError, match=r"\(m2\) would ignore the drop-ins of its instances"):
+        readings.to_store("shop@.service", of_instance("[Service]\nUser=shop\n")[0], ["m2"])
+
+
+def test_an_operator_cannot_add_or_change_the_drop_ins_of_an_instance() -> None:
+    plain = dropins.merge("shop@.service", TEMPLATE, [SHARED])[0]
+    confined, root = (of_instance(f"[Service]\nUser={user}\n")[0] for user in ("shop", "root"))
+    for stored, new in ((plain, root), (confined, root), (confined, plain)):
+        with pytest.raises(Forbidden, match=r"\[X-Instance 1\]"):
+            check_change("shop@.service", marked(stored), marked(new))
