@@ -198,9 +198,12 @@ class Links:
         """The machines with volumes that other units need beside those that this unit is about to create."""
         found: set[str] = set()
         todo = [volume for volume in spec.volumes if not volumes.copies(volume)]
-        seen = set(todo)
+        seen, visited = set(todo), set[str]()
         while todo:
             for user in self._users.get(todo.pop(), {}).values():
+                if user.name.full in visited:
+                    continue
+                visited.add(user.name.full)
                 if spec.name.template and spec.name.template in (user.name.template, user.name.full):
                     continue  # each instance has its own copy of a volume that they all name
                 for volume in set(user.volumes) - seen:

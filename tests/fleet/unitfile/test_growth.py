@@ -159,9 +159,10 @@ def test_the_keys_with_lists_are_found() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("compared_words")
-def test_ten_times_the_entries_cost_ten_times_the_work() -> None:
+@pytest.mark.parametrize("section", [*keys.KEYS, "Timer", "Container"])
+def test_ten_times_the_entries_cost_ten_times_the_work(section: str) -> None:
     @settings(max_examples=2, deadline=None, derandomize=True, database=None)
-    @given(size=st.integers(10, 40), per_line=st.sampled_from([1, 5, 400]))
+    @given(size=st.integers(5, 15), per_line=st.sampled_from([1, 1_000]))
     def check(one: ListKey, size: int, per_line: int) -> None:
         if not is_accepted(one.unit, one.text(10, per_line)):
             per_line = 1
@@ -174,7 +175,9 @@ def test_ten_times_the_entries_cost_ten_times_the_work() -> None:
 
         assert growth(prepare, size) < TOLERANCE, one
 
-    for one in list_keys():
+    found = [one for one in list_keys() if one.section == section]
+    assert found
+    for one in found:
         check(one)
 
 
