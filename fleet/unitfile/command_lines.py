@@ -6,13 +6,11 @@ import shlex
 from collections.abc import Callable
 from dataclasses import replace
 
-from . import legacy, quoting, variables
+from . import legacy, limits, quoting, variables
 from .draft import Draft
 from .spec import ExecCommand, UnitSpec
 
 _PREFIXES = "-@:+!"
-#: If variables add more than this to a unit's commands, both readings are taken to differ without a comparison.
-_COMPARED_CHARS_MAX = 64 * 1024
 
 
 def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
@@ -100,7 +98,7 @@ def keep_legacy_variables(spec: UnitSpec) -> None:
     def differs(arguments: tuple[str, ...]) -> bool:
         nonlocal inserted
         inserted += variables.inserted_size(arguments, spec.environment)
-        if inserted > _COMPARED_CHARS_MAX or (has_unknown_values and any(map(variables.is_split, arguments))):
+        if inserted > limits.COMPARED_CHARS_MAX or (has_unknown_values and any(map(variables.is_split, arguments))):
             return True
         try:
             return legacy.expand(arguments, spec.environment) != variables.expand(arguments, spec.environment)
