@@ -131,7 +131,7 @@ class Commands:
                 except ValueError as error:
                     if not optional:
                         raise ValueError(f"{path}: {error}") from None
-                    values, found = {}, [f"is ignored: {error}"]
+                    values, found = {}, [f"{error}; this optional file is ignored"]
                 out |= values
                 warnings += [f"{path}: {warning}" for warning in found]
         del warnings[WARNINGS_MAX:]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable
 from dataclasses import replace
@@ -11,6 +12,7 @@ from .draft import Draft
 from .spec import ExecCommand, UnitSpec
 
 _PREFIXES = "-@:+!"
+_NOT_A_PROGRAM = re.compile(r"""["'\\\x00-\x1f\x7f]|/$""")
 
 
 def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
@@ -21,6 +23,10 @@ def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
     if not found:
         raise ValueError("a command is missing")
     for command in found:
+        if _NOT_A_PROGRAM.search(command.words[0]):
+            raise ValueError(
+                f"{command.words[0]!r}: a program has no quotes, backslashes, control characters or final /"
+            )
         if command.no_expansion:
             continue
         if "$" in command.argv0:

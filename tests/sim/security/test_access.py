@@ -18,6 +18,7 @@ from actors.replica.messages import Propose
 from actors.store_client import to_json
 from brain.store import Item
 from fleet.records import MACHINES, UNITS, Access, Role, StateRecord, key_of
+from fleet.unitfile.dialect import marked
 from fleet.workloads import LogPage
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
@@ -182,6 +183,21 @@ def test_operators_change_what_a_unit_runs_and_not_its_rights(unit: str, content
     for verb in ("unit.submit", "unit.update"):
         why = _refusal(OPERATOR, verb, files=[{"name": unit, "content": content}])
         assert refused in why and bool(why) == bool(refused)
+
+
+@pytest.mark.parametrize(
+    ("content", "refused"),
+    [
+        ("[Service]\nExecStart=/bin/serve\nUser=app\nEnvironment=A=1\rUser=root\n", "change User="),
+        ("[Service]\nExecStart=/bin/serve \\ \nUser=app\n", "change User="),  # one line in the legacy dialect
+        ("[Service]\nExecStart=/bin/serve \\ \nExecStartPre=+/bin/sh\nUser=app\n", "which run as root"),
+        (marked("[Service]\nExecStart=/bin/serve \\ \nUser=app\n"), "change User="),
+        (PLAIN.replace("serve", "serve caf\\u00e9"), ""),
+    ],
+)
+def test_an_operators_file_is_checked_in_both_dialects(content: str, refused: str) -> None:
+    why = _refusal(OPERATOR, "unit.submit", files=[{"name": "api@", "content": content}])
+    assert refused in why and bool(why) == bool(refused)
 
 
 def test_a_drop_in_is_a_part_of_the_file() -> None:

@@ -66,6 +66,23 @@ def test_environment_and_specifiers(cluster: Cluster, tmp_path: Path) -> None:
     assert cluster.argosy("unit", "start", "missing").returncode == 1
 
 
+def test_faults_of_environment_files_are_reported(cluster: Cluster, tmp_path: Path) -> None:
+    """A line that is ignored gets a warning in the log; a file that is not UTF-8 fails the start, unless it is optional."""
+    (tmp_path / "marked").write_text("FIRST=1\nexport SECOND=2\n", "utf-8-sig")
+    (tmp_path / "wide").write_text("THIRD=3\n", "utf-16")
+    files = f"EnvironmentFile={tmp_path}/marked", f"EnvironmentFile=-{tmp_path}/wide"
+    check = "HealthCheck=exec:/usr/bin/test ${FIRST} = 1\nHealthInterval=100ms"
+    cluster.submit("warned", service_file(f"ExecStart={UNIT} env {tmp_path}/given sleep", *files, own=check))
+    cluster.start("warned")
+    assert _given(tmp_path / "given")["env"].keys() & {"FIRST", "SECOND", "THIRD"} == {"FIRST"}
+    assert cluster.row("warned")["health"] == "passing"
+    log = cluster.ok("unit", "logs", "warned")
+    assert "marked: line 2 is ignored" in log and "wide: is encoded in UTF-16" in log
+    cluster.submit("failing", service_file("Type=exec", f"ExecStart={UNIT} sleep", f"EnvironmentFile={tmp_path}/wide"))
+    failed = cluster.argosy("unit", "start", "failing")
+    assert failed.returncode == 1 and "wide: is encoded in UTF-16" in failed.stderr
+
+
 @pytest.mark.skipif(os.getuid() != 0, reason="User= needs root; run the tests as root")
 def test_user(cluster: Cluster) -> None:
     """User= runs the unit as another user, with that user's groups and variables."""

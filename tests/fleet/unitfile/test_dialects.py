@@ -1,0 +1,171 @@
+"""A stored unit means what it meant to 0.2.0, and a submitted one is marked only if that makes a difference."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from fleet.unitfile import environment, parser, readings
+from fleet.unitfile.dialect import marked, unmarked
+from fleet.unitfile.syntax import UnitFileError
+
+from ...previous import BEFORE_DIALECTS, unpack_previous
+from .generated import Generator
+from .meanings import meaning
+
+UNIT = "web.service"
+MINIMAL = "[Service]\nExecStart=/bin/true\n"
+SAME = (
+    MINIMAL
+    + "ExecReload=/bin/kill \\\n    -HUP $MAINPID\nEnvironment='A=b c'\n[X-Argosy]\nHealthCheck=exec:test 'a b'\n"
+)
+DIFFERENT = "[Service]\nExecStart=/bin/sleep 600 \\ \nUser=nobody\n"
+
+
+def test_a_file_with_one_reading_is_stored_as_it_is() -> None:
+    assert readings.to_store(UNIT, SAME) == readings.to_store(UNIT, SAME, ["m2"]) == (SAME, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "change"),
+    [
+        (DIFFERENT, "User: '' becomes 'nobody'"),
+        (MINIMAL + "Environment=A=caf\\xc3\\xa9\n", "Environment A: 'cafÃ©' becomes 'café'"),
+        (MINIMAL + "ExecStop=/bin/ls $A/b\n", "ExecStop: variables in /bin/ls '$A/b' are replaced as in systemd"),
+        (MINIMAL + "ExecStop=/bin/ls $A\nPassEnvironment=A\n", "ExecStop: variables in"),
+        (MINIMAL + "EnvironmentFile=/etc/web\n", "EnvironmentFile: the files are read exactly as systemd reads them"),
+        (MINIMAL + "[X-Argosy]\nHealthCheck=exec:test ${A}\n", "Health Command: variables in test '${A}'"),
+        (MINIMAL + "[X-Fleet]\nMachineOf=db\nMachineOf=\n", "MachineOf: ['db.service'] becomes []"),
+    ],
+)
+def test_a_file_with_two_readings_is_marked(text: str, change: str) -> None:
+    stored, warnings = readings.to_store(UNIT, text)
+    assert (stored, warnings) == (marked(text), [])
+    assert change in "\n".join(readings.changes(UNIT, text, stored))
+
+
+def test_a_submitted_marker_has_no_effect() -> None:
+    twice = marked(SAME) + marked("")
+    assert readings.to_store(UNIT, twice)[0] == unmarked(twice) == SAME
+    assert readings.to_store(UNIT, marked(DIFFERENT), ["m2"])[0] == DIFFERENT
+
+
+def test_nothing_is_marked_while_a_machine_has_an_earlier_version() -> None:
+    stored, [warning] = readings.to_store(UNIT, DIFFERENT, ["m2"])
+    assert stored == DIFFERENT and "(m2)" in warning and "User: '' becomes 'nobody'" in warning
+    with pytest.raises(UnitFileError, match=r"\(m2\) cannot read this file .* finish the upgrade"):
+        readings.to_store(UNIT, MINIMAL + "[Unit]\nDescription=90% full\n", ["m2"])
+
+
+def test_a_machine_that_rolls_back_changes_no_marked_unit() -> None:
+    assert readings.to_store(UNIT, DIFFERENT, ["m2"], stored=marked(DIFFERENT)) == (marked(DIFFERENT), [])
+
+
+def test_a_stored_file_that_is_now_refused_still_loads() -> None:
+    text = MINIMAL + "[X-fleet]\nGlobal=yes\n"
+    assert not parser.load(UNIT, text)[0].is_global
+    with pytest.raises(UnitFileError):
+        readings.to_store(UNIT, text, stored=text)
+
+
+# -- against the parser of 0.2.0 ------------------------------------------------------------------------
+
+#: Values of many kinds; each is tried with every key.
+VALUES = [
+    *"0 1 5 0755 1.5 -5 +5 yes no infinity 5s 1min 1G 50% 1:2 TERM always keep host none daily *:0/15 a a.service".split(),
+    *"/a -/a /a/ ~ a/b a:b /a:/b a:/b:ro ./a:/b 80:80 a=b A=${B} $A $$A %i %I %h a,b CAP_CHOWN 1.1.1.1 a:1.1.1.1".split(),
+    *(
+        "",
+        "a b",
+        '"a b"',
+        "'/a b'",
+        "a\u00a0b",
+        "a\u00a0",
+        "a\rb",
+        r"/a\x41\d",
+        r"A=\xc3\xa9",
+        'A="b c" D',
+        "a \\\n  b",
+    ),
+    *("CMD a b", '["a", "b"]', "/a ';' /b", "exec:/a ${B} \\t", "tcp://:80", "type=tmpfs,target=/a", "a \\ \nb"),
+]
+_BASES = {
+    ".service": "[Service]\nType=oneshot\nExecStart=/bin/true\n",
+    ".timer": "[Timer]\nOnCalendar=daily\n",
+    "Container": "[Container]\nImage=app\n",
+}
+
+
+@pytest.fixture(scope="module")
+def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return unpack_previous(tmp_path_factory.mktemp("earlier"), BEFORE_DIALECTS)
+
+
+def ask(source: Path, *arguments: str | Path, given: object = None) -> Any:
+    """What a Python program prints as JSON, with that version on its path."""
+    done = subprocess.run(
+        [sys.executable, "-P", *arguments],
+        input=json.dumps(given),
+        env={**os.environ, "PYTHONPATH": str(source)},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    return json.loads(done.stdout)
+
+
+def restricted(new: Any, old: Any) -> Any:
+    """A meaning without the fields that the earlier version does not have."""
+    if isinstance(new, dict) and isinstance(old, dict) and "fields" in old:
+        return {"fields": {name: restricted(new["fields"].get(name), item) for name, item in old["fields"].items()}}
+    if isinstance(new, list) and isinstance(old, list) and len(new) == len(old):
+        return [restricted(*pair) for pair in zip(new, old, strict=True)]
+    return new
+
+
+def assert_same_meanings(source: Path, files: list[tuple[str, str]]) -> None:
+    meanings = ask(source, Path(__file__).with_name("meanings.py"), given=files)
+    accepted = [(file, old) for file, old in zip(files, meanings, strict=True) if old is not None]
+    assert len(accepted) > len(files) / 5
+    changed = [text for (unit, text), old in accepted if restricted(meaning(unit, text), old) != old]
+    assert not changed, f"{len(changed)} files have changed their meaning"
+
+
+@pytest.mark.thorough
+def test_generated_files_keep_their_meaning(earlier: Path) -> None:
+    assert_same_meanings(earlier, [("a@b-c.service", Generator(seed).service("/bin/a", "/e")) for seed in range(1500)])
+
+
+@pytest.mark.thorough
+def test_every_key_keeps_its_meaning(earlier: Path) -> None:
+    files = []
+    for suffix, section, key in ask(earlier, Path(__file__).with_name("meanings.py"), "keys"):
+        bases = [_BASES.get(section, _BASES[suffix])]
+        if (suffix, section) == (".service", "Service"):
+            bases.append(_BASES["Container"])
+        lines = [f"{key}={value}\n" for value in VALUES]
+        lines += [f"{key}={value}\n{key}=\n" for value in ("1", "a", "/a", "a=b")]
+        files += [(f"a@b-c{suffix}", f"{base}[{section}]\n{line}") for base in bases for line in lines]
+    assert_same_meanings(earlier, files)
+
+
+@pytest.mark.thorough
+def test_environment_files_keep_their_meaning(earlier: Path) -> None:
+    texts = [start + Generator(seed).environment_file() for seed in range(1000) for start in ("", "\ufeff")]
+    program = "import json, sys, fleet.environment as e; print(json.dumps([*map(e.parse, json.load(sys.stdin))]))"
+    assert [environment.read_legacy(text.encode()).values for text in texts] == ask(earlier, "-c", program, given=texts)
+
+
+@pytest.mark.thorough
+def test_the_marker_is_a_comment_to_the_earlier_version(earlier: Path) -> None:
+    """A machine that rolls back still runs its units."""
+    texts = [SAME, DIFFERENT, MINIMAL.rstrip(), MINIMAL + "User=web \\"]
+    program = Path(__file__).with_name("meanings.py")
+    plain, with_marker = (ask(earlier, program, given=[(UNIT, mark(text)) for text in texts]) for mark in (str, marked))
+    assert None not in plain and plain == with_marker

@@ -1,0 +1,67 @@
+"""Units that 0.2.0 stored keep their meaning until they are submitted again, and nobody sees the marker."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from actors.leader.stored_units import new_record
+from actors.raft_peer import Propose
+from brain import commands
+from fleet.records import MACHINES, UNITS, Desired, key_of
+
+from ..shell import SERVICE, Shell, open_shell
+
+#: 0.2.0 ignores the reset, so the unit waits for a machine that does not exist.
+RESET = f"{SERVICE}[X-Fleet]\nMachineMetadata=disk=hdd\nMachineMetadata=\n[X-Argosy]\nUpdate=monitor 100ms\n"
+CHANGE = "MachineMetadata: [('disk', 'hdd')] becomes []"
+
+
+@pytest.fixture
+def shell(tmp_path: Path) -> Iterator[Shell]:
+    """A cluster with two started units as 0.2.0 stored them, and their files in ``tmp_path``."""
+    with open_shell() as made:
+        for unit, text in (("same.service", SERVICE), ("reset.service", RESET)):
+            (tmp_path / unit).write_text(text)
+            put(made, key_of(UNITS, unit), replace(new_record(text), desired=Desired.LAUNCHED).dump())
+        yield made
+
+
+def put(shell: Shell, key: bytes, value: bytes) -> None:
+    shell.fleet.machines[0].host.raft.ask(Propose(commands.put(key, value)), block=False)
+    shell.world.run(1)
+
+
+def running(shell: Shell) -> dict[str, int]:
+    """The fencing token of each active unit, which changes when it is started again."""
+    return {row["unit"]: row["fence"] for row in shell.ask("unit.list", {}) if row["active"] == "active"}
+
+
+def test_a_plan_shows_what_changes_and_an_apply_changes_only_that(shell: Shell, tmp_path: Path) -> None:
+    before = running(shell)
+    assert list(before) == ["same.service"]
+    plan = shell.ok("unit", "plan", tmp_path)
+    assert f"! {CHANGE}" in plan and "1 to change, 1 as they are" in plan and "dialect" not in plan
+    shell.ok("unit", "apply", tmp_path)
+    assert "reset.service" in running(shell) and running(shell)["same.service"] == before["same.service"]
+    assert "0 to change" in shell.ok("unit", "plan", tmp_path)
+    assert shell.ask("unit.cat", {"unit": "reset"}) == RESET
+    assert [record["content"] for record in shell.ask("unit.records", {})] == [RESET, SERVICE]
+
+
+def test_a_submit_replaces_the_meaning_only_if_asked_to(shell: Shell, tmp_path: Path) -> None:
+    result = shell.run("unit", "submit", tmp_path / "reset.service")
+    assert result.exit_code == 0 and f"--replace changes {CHANGE}" in result.stderr
+    assert "reset.service" not in running(shell)
+    shell.ok("unit", "submit", "--replace", tmp_path / "reset.service")
+    assert shell.world.run_until(lambda: bool(shell.fleet.machines[0].workloads.shims.get("reset.service")), 10)
+
+
+def test_an_absent_agent_of_the_earlier_version_keeps_the_old_reading(shell: Shell, tmp_path: Path) -> None:
+    [own] = shell.fleet.machines[0].host.control._mailbox.actor.fleet.machines().values()
+    put(shell, MACHINES + b"old", replace(own, name="old", role="agent", argosy="0.2.0").dump())
+    plan = shell.run("unit", "plan", tmp_path)
+    assert "0 to change" in plan.stdout and "(old)" in plan.stderr and CHANGE in plan.stderr
