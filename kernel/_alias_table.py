@@ -370,6 +370,7 @@ NAMES = {
     "fleet.draft:Machine": "fleet.unitfile.draft:MachineSpecifiers",
     "fleet.placement:size": "fleet.sizes:format_size",
     "fleet.spec:Command": "fleet.unitfile.spec:ExecCommand",
+    "fleet.syntax:split_words": "fleet.unitfile.legacy:split_words",
     "fleet.unitfile:Machine": "fleet.unitfile.draft:MachineSpecifiers",
     "fleet.values:commands": "fleet.unitfile.command_lines:commands",
     "gateway.agent_door:AgentDoor": "gateway.agent_proxy:AgentProxy",

@@ -183,7 +183,7 @@ def _is_misspelt(section: str, own: str) -> bool:
 def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
     """Keep a key for systemd; as there, an empty value clears earlier assignments."""
     draft, key = target
-    text = value if key in native.PERCENTAGES else draft.expand(value)
+    text = value if key in native.PERCENTAGES and not draft.is_legacy else draft.expand(value)
     if not draft.is_legacy:
         native.check(key, text)
     if key in native.SINCE:

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
 
+from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError
 
 from . import legacy
 from .dialect import Dialect
-from .legacy import split_words as split_words  # noqa: PLC0414
 from .quoting import WHITESPACE
 
 
@@ -247,3 +247,6 @@ def specifiers(value: str, table: Callable[[str], str | None]) -> str:
         return found
 
     return re.sub(r"%([%A-Za-z0-9])", replace, value)
+
+
+keep_old_names(globals())

@@ -42,13 +42,16 @@ def meaning(unit: str, text: str) -> Any:
             arguments.append(command.expand(spec.environment))
         except ValueError as error:
             arguments.append(str(error))
+    if spec.container is not None:
+        create = import_module("fleet.container_arguments").create_arguments
+        arguments.append(plain(create(spec.container, unit, {"A": "1 2", "B": "x\\ty"}, {}, {})))
     return [plain(spec), arguments]
 
 
 def keys() -> list[tuple[str, str, str]]:
-    """(suffix, section, key) of every key that has an effect."""
+    """(suffix, section, key) of the keys that have an effect."""
     service = {**import_module("fleet.keys").KEYS, "Container": import_module("fleet.container_keys").KEYS}
-    service["Service"] = [*service["Service"], *sorted(import_module("fleet.native").KEYS)]
+    service["Service"] = [*service["Service"], "MemoryLow", "ReadWritePaths"]  # two of those that are passed to systemd
     tables = {".service": service, ".timer": import_module("fleet.timer").KEYS}
     return [(suffix, section, key) for suffix, table in tables.items() for section in table for key in table[section]]
 

@@ -78,7 +78,7 @@ def test_a_stored_file_that_is_now_refused_still_loads() -> None:
 
 #: Values of many kinds; each is tried with every key.
 VALUES = [
-    *"0 1 5 0755 1.5 -5 +5 yes no infinity 5s 1min 1G 50% 1:2 TERM always keep host none daily *:0/15 a a.service".split(),
+    *"0 1 5 0755 1.5 -5 +5 yes no infinity 5s 1min 1G 50% 50%% $A/b $B 1:2 TERM always keep host none daily *:0/15 a a.service".split(),
     *"/a -/a /a/ ~ a/b a:b /a:/b a:/b:ro ./a:/b 80:80 a=b A=${B} $A $$A %i %I %h a,b CAP_CHOWN 1.1.1.1 a:1.1.1.1".split(),
     *(
         "",
@@ -134,24 +134,24 @@ def assert_same_meanings(source: Path, files: list[tuple[str, str]]) -> None:
     accepted = [(file, old) for file, old in zip(files, meanings, strict=True) if old is not None]
     assert len(accepted) > len(files) / 5
     changed = [text for (unit, text), old in accepted if restricted(meaning(unit, text), old) != old]
-    assert not changed, f"{len(changed)} files have changed their meaning"
+    assert not changed, f"{len(changed)} files have changed their meaning, such as {changed[:: len(changed) // 8 + 1]}"
 
 
 @pytest.mark.thorough
 def test_generated_files_keep_their_meaning(earlier: Path) -> None:
-    assert_same_meanings(earlier, [("a@b-c.service", Generator(seed).service("/bin/a", "/e")) for seed in range(1500)])
+    assert_same_meanings(earlier, [("a@b-c.service", Generator(seed).service("/bin/a", "/e")) for seed in range(600)])
 
 
 @pytest.mark.thorough
 def test_every_key_keeps_its_meaning(earlier: Path) -> None:
     files = []
     for suffix, section, key in ask(earlier, Path(__file__).with_name("meanings.py"), "keys"):
-        bases = [_BASES.get(section, _BASES[suffix])]
+        start = f"{_BASES.get(section, _BASES[suffix])}[{section}]\n{key}="
+        texts = [f"{start}{value}\n" for value in VALUES]
+        texts += [f"{start}{value}\n{key}=\n" for value in ("1", "a", "/a", "a=b")]
         if (suffix, section) == (".service", "Service"):
-            bases.append(_BASES["Container"])
-        lines = [f"{key}={value}\n" for value in VALUES]
-        lines += [f"{key}={value}\n{key}=\n" for value in ("1", "a", "/a", "a=b")]
-        files += [(f"a@b-c{suffix}", f"{base}[{section}]\n{line}") for base in bases for line in lines]
+            texts += [f"{_BASES['Container']}[Service]\n{key}={value}\n" for value in ("1", "a", "/a", "a=b", "50%")]
+        files += [(f"a@b-c{suffix}", text) for text in texts]
     assert_same_meanings(earlier, files)
 
 

@@ -71,7 +71,7 @@ def test_a_blank_after_a_backslash_ends_the_line() -> None:
 
 def test_quadlet_trims_the_lines_that_it_joins() -> None:
     text = "[Unit]\nDescription=a \\ \n    b\n[Container]\nImage=x\n"
-    assert spec(text).description == "a  b"
+    assert spec(text).description == "a b"
     assert "backslash" not in warnings(text)
 
 
@@ -108,6 +108,8 @@ def test_a_health_check_is_a_command_line() -> None:
     [
         (r"ExecStop=/bin/echo \xff", "are not UTF-8"),
         ("ExecStop= \\ ", "a program has no quotes, backslashes"),
+        ("Environment=A=1 B", "'B' is not NAME=value"),
+        ("EnvironmentFile=web.env", "an absolute path"),
         ("ExecStop=@/bin/sh $NAME", "may not be a variable"),
         ("\u00a0User=web", r"'\xa0User' has a space"),
         ("User=a\0b", "web.service:3: has a NUL character"),

@@ -38,6 +38,7 @@ STORED = {
     "api-root.service": ROOT,
     "api-setup.service": PLAIN + "PermissionsStartOnly=yes\n",
     "api-login.service": PLAIN + "PAMName=login\n",
+    "api-legacy.service": ROOT + "EnvironmentFile=/etc/api\n",
     "api-box.service": CONTAINER,
     "db.service": PLAIN + "[Install]\nAlias=api-db.service\n",
 }
@@ -161,6 +162,7 @@ def test_patterns_match_names_with_and_without_a_suffix() -> None:
         ("api@", PLAIN.replace("serve", "serve-2"), ""),
         ("api@2", PLAIN + "Environment=A=1\n", ""),
         ("api-root", ROOT, ""),
+        ("api-legacy", STORED["api-legacy.service"], ""),  # only its dialect changes
         ("api-root", ROOT.replace("serve", "sh"), "runs as root"),
         ("api-root", PLAIN, "change User="),
         ("api@", ROOT, "change User="),

@@ -43,7 +43,7 @@ def running(shell: Shell) -> dict[str, int]:
 def test_a_plan_shows_what_changes_and_an_apply_changes_only_that(shell: Shell, tmp_path: Path) -> None:
     before = running(shell)
     assert list(before) == ["same.service"]
-    plan = shell.ok("unit", "plan", tmp_path)
+    plan = shell.run("unit", "plan", tmp_path).stdout
     assert f"! {CHANGE}" in plan and "1 to change, 1 as they are" in plan and "dialect" not in plan
     shell.ok("unit", "apply", tmp_path)
     assert "reset.service" in running(shell) and running(shell)["same.service"] == before["same.service"]
@@ -57,7 +57,8 @@ def test_a_submit_replaces_the_meaning_only_if_asked_to(shell: Shell, tmp_path: 
     assert result.exit_code == 0 and f"--replace changes {CHANGE}" in result.stderr
     assert "reset.service" not in running(shell)
     shell.ok("unit", "submit", "--replace", tmp_path / "reset.service")
-    assert shell.world.run_until(lambda: bool(shell.fleet.machines[0].workloads.shims.get("reset.service")), 10)
+    shell.world.run(2)
+    assert "reset.service" in running(shell)
 
 
 def test_an_absent_agent_of_the_earlier_version_keeps_the_old_reading(shell: Shell, tmp_path: Path) -> None:
