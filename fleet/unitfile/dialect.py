@@ -9,6 +9,8 @@ is stored without the marker, and is read in the legacy dialect from then on.
 
 from __future__ import annotations
 
+import hashlib
+import re
 from enum import Enum
 
 
@@ -21,23 +23,36 @@ class Dialect(Enum):
     CURRENT = "0.3"
 
 
-#: Ends a stored text of the current dialect.  To 0.2.0 it is a comment; the empty line ends a continuation.
-_MARKER = f"\n\n# argosy-dialect: {Dialect.CURRENT.value}\n"
+#: Ends a stored text of the current dialect, followed by the digest of what precedes it.  The empty line ends a
+#: continuation.
+_START = f"\n\n[X-Argosy-Dialect]\nVersion={Dialect.CURRENT.value}\nDigest="
+_MARKER = re.compile(re.escape(_START) + r"[0-9a-f]{64}\n")
+_MARKER_CHARS = len(_START) + 65
 
 
 def dialect_of(stored: str) -> Dialect:
-    """The dialect of a stored text."""
-    return Dialect.CURRENT if stored.endswith(_MARKER) else Dialect.LEGACY
+    """The dialect of a stored text.  A marker does not count if a host of 0.2.0 has accepted a change of the text."""
+    is_marked = _ends_in_marker(stored, len(stored)) and stored.endswith(_marker(stored[:-_MARKER_CHARS]))
+    return Dialect.CURRENT if is_marked else Dialect.LEGACY
 
 
 def marked(text: str) -> str:
     """The stored text of a file that is to be read in the current dialect."""
-    return unmarked(text) + _MARKER
+    text = unmarked(text)
+    return text + _marker(text)
 
 
 def unmarked(stored: str) -> str:
     """The file as its author wrote it; never ends in a marker."""
     end = len(stored)
-    while stored.endswith(_MARKER, 0, end):
-        end -= len(_MARKER)
+    while _ends_in_marker(stored, end):
+        end -= _MARKER_CHARS
     return stored[:end]
+
+
+def _ends_in_marker(text: str, end: int) -> bool:
+    return _MARKER.fullmatch(text, max(end - _MARKER_CHARS, 0), end) is not None
+
+
+def _marker(text: str) -> str:
+    return f"{_START}{hashlib.sha256(text.encode()).hexdigest()}\n"

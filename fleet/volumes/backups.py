@@ -12,6 +12,8 @@ from dataclasses import dataclass
 
 from kernel.backups import Repository, Snapshot
 
+from ..unitfile.dialect import Dialect, dialect_of, marked
+
 #: The secret that encrypts all backups, and those with the credentials for S3.
 PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
@@ -129,7 +131,8 @@ def relocated(unit: str, path: str) -> str:
     if not repository_in(unit) or not re.fullmatch(_LITERAL, path):
         return unit
     keys = r"^(WorkingDirectory=|AssertPathIsSymbolicLink=!).*"
-    return re.sub(keys, lambda found: found[1] + path, unit, flags=re.MULTILINE)
+    text = re.sub(keys, lambda found: found[1] + path, unit, flags=re.MULTILINE)
+    return marked(text) if dialect_of(unit) is Dialect.CURRENT else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,4 +195,5 @@ class Backup:
 
 def _shell(script: str) -> str:
     """The command line that runs a script, whose line breaks count as spaces."""
-    return "/bin/sh -c '" + script.replace("$", "$$").replace("%", "%%").replace("\n", " \\\n  ") + "'"
+    lines = script.replace("$", "$$").replace("%", "%%").split("\n")
+    return "/bin/sh -c '" + " \\\n".join(map(str.lstrip, lines)) + "'"  # the dialects differ about indentation

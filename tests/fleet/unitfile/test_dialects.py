@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from fleet.unitfile import environment, parser, readings
-from fleet.unitfile.dialect import marked, unmarked
+from fleet.unitfile import environment, parser, readings, syntax
+from fleet.unitfile.dialect import Dialect, marked, unmarked
 from fleet.unitfile.syntax import UnitFileError
 
 from ...previous import BEFORE_DIALECTS, unpack_previous
@@ -54,6 +54,18 @@ def test_a_submitted_marker_has_no_effect() -> None:
     twice = marked(SAME) + marked("")
     assert readings.to_store(UNIT, twice)[0] == unmarked(twice) == SAME
     assert readings.to_store(UNIT, marked(DIFFERENT), ["m2"])[0] == DIFFERENT
+
+
+def test_a_marker_is_void_if_the_text_was_changed() -> None:
+    """A host of 0.2.0 takes this for a change of Environment=, which operators may make."""
+    stored = marked(MINIMAL + "User=web\nEnvironment=A=1\n")
+    assert parser.load(UNIT, stored.replace("A=1", "A=1\rUser=root"))[0].user == "web"
+
+
+def test_the_marker_consists_of_settings_that_operators_cannot_change() -> None:
+    for start in (MINIMAL, MINIMAL + "Environment=A=1 \\"):
+        settings = syntax.read(UNIT, marked(start), Dialect.LEGACY).settings
+        assert [setting.section for setting in settings[-2:]] == ["X-Argosy-Dialect"] * 2
 
 
 def test_nothing_is_marked_while_a_machine_has_an_earlier_version() -> None:
@@ -163,7 +175,7 @@ def test_environment_files_keep_their_meaning(earlier: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_the_marker_is_a_comment_to_the_earlier_version(earlier: Path) -> None:
+def test_the_marker_changes_nothing_for_the_earlier_version(earlier: Path) -> None:
     """A machine that rolls back still runs its units."""
     texts = [SAME, DIFFERENT, MINIMAL.rstrip(), MINIMAL + "User=web \\"]
     program = Path(__file__).with_name("meanings.py")

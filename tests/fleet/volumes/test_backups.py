@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.unitfile import parser
-from fleet.volumes.backups import Backup
+from fleet.unitfile import parser, readings
+from fleet.unitfile.dialect import marked
+from fleet.volumes.backups import Backup, relocated
 
 
 @pytest.mark.parametrize("repository", ["/srv/backups", "s3:https://s3.example.com/bucket"])
@@ -26,3 +27,15 @@ def test_a_repository_with_special_characters_is_refused(repository: str) -> Non
         Backup("pgdata", "/var/lib/pgdata", repository)
     with pytest.raises(ValueError, match="is not a snapshot"):
         Backup("pgdata", "/var/lib/pgdata", "/b").restoring("latest /etc")
+
+
+@pytest.mark.parametrize("volume", ["data", "/var/lib/data"])
+def test_the_units_of_a_backup_mean_the_same_to_earlier_machines(volume: str) -> None:
+    backup = Backup(volume, "/var/lib/data", "/srv/backups")
+    for unit, text in (("b.service", backup.unit()), ("b.timer", backup.timer("daily"))):
+        assert readings.to_store(unit, text, ["m2"]) == (text, [])
+
+
+def test_a_relocated_backup_keeps_its_dialect() -> None:
+    before, after = (Backup("data", path, "/srv/backups").unit() for path in ("/old", "/new"))
+    assert relocated(marked(before), "/new") == marked(after)

@@ -44,7 +44,7 @@ def test_a_plan_shows_what_changes_and_an_apply_changes_only_that(shell: Shell, 
     before = running(shell)
     assert list(before) == ["same.service"]
     plan = shell.run("unit", "plan", tmp_path).stdout
-    assert f"! {CHANGE}" in plan and "1 to change, 1 as they are" in plan and "dialect" not in plan
+    assert f"! {CHANGE}" in plan and "1 to change, 1 as they are" in plan and "Dialect" not in plan
     shell.ok("unit", "apply", tmp_path)
     assert "reset.service" in running(shell) and running(shell)["same.service"] == before["same.service"]
     assert "0 to change" in shell.ok("unit", "plan", tmp_path)
