@@ -16,6 +16,7 @@ import click
 
 from cli import etcd
 from cli.main import SECTIONS, cli
+from fleet.container import companion_keys
 from fleet.container import keys as container_keys
 from fleet.unitfile import keys, native, timer
 from host import config
@@ -23,11 +24,13 @@ from metrics.catalogue import CATALOGUE
 
 DOCS = Path(__file__).resolve().parent
 REFERENCE = DOCS / "reference"
-#: For each section of a unit file, the headings of ``units.md`` below which its keys are described.
+#: For each section of a unit file, the headings of the manual below which its keys are described.
 DESCRIBED_IN = {
     "Unit": ("[Unit]", "Dependencies"),
     "Service": ("[Service]: processes and restarts", "[Service]: environment and limits", "[Unit]"),
-    "Container": ("Containers",),
+    "Container": ("[Container]",),
+    "Volume": ("Volume files",),
+    "Image": ("Image files",),
     "Timer": ("Timers",),
     "Install": ("Files and names",),
     "X-Fleet": ("[X-Fleet]",),
@@ -156,16 +159,17 @@ def by_reason(reasons: Mapping[str, str]) -> list[tuple[str, str]]:
 
 
 def descriptions(section: str, names: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """For each key, a link to the part of ``units.md`` that describes it; raises if there is none."""
-    _, *parts = re.split(r"^#+ (.*)$", (DOCS / "units.md").read_text(), flags=re.M)
+    """For each key, a link to the part of the manual that describes it; raises if there is none."""
+    page = "containers.md" if section in ("Container", *companion_keys.KEYS) else "units.md"
+    _, *parts = re.split(r"^#+ (.*)$", (DOCS / page).read_text(), flags=re.M)
     texts = dict(zip(parts[::2], parts[1::2], strict=True))
     for name in sorted(names):
         condition = re.fullmatch(r"(?:Condition|Assert)(\w+)", name)
         pattern = rf"\b{condition[1]}\b" if condition else rf"[` ]{name}="
         heading = next((heading for heading in DESCRIBED_IN[section] if re.search(pattern, texts[heading])), None)
         if heading is None:
-            raise LookupError(f"docs/units.md must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
-        yield f"`{name}=`", f"[{prose(heading)}](../units.md#{anchor(heading)})"
+            raise LookupError(f"docs/{page} must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
+        yield f"`{name}=`", f"[{prose(heading)}](../{page}#{anchor(heading)})"
 
 
 def unit_keys() -> Iterator[str]:
@@ -178,6 +182,7 @@ def unit_keys() -> Iterator[str]:
     supported: dict[str, Iterable[str]] = {
         **keys.KEYS,
         "Container": {*container_keys.KEYS, *container_keys.TRANSLATED} - container_keys.REFUSED.keys(),
+        **companion_keys.KEYS,
         "Timer": timer.KEYS["Timer"],
     }
     for section in sorted(supported, key=list(DESCRIBED_IN).index):
@@ -195,6 +200,7 @@ def unit_keys() -> Iterator[str]:
     yield listed(native.OPTIONAL)
     yield "## Accepted without effect"
     ignored = {"service or container": {**keys.IGNORED, "Container": container_keys.IGNORED}, "timer": timer.IGNORED}
+    ignored |= {section.lower(): {section: reasons} for section, reasons in companion_keys.IGNORED.items()}
     rows = [
         (kind, f"[{section}]", *row)
         for kind, sections in ignored.items()
@@ -203,7 +209,9 @@ def unit_keys() -> Iterator[str]:
     ]
     yield table(("unit", "section", "keys", "why"), rows)
     yield "## Refused keys of Quadlet"
-    yield table(("keys", "why"), by_reason(container_keys.REFUSED))
+    refused = {"Container": container_keys.REFUSED, **companion_keys.REFUSED}
+    refusals = [(f"[{section}]", *row) for section, reasons in refused.items() for row in by_reason(reasons)]
+    yield table(("section", "keys", "why"), refusals)
 
 
 # -- metrics -----------------------------------------------------------------------------------

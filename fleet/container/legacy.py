@@ -21,7 +21,11 @@ from .section import ContainerSpec
 from .words import Findings
 
 _IGNORED = (*keys.IGNORED, "HttpProxy")
-_MOUNT_OPTION = "type|source|src|target|dst|destination|ro|readonly|(tmpfs-)?(size|mode)|(bind-)?propagation"
+_SIZE = r"(?i:\d+\s*[kmgt]?b?)"
+_MOUNT_OPTION = (
+    rf"(source|src)(=.+)?|(tmpfs-)?size={_SIZE}|"
+    r"(type|target|dst|destination|ro|readonly|(tmpfs-)?mode|(bind-)?propagation)(=.*)?"
+)
 
 
 def read(draft: Draft[UnitSpec], settings: list[Setting]) -> Findings:
@@ -130,7 +134,7 @@ def _volume(spec: ContainerSpec, value: str) -> None:
 
 def _mount(value: str) -> list[dict[str, Any]]:
     for word in value.split(","):
-        _only(rf"({_MOUNT_OPTION})(=.*)?", str)(word.strip())
+        _only(_MOUNT_OPTION, str)(word.strip())
     return mounts.mount(value)
 
 
@@ -183,7 +187,7 @@ _KEYS: dict[str, Parser] = {
     "Secret": _listed("secrets", lambda value: [secrets.parse(value)]),
     "Mount": _listed("mounts", _mount),
     "Tmpfs": _tmpfs,
-    "ShmSize": _parsed("shm_size", _only(r"(?i)\d+\s*[kmgt]?b?", values.size)),
+    "ShmSize": _parsed("shm_size", _only(_SIZE, values.size)),
     "Network": _listed("networks", _only(r"(?!(pasta|slirp4netns|private)$).*", values.network)),
     "PublishPort": _listed("publish", _ports(values.publish)),
     "ExposeHostPort": _listed("expose", _ports(values.expose)),
@@ -191,7 +195,7 @@ _KEYS: dict[str, Parser] = {
     "DNS": _words("dns", values.address),
     "DNSOption": _words("dns_options", str),
     "DNSSearch": _words("dns_search", values.matching(r"[A-Za-z0-9_.-]+", "a domain")),
-    "Memory": _narrowed("Memory", r"(?i)0*[1-9]\d*\s*[kmgt]?b?"),
+    "Memory": _narrowed("Memory", rf"(?=0*[1-9]){_SIZE}"),
     "PidsLimit": _parsed("pids_limit", lambda value: values.number(value, -1, values.PIDS_MAX) or -1),
     "Ulimit": _ulimit,
     "AddCapability": _words("add_capabilities", values.capability),

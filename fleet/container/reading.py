@@ -46,6 +46,8 @@ class _Reader:
         self._settings = settings
         self._directory = companions.directory_of(settings)
         self._replacer = variables.Replacer(variables.of_file(draft.spec))
+        self._is_set_later = variables.set_later(draft.spec)
+        self._ports = variables.port_variables(dict(draft.spec.ports))
         self._files: dict[str, list[Setting]] = {}
         for setting in settings:
             if name := companions.file_of(setting.section):
@@ -133,7 +135,7 @@ class _Reader:
         self._options.append((key, text))
         referred = variables.names_in(text)
         self._used.update(referred)
-        late = [name for name in referred if variables.may_be_set_later(name, self._spec)]
+        late = set(filter(self._is_set_later, referred))
         unknown = [name for name in referred if name not in self._replacer.environment]
         for remark in command_variables.warnings([text]):
             self.findings.warn(word.setting, remark)
@@ -145,7 +147,7 @@ class _Reader:
             self._replacer.count(text)
         elif late and key not in keys.REFUSED:
             self.inner.late_keys.add(key)
-            if {*late} & {*unknown}:
+            if not late.isdisjoint(unknown):
                 self._postpone(word)
                 return
         if warning := keys.KEYS[key](self.inner, text if key in assembly.COMMANDS else self._replacer.replace(text)):
@@ -154,10 +156,9 @@ class _Reader:
     def _with_port_name(self, word: Word) -> str:
         """``PublishPort=${PORT}:80`` with the name of that Port=, whose number the scheduler knows."""
         match = re.fullmatch(r"((?:.*:)?)\$\{(\w+)\}(:[^:]*)", word.text) if word.key == "PublishPort" else None
-        ports = variables.port_variables(dict(self._spec.ports)) if match else {}
-        if match is None or match[2] not in ports or match[2] in self._spec.environment:
+        if match is None or match[2] not in self._ports or match[2] in self._spec.environment:
             return word.text
-        return match[1] + ports[match[2]] + match[3]
+        return match[1] + self._ports[match[2]] + match[3]
 
     def _postpone(self, word: Word) -> None:
         if word.key in assembly.KNOWN_EARLY:
@@ -206,7 +207,8 @@ class _Reader:
         """Say so if variables of [Service] seem to be meant for the container."""
         inner, used = self.inner, self._used
         of_service = {s.key: s for s in self._settings if s.section == "Service"}
-        unused = [name for name in self._spec.environment if name not in used and not variables.is_passed(inner, name)]
+        passed = variables.passed(inner, self._spec.environment)
+        unused = [name for name in self._spec.environment if name not in used and name not in passed]
         remedy = "they are for ${NAME} in [Container], whose own key sets variables inside"
         if unused:
             listed = ", ".join(unused[:5])

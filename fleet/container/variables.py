@@ -7,7 +7,7 @@ Quadlet makes a command line of [Container], so systemd replaces ``${NAME}`` in 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from kernel.text import decode_utf8
 
@@ -32,8 +32,8 @@ def port_variables(ports: Collection[str]) -> dict[str, str]:
     return {f"PORT_{name.upper()}": name for name in ports} | ({"PORT": next(iter(ports))} if ports else {})
 
 
-def _is_argosys(name: str, of_ports: Collection[str]) -> bool:
-    return name.startswith("ARGOSY_") or name == "INVOCATION_ID" or name in of_ports
+def _is_argosys(name: str, others: Collection[str]) -> bool:
+    return name.startswith("ARGOSY_") or name == "INVOCATION_ID" or name in others
 
 
 def of_file(spec: UnitSpec) -> dict[str, str]:
@@ -42,12 +42,10 @@ def of_file(spec: UnitSpec) -> dict[str, str]:
     return {name: value for name, value in (execution.variables(spec) | spec.environment).items() if name not in unset}
 
 
-def may_be_set_later(name: str, spec: UnitSpec) -> bool:
-    """Whether a variable can get its value, or another one, on the machine."""
-    if spec.environment_files:
-        return True
-    is_machines = name in spec.pass_environment or _is_argosys(name, port_variables(dict(spec.ports)))
-    return is_machines and name not in spec.environment
+def set_later(spec: UnitSpec) -> Callable[[str], bool]:
+    """A test whether a variable of this service can get its value, or another one, on the machine."""
+    of_machine = {*spec.pass_environment, *port_variables(dict(spec.ports))}
+    return lambda name: bool(spec.environment_files) or (_is_argosys(name, of_machine) and name not in spec.environment)
 
 
 def partly_replaced(word: str, known: Mapping[str, str]) -> str:
@@ -81,11 +79,15 @@ class Replacer:
         return found[0]
 
 
-def is_passed(spec: ContainerSpec, name: str) -> bool:
-    """Whether [Container] asks for a variable of the service."""
-    if spec.passes_proxies and name in _PROXIES:
-        return True
-    return any(name == one or (one[-1] == "*" and name.startswith(one[:-1])) for one in spec.passed_variables)
+def passed(spec: ContainerSpec, service: Mapping[str, str]) -> dict[str, str]:
+    """The variables of the service that [Container] asks for."""
+    names = {*spec.passed_variables, *(_PROXIES if spec.passes_proxies else ())}
+    lengths = {len(name) - 1 for name in names if name.endswith("*")}
+    return {
+        name: value
+        for name, value in service.items()
+        if name in names or any(f"{name[:length]}*" in names for length in lengths)
+    }
 
 
 def of_argosy(service: Mapping[str, str], ports: Collection[str]) -> dict[str, str]:
@@ -98,9 +100,8 @@ def of_container(
     spec: ContainerSpec, service: Mapping[str, str], files: Mapping[str, str], ports: Collection[str]
 ) -> dict[str, str]:
     """The variables that Environment= overrides.  ``files``: those of the container's environment files."""
-    passed = {name: value for name, value in service.items() if is_passed(spec, name)}
     by_name = {name: service[name] for name in spec.passed_variables if name in service}
-    return of_argosy(service, ports) | passed | dict(files) | by_name
+    return of_argosy(service, ports) | passed(spec, service) | dict(files) | by_name
 
 
 def read_file(service: Mapping[str, str], data: bytes) -> Variables:

@@ -6,6 +6,7 @@ import errno
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 
 #: Directories whose owner must never change, because the machine would stop working.
 _SYSTEM = frozenset(
@@ -48,6 +49,9 @@ def chown_tree(path: str, uid: int, gid: int, check: Callable[[], None]) -> None
 
     A container may have written the tree, so symbolic links in it are never followed.
     """
+    for part in (Path(path), *Path(path).parents):
+        if part.is_symlink() and part.lstat().st_uid not in (0, os.geteuid()):  # another mount may contain this one
+            raise OSError(errno.EPERM, "option U does not follow a symbolic link that another user owns", str(part))
     root = os.path.realpath(path, strict=True)
     if root in _SYSTEM:
         raise OSError(errno.EPERM, "option U would change the owner of a directory of the system", path)

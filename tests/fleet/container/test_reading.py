@@ -54,7 +54,8 @@ def test_quotes_and_escapes_depend_on_the_key() -> None:
 
 
 def test_lines_are_joined_without_a_space() -> None:
-    assert body("Exec=a\\", "  b \\ ", "# comment", "c")["Cmd"] == ["ab", "c"]
+    assert body("Exec=a\\", "  b \\ ", "# comment", "c\u00a0")["Cmd"] == ["ab", "c"]
+    assert body("Exec=a \\", "", "User=b")["User"] == "b"
 
 
 def test_what_quadlet_would_drop_is_kept_with_a_warning() -> None:
@@ -85,6 +86,7 @@ def test_variables_of_the_service_are_replaced_in_every_key_and_stay_outside() -
 def test_the_whole_environment_or_no_proxies() -> None:
     service = "[Service]\nEnvironment=A=1 no_proxy=x"
     assert {"A=1", "no_proxy=x"} <= set(body("EnvironmentHost=yes", service)["Env"])
+    assert body("Environment=n* A", "HttpProxy=no", service)["Env"] == ["A=1", "no_proxy=x"]
     assert body("HttpProxy=no", service)["Env"] == []
 
 
