@@ -43,7 +43,7 @@ ADAPTERS = {
     "kernel/sim.py",
     "kernel/unix_http.py",
 }
-PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port"}
+PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port", "text"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 TEST_LINES_MAX = 800
