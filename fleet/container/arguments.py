@@ -49,7 +49,7 @@ def create_arguments(
     its own environment.  Raises ``ValueError`` for a PublishPort= that names no Port=.
     """
     if spec.has_own_environment:
-        command = variables.expand(spec.exec, of_service or {})
+        command = variables.expand(spec.exec, {**environment, **spec.environment, **(of_service or {})})
     else:
         command = legacy.expand(spec.exec, environment | spec.environment)
         environment = {name: value for name, value in environment.items() if name not in IMAGES_OWN}

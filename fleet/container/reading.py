@@ -57,6 +57,7 @@ class _Reader:
         self._options: list[tuple[str, str]] = []
         self._assignments: dict[str, Setting] = {}  # the last one of each key that counts
         self._used: set[str] = set()  # variables
+        self._unset: dict[tuple[Setting, str, str], None] = {}  # with its key, each variable that the service lacks
 
     def read(self) -> None:
         """Read all words, and apply the rules between them."""
@@ -139,10 +140,7 @@ class _Reader:
         unknown = [name for name in referred if name not in self._replacer.environment]
         for remark in command_variables.warnings([text]):
             self.findings.warn(word.setting, remark)
-        for name in unknown:
-            if name not in late and command_variables.NAME.fullmatch(name):
-                remedy = f"set it there, or write $${{{name}}} to leave it to a shell in the container"
-                self.findings.warn(word.setting, f"${{{name}}} is empty, because [Service] does not set it; {remedy}")
+        self._unset |= {(word.setting, key, name): None for name in unknown if name not in late}
         if key in assembly.COMMANDS:
             self._replacer.count(text)
         elif late and key not in keys.REFUSED:
@@ -188,6 +186,7 @@ class _Reader:
         inner.options = self._options if inner.late_keys else []
         inner.has_own_environment = self._needs_own_environment()
         service.check(inner, spec, self._settings, self.findings)
+        self._warn_about_unset_variables()
         self._warn_about_variables()
         self._warn_about_data()
 
@@ -199,9 +198,28 @@ class _Reader:
             return True
         if any(secret.is_variable and secret.target in section.IMAGES_OWN for secret in inner.secrets):
             return True
-        if any(name in inner.environment for word in inner.exec for name in variables.names_in(word)):
-            return True
+        for word in inner.exec:
+            of_container = [name for name in variables.names_in(word) if name in inner.environment]
+            if any(name in self._replacer.environment or self._is_set_later(name) for name in of_container):
+                return True
+            if of_container and command_variables.is_split(word):
+                return True
         return legacy.expand(inner.exec, {}) != command_variables.expand(inner.exec, {})
+
+    def _warn_about_unset_variables(self) -> None:
+        """Say what becomes of variables that the service lacks: in Exec=, the container's own stand in."""
+        inner = self.inner
+        for setting, key, name in self._unset:
+            portable = f"$${{{name}}} leaves it to a shell in the container"
+            if key == "Exec" and (name in inner.environment or inner.environment_files):
+                text = f"${{{name}}} is the container's variable here, but would be empty with Podman; {portable}"
+                self.findings.note(setting, text)
+            elif command_variables.NAME.fullmatch(name):
+                self.findings.warn(setting, f"${{{name}}} is empty, because [Service] does not set it; {portable}")
+        try:
+            variables.Replacer(inner.environment).count(*inner.exec)
+        except ValueError as error:
+            self.findings.refuse(self._assignments["Exec"], str(error))
 
     def _warn_about_variables(self) -> None:
         """Say so if variables of [Service] seem to be meant for the container."""

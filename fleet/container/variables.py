@@ -60,9 +60,9 @@ class Replacer:
         self.environment = environment
         self._added = 0
 
-    def count(self, word: str) -> None:
-        """Count what a word's variables will add; raises ``ValueError`` above the limit."""
-        self._added += sum(len(self.environment.get(name, "")) for name in names_in(word))
+    def count(self, *words: str) -> None:
+        """Count what the variables of words will add; raises ``ValueError`` above the limit."""
+        self._added += sum(len(self.environment.get(name, "")) for word in words for name in names_in(word))
         if self._added > EXPANDED_CHARS_MAX:
             raise ValueError(f"expanded_chars_max: variables add more than {EXPANDED_CHARS_MAX} characters")
 

@@ -33,7 +33,7 @@ def test_the_request_is_that_of_the_earlier_release() -> None:
 
 
 def test_a_file_that_means_the_same_is_stored_as_it_is() -> None:
-    lines = ("Exec=httpd -p ${PORT}", "Environment=A=1", "Volume=data:/a", "PublishPort=http:80", "HealthCmd=true")
+    lines = ("Exec=httpd -p ${PORT} ${A}", "Environment=A=1", "Volume=data:/a", "PublishPort=http:80", "HealthCmd=true")
     text = text_of(*lines, "[Service]\nMemoryMax=1G\n[X-Argosy]\nPort=http")
     assert readings.to_store(UNIT, text) == (text, [])
 

@@ -91,11 +91,19 @@ def test_the_whole_environment_or_no_proxies() -> None:
 
 
 def test_variables_on_the_wrong_side_get_a_warning() -> None:
-    lines = ("Environment=A=1", "Exec=echo ${A}")
-    assert body(*lines)["Cmd"] == ["echo", ""]
-    assert warnings(*lines)[0].startswith("Exec: ${A} is empty, because [Service] does not set it")
+    lines = ("Environment=A=1", "HealthCmd=echo ${A}")
+    assert body(*lines)["Healthcheck"]["Test"] == ["CMD-SHELL", "echo "]
+    assert warnings(*lines)[0].startswith("HealthCmd: ${A} is empty, because [Service] does not set it")
     assert warnings("[Service]\nEnvironment=A=1")[0].startswith("Environment: the container does not get A")
     assert warnings(FROM_FILE)[0].startswith("EnvironmentFile: the container does not get these variables")
+
+
+def test_exec_falls_back_to_the_variables_of_the_container() -> None:
+    lines = ("Exec=echo ${A} ${B}", "Environment=A=1 B=2")
+    assert body(*lines)["Cmd"] == ["echo", "1", "2"]
+    assert body(*lines, "[Service]\nEnvironment=B=3")["Cmd"] == ["echo", "1", "3"]
+    assert not warnings(*lines)
+    assert "would be empty with Podman" in parser.verify(UNIT, text_of(*lines))[1][0]
 
 
 def test_variables_of_a_file_are_replaced_at_the_start() -> None:
@@ -142,7 +150,8 @@ def test_the_scheduler_knows_ports_from_variables() -> None:
 
 def test_variables_cannot_make_a_file_huge() -> None:
     found = problems("Label=a=" + "${A}" * 100, "[Service]\nEnvironment=A=" + "x" * 20_000)
-    assert found[0][1].startswith("expanded_chars_max")
+    found += problems("Exec=" + "${A}" * 100, "Environment=A=" + "x" * 20_000)
+    assert [text.partition(":")[0] for _, text in found] == ["expanded_chars_max"] * 2
 
 
 def test_an_environment_file_is_taken_as_typed() -> None:
