@@ -71,6 +71,11 @@ class UnitFile(Struct, frozen=True, omit_defaults=True):
         groups = (self.dropins, *self.instances.values())
         return sum(len(self.content) + sum(len(part.content) for part in parts) for parts in groups)
 
+    @property
+    def paths(self) -> list[str]:
+        """The paths of the file and of all drop-ins."""
+        return [self.path, *(part.path for parts in (self.dropins, *self.instances.values()) for part in parts)]
+
     def merged(self) -> tuple[str, Origins]:
         """The file with its drop-ins, and where its lines came from; raises ``UnitFileError``."""
         of_instances = {instance: _parts(own) for instance, own in self.instances.items()}

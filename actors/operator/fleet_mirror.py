@@ -34,8 +34,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.placement import Placements
-from fleet.unitfile import names, parser
-from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
@@ -298,13 +297,8 @@ class FleetMirror:
 
     def placements(self) -> Placements:
         """The live machines and their units, as the scheduler's rules take them."""
-        specs: dict[str, UnitSpec | None] = {}
-        for unit, record in self.units().items():
-            try:
-                specs[unit] = parser.load_shared(unit, record.content)
-            except ValueError:
-                continue
-        return placements(self.items, specs, self.wall())
+        stored = self.stored_units()
+        return placements(self.items, {unit: stored.spec(unit) for unit in stored}, self.wall())
 
     def machines(self) -> dict[str, MachineRecord]:
         """Every machine that ever registered, by id."""

@@ -18,6 +18,8 @@ WORDS_MAX = 20_000
 SPECIFIERS_MAX = 2_000
 #: The maximum number of unit files in one command, and their size with drop-ins.
 FILES_MAX, COMMAND_BYTES_MAX = 10_000, 8 * 1024 * 1024
+#: The longest path of a file or drop-in, which each message about it repeats.
+PATH_CHARS_MAX = 4_096
 #: If variables add more than this to a unit's commands, both readings are taken to differ without a comparison.
 COMPARED_CHARS_MAX = 64 * 1024
 #: The beginnings of the keys that hold commands or free text, whose words are not entries of a list.

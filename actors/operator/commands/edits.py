@@ -114,6 +114,8 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
     """Merge unit files with their drop-ins, and check them; raises the problems of all files at once."""
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
+    if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
+        raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
     fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
     problems: list[syntax.Problem] = []

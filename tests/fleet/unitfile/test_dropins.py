@@ -7,9 +7,11 @@ import json
 import pytest
 
 from actors.leader.stored_units import StoredUnits
-from actors.operator.rights import Forbidden, check_change
+from actors.operator.arguments import FilesArguments, UnitFile
+from actors.operator.call import Right
+from actors.operator.rights import Forbidden, check, check_change
 from brain.store import Item
-from fleet.records import UNITS, key_of
+from fleet.records import UNITS, Access, Role, key_of
 from fleet.unitfile import dropins, parser, readings
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.syntax import UnitFileError
@@ -120,6 +122,13 @@ def test_the_drop_ins_of_instances_are_checked_with_their_template() -> None:
 def test_drop_ins_of_instances_wait_until_every_machine_reads_them() -> None:
     with pytest.raises(UnitFileError, match=r"\(m2\) would ignore the drop-ins of its instances"):
         readings.to_store("shop@.service", of_instance("[Service]\nUser=shop\n")[0], ["m2"])
+
+
+def test_an_operator_gives_no_more_than_can_be_compared_in_one_turn() -> None:
+    files = FilesArguments([UnitFile("shop@.service", TEMPLATE + "#" * 140_000)] * 2)
+    access = Access(Role.OPERATOR, 0.0, ("shop@*",))
+    with pytest.raises(Forbidden, match="at most 262144 bytes"):
+        check(access, "unit.submit", Right.OPERATE, files, lambda: known(shop_at_=TEMPLATE), lambda _: {})
 
 
 def test_an_operator_cannot_add_or_change_the_drop_ins_of_an_instance() -> None:

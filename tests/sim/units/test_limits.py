@@ -112,6 +112,8 @@ def test_the_files_of_a_command_have_a_limit(stage: Stage, monkeypatch: pytest.M
     monkeypatch.setattr(limits, "COMMAND_BYTES_MAX", len(FILE))
     files = [file("a.service", FILE), file("b.service", FILE)]
     assert str(ask(stage, "unit.submit", files=files).error).startswith("command_bytes_max")
+    far = file("a.service", FILE) | {"path": "/a" * limits.PATH_CHARS_MAX}
+    assert str(ask(stage, "unit.submit", files=[far]).error).startswith("path_chars_max")
 
 
 def test_batches_keep_both_limits() -> None:
