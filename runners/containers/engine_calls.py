@@ -65,7 +65,13 @@ class EngineCalls:
             async with self._calls:
                 return await self.stream(work)
 
-        task = self.loop.create_task(limited())
+        return self._track(unit, self.loop.create_task(limited()))
+
+    def call_long(self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
+        """As :meth:`call`, but outside the limit, so that it does not delay the calls of other units."""
+        return self._track(unit, self.stream(work))
+
+    def _track(self, unit: str, task: asyncio.Future[T]) -> asyncio.Future[T]:
         in_flight = self._in_flight.setdefault(unit, set())
         in_flight.add(task)
         task.add_done_callback(in_flight.discard)

@@ -6,13 +6,8 @@ import errno
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 
-#: Directories whose owner must never change, because the machine would stop working.
-_SYSTEM = frozenset(
-    "/ /bin /boot /dev /etc /home /lib /lib64 /media /opt /proc /root /run /sbin /srv /sys /tmp /usr /usr/bin /usr/lib "
-    "/usr/lib64 /usr/sbin /var /var/lib /var/log".split()
-)
+from . import paths
 
 
 def ids_of(user: str, read: Callable[[str], str]) -> tuple[int, int]:
@@ -45,28 +40,27 @@ def _entry(text: str, wanted: str, count: int) -> list[str] | None:
 
 
 def chown_tree(path: str, uid: int, gid: int, check: Callable[[], None]) -> None:
-    """Change the owner of a file or of a whole directory; ``check`` is called for each directory.
+    """Change the owner of a file or of a whole directory; ``check`` is called for each entry.
 
-    A container may have written the tree, so symbolic links in it are never followed.
+    A container may have written the tree, or one above it, so symbolic links are not followed.
     """
-    for part in (Path(path), *Path(path).parents):
-        if part.is_symlink() and part.lstat().st_uid not in (0, os.geteuid()):  # another mount may contain this one
-            raise OSError(errno.EPERM, "option U does not follow a symbolic link that another user owns", str(part))
-    root = os.path.realpath(path, strict=True)
-    if root in _SYSTEM:
+    real = paths.resolved(path)
+    if real in paths.SYSTEM:
         raise OSError(errno.EPERM, "option U would change the owner of a directory of the system", path)
-    _chown(root, None, uid, gid)
+    top, is_directory = os.path.basename(real), os.path.isdir(real)
     try:
-        for _, folders, files, descriptor in os.fwalk(root) if os.path.isdir(root) else ():
-            check()
-            for name in (*folders, *files):
-                with suppress(FileNotFoundError):
-                    _chown(name, descriptor, uid, gid)
+        with paths.parent_of(real) as parent:
+            _chown(top, parent, uid, gid)
+            for _, folders, files, descriptor in os.fwalk(top, dir_fd=parent) if is_directory else ():
+                for name in (*folders, *files):
+                    check()
+                    with suppress(FileNotFoundError):
+                        _chown(name, descriptor, uid, gid)
     except RecursionError:
         raise OSError(errno.ELOOP, "option U cannot walk directories that are nested so deeply", path) from None
 
 
-def _chown(name: str, folder: int | None, uid: int, gid: int) -> None:
+def _chown(name: str, folder: int, uid: int, gid: int) -> None:
     found = os.stat(name, dir_fd=folder, follow_symlinks=False)
     if (found.st_uid, found.st_gid) != (uid, gid):
         os.chown(name, uid, gid, dir_fd=folder, follow_symlinks=False)

@@ -13,7 +13,7 @@ from typing import Any
 from fleet.container.arguments import ContainerRun
 from fleet.container.section import VolumeSpec
 
-from . import owners
+from . import owners, paths
 from .engine import Engine, Missing
 
 #: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
@@ -40,9 +40,7 @@ class Preparer:
         if self.sets_owners and not self._engine.base_url.startswith("unix://"):
             raise ValueError(f"the owner of a volume cannot be set: the engine at {self._engine.base_url} is remote")
         for path, mode in self._wanted.directories:
-            if not os.path.isdir(path):
-                os.makedirs(path, exist_ok=True)
-                os.chmod(path, mode)
+            paths.make_directory(path, mode)
         if self._new_volumes is None:  # the engine fills them when it creates the container
             self._new_volumes = [volume for volume in self._wanted.owned_volumes if self._is_empty(volume.name)]
         create = dict(self._run.create)
@@ -61,14 +59,14 @@ class Preparer:
         except Missing:
             return True
 
-    def _filled(self, paths: tuple[str, ...]) -> list[str]:
+    def _filled(self, folders: tuple[str, ...]) -> list[str]:
         """Those of the directories in which the image has files; a container that never starts shows them."""
-        if not paths:
+        if not folders:
             return []
         body = {"Image": self._run.source.image, "Cmd": ["none"], "Labels": self._labels, "NetworkDisabled": True}
         probe = self._engine.create(body, "", self._run.source.platform)
         try:
-            return [path for path in paths if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]
+            return [path for path in folders if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]
         finally:
             self._engine.remove(probe, force=True)
 
@@ -81,7 +79,10 @@ class Preparer:
         user, sources = self._engine.user_and_mounts(container)
         uid, gid = owners.ids_of(user, lambda path: self._text(container, path))
         for target in self._wanted.chowned:
-            owners.chown_tree(sources[posixpath.normpath(f"/{target.lstrip('/')}")], uid, gid, check)
+            source = sources.get(posixpath.normpath(f"/{target.lstrip('/')}"))
+            if not source:  # the driver of a volume may have no path before it mounts it
+                raise OSError(f"option U cannot be applied to {target}: the engine does not say where its files are")
+            owners.chown_tree(source, uid, gid, check)
 
     def _text(self, container: str, path: str) -> str:
         """A plain file of a container; empty if it has none."""

@@ -81,7 +81,8 @@ class ContainerStart:
             return existing  # by an earlier call that was not answered, or by another handle
         try:
             if self._preparer.sets_owners:
-                await self._call(lambda: self._preparer.set_owners(existing.id, self._raise_if_cancelled))
+                set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
+                await self._context.calls.call_long(self._unit, set_owners)
             await self._call(self._check_fence)
         except (Cancelled, LeaseOver, OSError, Refused):
             await self._call(lambda: self._engine.remove(existing.id, False))

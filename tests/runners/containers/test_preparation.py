@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
+import threading
 from pathlib import Path
 
 import pytest
 
 from fleet.container.arguments import ContainerRun, ImageSource, Preparation
-from runners.containers import owners
+from runners.containers import owners, paths
 from runners.containers.engine import Engine
+from runners.containers.engine_calls import CALLS_AT_ONCE, EngineCalls
 from runners.containers.preparation import Preparer
 
 from ...fleet.container.requests import load, start
@@ -38,9 +42,59 @@ def test_a_directory_of_the_system_is_refused_also_behind_a_link(
 ) -> None:
     (tmp_path / "system").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "system")
-    monkeypatch.setattr(owners, "_SYSTEM", {str((tmp_path / "system").resolve())})
+    monkeypatch.setattr(paths, "SYSTEM", {str(tmp_path), str(tmp_path / "system")})
     with pytest.raises(OSError, match="a directory of the system"):
         owners.chown_tree(str(tmp_path / "link"), 1, 1, lambda: None)
+
+
+@pytest.mark.parametrize("path", ["mounted/link", "mounted/link/inner", "trusted"])
+def test_a_link_that_root_in_a_container_may_have_made_is_not_followed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str
+) -> None:
+    monkeypatch.setattr(paths, "SYSTEM", {str(tmp_path)})
+    (tmp_path / "other/inner").mkdir(parents=True)
+    (tmp_path / "mounted").mkdir()
+    (tmp_path / "mounted/link").symlink_to("../other")
+    (tmp_path / "trusted").symlink_to("mounted/link")
+    with pytest.raises(OSError, match="does not follow a symbolic link"):
+        owners.chown_tree(f"{tmp_path}/{path}", 1, 1, lambda: None)
+    with pytest.raises(OSError, match="does not follow a symbolic link"):
+        paths.make_directory(f"{tmp_path}/{path}/new", 0o777)
+    assert [found.name for found in (tmp_path / "other").rglob("*")] == ["inner"]
+
+
+def test_a_link_that_appears_after_the_check_is_not_followed(tmp_path: Path) -> None:
+    real = paths.resolved(f"{tmp_path}/a/b")
+    (tmp_path / "a").symlink_to(tmp_path)
+    with pytest.raises(NotADirectoryError), paths.parent_of(real):
+        pass
+
+
+def test_every_entry_of_a_tree_is_visited_and_no_link_is_entered(tmp_path: Path) -> None:
+    for folder in ("data/a", "other/b"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "data/a/link").symlink_to(tmp_path / "other")
+    visits: list[None] = []
+    owners.chown_tree(f"{tmp_path}/data/", os.geteuid(), os.getegid(), lambda: visits.append(None))
+    assert len(visits) == 2
+
+
+def test_a_volume_without_a_path_is_not_taken_for_the_working_directory() -> None:
+    with pytest.raises(OSError, match="not an absolute path"):
+        paths.resolved("")
+
+
+def test_long_work_leaves_the_calls_of_other_units_free() -> None:
+    async def scenario() -> int:
+        calls, done = EngineCalls(Engine("unix:///none"), asyncio.get_running_loop()), threading.Event()
+        long = [calls.call_long(f"u{number}", done.wait) for number in range(CALLS_AT_ONCE)]
+        try:
+            return await asyncio.wait_for(calls.call("other", lambda: 1), 60)
+        finally:
+            done.set()
+            await asyncio.gather(*long)
+
+    assert asyncio.run(scenario()) == 1
 
 
 def test_the_directories_of_the_service_are_created(tmp_path: Path) -> None:
