@@ -49,7 +49,9 @@ def create_arguments(
     its own environment.  Raises ``ValueError`` for a PublishPort= that names no Port=.
     """
     if spec.has_own_environment:
-        command = variables.expand(spec.exec, {**environment, **spec.environment, **(of_service or {})})
+        known = {**environment, **spec.environment, **(of_service or {})}
+        variables.check_size(spec.exec, known)
+        command = variables.expand(spec.exec, known)
     else:
         command = legacy.expand(spec.exec, environment | spec.environment)
         environment = {name: value for name, value in environment.items() if name not in IMAGES_OWN}

@@ -135,6 +135,8 @@ def _image(spec: ContainerSpec, value: str) -> None:
 def _entrypoint(spec: ContainerSpec, value: str) -> str | None:
     listed = values.words(value)
     spec.entrypoint = [value] if listed is None else listed or [""]  # the empty word removes the image's
+    if not value:
+        return "as in Podman, an empty value removes the entrypoint of the image"
     if listed is None and " " in value:
         return 'as in Podman, this is the name of one program; arguments need a list like ["/bin/sh", "-c"]'
     return None

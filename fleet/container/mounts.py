@@ -41,12 +41,12 @@ _MOUNT_OPTIONS = {
 _PODMANS_TYPES = ("artifact", "devpts", "glob", "image", "ramfs")
 
 
-def take_volume(spec: ContainerSpec, value: str) -> None:
+def take_volume(spec: ContainerSpec, value: str) -> str | None:
     """``[SOURCE:]TARGET[:OPTIONS]``."""
     source, colon, rest = value.partition(":")
     if not colon:
         spec.anonymous_volumes.append(absolute(source))
-        return
+        return None
     target, _, written = rest.partition(":")
     options = [option for option in written.split(",") if option and option not in _DEFAULTS]
     for option in options:
@@ -54,9 +54,8 @@ def take_volume(spec: ContainerSpec, value: str) -> None:
         if option not in _OPTIONS:
             raise ValueError(f"option {option!r} is not one of {', '.join(_OPTIONS)}")
     absolute(target)
-    if "U" in options:
-        spec.chowned.append(target)
-        options = [option for option in options if option != "U"]
+    warning = _take_chown(spec, source, target) if "U" in options else None
+    options = [option for option in options if option != "U"]
     if source in spec.volume_files:
         spec.mounts.append(_volume(spec.volume_files[source], target, "ro" in options, "nocopy" in options))
     elif source.startswith("/") and not {"z", "Z"} & {*options}:
@@ -66,6 +65,15 @@ def take_volume(spec: ContainerSpec, value: str) -> None:
         spec.binds.append(f"{source}:{target}" + (f":{','.join(options)}" if options else ""))
     else:
         raise ValueError(f"{source!r} is neither a path nor the name of a volume")
+    return warning
+
+
+def _take_chown(spec: ContainerSpec, source: str, target: str) -> str | None:
+    volume = spec.volume_files.get(source)
+    if volume is not None and (volume.driver or volume.options):
+        return "U has no effect on a volume with Device= or Driver=: the engine mounts it only at the start"
+    spec.chowned.append(target)
+    return None
 
 
 def _refuse_lacking(option: str) -> None:
@@ -176,8 +184,7 @@ def take_mount(spec: ContainerSpec, value: str) -> str | None:
         limits += [f"mode={options['mode']}"] if "mode" in options else []
         flags = [key for key in ("noatime", "noexec", "U") if _is_set(options, key)]
         return take_tmpfs(spec, f"{target}:{','.join(access + limits + flags)}")
-    if _is_set(options, "U"):
-        spec.chowned.append(target)
+    warning = _take_chown(spec, source, target) if _is_set(options, "U") else None
     if label := _label_option(options):
         if ":" in source + target or "bind-nonrecursive" in options:
             raise ValueError("the Docker Engine relabels only recursive mounts whose paths have no colon")
@@ -186,7 +193,7 @@ def take_mount(spec: ContainerSpec, value: str) -> str | None:
         spec.mounts.append(_volume(spec.volume_files[source], target, bool(access), _is_set(options, "nocopy")))
     else:
         spec.mounts.append(found)
-    return None
+    return warning
 
 
 def _label_option(options: dict[str, str]) -> str:

@@ -19,6 +19,7 @@ from .words import Findings, Word
 _KNOWN = frozenset((*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED))
 #: Paths whose files are no data: devices, sockets and the like.
 _TRANSIENT = re.compile(r"/(dev|proc|sys|run|var/run|tmp)(/.*)?|/etc/localtime")
+_OUTSIDE = "they are for ${NAME} in [Container], whose own key sets variables inside"
 
 
 def is_own(setting: Setting) -> bool:
@@ -57,7 +58,7 @@ class _Reader:
         self._options: list[tuple[str, str]] = []
         self._assignments: dict[str, Setting] = {}  # the last one of each key that counts
         self._used: set[str] = set()  # variables
-        self._unset: dict[tuple[Setting, str, str], None] = {}  # with its key, each variable that the service lacks
+        self._unset: dict[tuple[Setting, str, str], None] = {}  # with its key, each variable without a known value
 
     def read(self) -> None:
         """Read all words, and apply the rules between them."""
@@ -140,7 +141,7 @@ class _Reader:
         unknown = [name for name in referred if name not in self._replacer.environment]
         for remark in command_variables.warnings([text]):
             self.findings.warn(word.setting, remark)
-        self._unset |= {(word.setting, key, name): None for name in unknown if name not in late}
+        self._unset |= {(word.setting, key, name): None for name in unknown}
         if key in assembly.COMMANDS:
             self._replacer.count(text)
         elif late and key not in keys.REFUSED:
@@ -211,7 +212,10 @@ class _Reader:
         inner = self.inner
         for setting, key, name in self._unset:
             portable = f"$${{{name}}} leaves it to a shell in the container"
-            if key == "Exec" and (name in inner.environment or inner.environment_files):
+            if self._is_set_later(name):
+                if key not in ("Exec", "Environment") and name in inner.environment:
+                    self.findings.warn(setting, f"${{{name}}} is the service's, not the container's; {portable}")
+            elif key == "Exec" and (name in inner.environment or inner.environment_files):
                 text = f"${{{name}}} is the container's variable here, but would be empty with Podman; {portable}"
                 self.findings.note(setting, text)
             elif command_variables.NAME.fullmatch(name):
@@ -223,16 +227,17 @@ class _Reader:
 
     def _warn_about_variables(self) -> None:
         """Say so if variables of [Service] seem to be meant for the container."""
-        inner, used = self.inner, self._used
+        inner, spec = self.inner, self._spec
         of_service = {s.key: s for s in self._settings if s.section == "Service"}
-        passed = variables.passed(inner, self._spec.environment)
-        unused = [name for name in self._spec.environment if name not in used and name not in passed]
-        remedy = "they are for ${NAME} in [Container], whose own key sets variables inside"
-        if unused:
-            listed = ", ".join(unused[:5])
-            self.findings.warn(of_service["Environment"], f"the container does not get {listed}: {remedy}")
-        if self._spec.environment_files and not used and not inner.passed_variables and not inner.environment_files:
-            self.findings.warn(of_service["EnvironmentFile"], f"the container does not get these variables: {remedy}")
+        for key, given in (("Environment", spec.environment), ("PassEnvironment", spec.pass_environment)):
+            values = dict.fromkeys(given, "")
+            inside = variables.of_container(inner, values, {}, dict(spec.ports))
+            if unused := [name for name in values if name not in self._used and name not in inside]:
+                self.findings.warn(of_service[key], f"the container does not get {', '.join(unused[:5])}: {_OUTSIDE}")
+        own_files = {path for path, _ in inner.environment_files}
+        if "*" not in inner.passed_variables and any(path not in own_files for path, _ in spec.environment_files):
+            text = f"the container does not get these variables unless it names them: {_OUTSIDE}"
+            self.findings.warn(of_service["EnvironmentFile"], text)
 
     def _warn_about_data(self) -> None:
         """Say where files are not where Podman would have them, or not for good."""

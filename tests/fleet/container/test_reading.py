@@ -7,7 +7,7 @@ import math
 import pytest
 
 from actors.unit.drivers import driver_of
-from fleet.container import variables
+from fleet.container import companions, variables
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.unitfile import parser
 
@@ -96,6 +96,47 @@ def test_variables_on_the_wrong_side_get_a_warning() -> None:
     assert warnings(*lines)[0].startswith("HealthCmd: ${A} is empty, because [Service] does not set it")
     assert warnings("[Service]\nEnvironment=A=1")[0].startswith("Environment: the container does not get A")
     assert warnings(FROM_FILE)[0].startswith("EnvironmentFile: the container does not get these variables")
+
+
+@pytest.mark.parametrize(
+    ("lines", "warning"),
+    [
+        (["[Service]\nPassEnvironment=A"], "PassEnvironment: the container does not get A"),
+        (["Exec=a ${PORT}", FROM_FILE, "[X-Argosy]\nPort=p"], "EnvironmentFile: the container does not get"),
+        (["Exec=a ${A}", FROM_FILE, "Environment=A=1"], "EnvironmentFile: the container does not get"),
+        (["EnvironmentFile=/other", FROM_FILE], "EnvironmentFile: the container does not get"),
+        (["Exec=a ${A}", FROM_FILE], "EnvironmentFile: the container does not get"),
+        (["Environment=A=1", "HealthCmd=a ${A}", FROM_FILE], "HealthCmd: ${A} is the service's, not the container's"),
+        (["Entrypoint="], "Entrypoint: as in Podman, an empty value removes"),
+    ],
+)
+def test_what_the_legacy_dialect_gave_to_the_container_is_not_lost_silently(lines: list[str], warning: str) -> None:
+    assert warnings(*lines)[0].startswith(warning)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["EnvironmentFile=/service.env", FROM_FILE],
+        ["EnvironmentHost=yes", FROM_FILE],
+        ["Environment=A", "[Service]\nPassEnvironment=A\nEnvironment=ARGOSY_B=1"],
+    ],
+)
+def test_variables_that_reach_the_container_get_no_warning(lines: list[str]) -> None:
+    assert not warnings(*lines)
+
+
+def test_variables_that_are_known_late_cannot_make_a_command_huge() -> None:
+    spec = load("Environment=A=${ARGOSY_UNIT}" + "x" * 30_000, "Exec=" + "${A}" * 100)
+    with pytest.raises(ValueError, match="its variables add more than"):
+        start(spec)
+
+
+@pytest.mark.parametrize("line", ["Volume=a.volume:/a:U", "Mount=src=a.volume,dst=/a,U"])
+def test_the_option_u_cannot_reach_a_volume_that_is_mounted_at_the_start(line: str) -> None:
+    lines = (line, companions.embedded("a.volume", "[Volume]\nDriver=other"))
+    assert any("U has no effect" in warning for warning in warnings(*lines))
+    assert start(load(*lines)).preparation.chowned == ()
 
 
 def test_exec_falls_back_to_the_variables_of_the_container() -> None:
@@ -223,4 +264,5 @@ def test_keys_for_processes_get_a_warning_even_where_systemd_runs(line: str) -> 
     ],
 )
 def test_data_that_stays_behind(lines: list[str], is_left: bool) -> None:
-    assert ["stays behind when the unit moves" in warning for warning in warnings(*lines)] == [True] * is_left
+    found = [warning for warning in warnings(*lines) if not warning.startswith("EnvironmentFile: ")]
+    assert ["stays behind when the unit moves" in warning for warning in found] == [True] * is_left
