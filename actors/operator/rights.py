@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import names, parser, readings, syntax
-from fleet.unitfile.dialect import dialect_of, marked, unmarked
+from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 
@@ -77,6 +77,10 @@ def check(
             raise Forbidden(f"{unit} is not one of your units, which are {', '.join(access.units)}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
+        if unit not in known and not _is_pattern(unit) and _leaves_its_directory(names.parse(unit).instance):
+            raise Forbidden(
+                f"{unit} is new, and in a path it names another directory: an administrator starts it first"
+            )
     if right is Right.OPERATE and isinstance(arguments, FilesArguments):
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
@@ -107,6 +111,12 @@ def _is_pattern(text: str) -> bool:
     return any(char in text for char in "*?[")
 
 
+def _leaves_its_directory(instance: str) -> bool:
+    """Whether /srv/%i or /srv/%I, in which a dash is a slash, may be something else than a directory below /srv."""
+    parts = set(instance.split("-")) if instance else set()
+    return parts == {""} or not parts.isdisjoint((".", ".."))
+
+
 def _check_file(file: UnitFile, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if an operator's file changes more than what the unit runs."""
     unit = names.parse(file.name).full
@@ -132,6 +142,13 @@ def check_change(unit: str, stored: str, content: str) -> None:
     old, new = (syntax.read("", unmarked(text), dialect_of(text)).settings for text in (stored, content))
     if dialect_of(stored) is not dialect_of(content):  # they differ in the white space of continued lines
         old, new = ([replace(s, value=" ".join(s.value.split())) for s in settings] for settings in (old, new))
+    _check_settings(unit, old, new)
+    if dialect_of(content) is Dialect.LEGACY:  # an instance that is invalid in this dialect is read in the current one
+        old, new = (syntax.read("", unmarked(text), Dialect.CURRENT).settings for text in (stored, content))
+        _check_settings(unit, old, new)
+
+
+def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
     kept, given = (

@@ -40,6 +40,7 @@ STORED = {
     "api-login.service": PLAIN + "PAMName=login\n",
     "api-legacy.service": ROOT + "EnvironmentFile=/etc/api\n",
     "api-box.service": CONTAINER,
+    "api-user@.service": CONTAINER + "User=1000\n",
     "db.service": PLAIN + "[Install]\nAlias=api-db.service\n",
 }
 READER, OPERATOR = Access(Role.READER, 0.0), Access(Role.OPERATOR, 0.0, ("api@*", "api-*"))
@@ -148,6 +149,12 @@ def test_operators_make_no_instance_whose_name_hides_a_command() -> None:
     assert not _refusal(OPERATOR, "unit.start", units=["api@a.service"])
 
 
+@pytest.mark.parametrize("instance", ["..", ".", "-", "a-..-..-etc"])
+def test_operators_make_no_instance_whose_name_leads_a_mount_elsewhere(instance: str) -> None:
+    assert "names another directory" in _refusal(OPERATOR, "unit.start", units=[f"api@{instance}.service"])
+    assert not _refusal(OPERATOR, "unit.start", units=["api@a..b-1.2.service"])
+
+
 def test_patterns_match_names_with_and_without_a_suffix() -> None:
     assert matches(("api@*",), "api@1.service") and matches(("api",), "api.service")
     assert not matches(("api",), "api2.service")
@@ -200,6 +207,12 @@ def test_operators_change_what_a_unit_runs_and_not_its_rights(unit: str, content
 def test_an_operators_file_is_checked_in_both_dialects(content: str, refused: str) -> None:
     why = _refusal(OPERATOR, "unit.submit", files=[{"name": "api@", "content": content}])
     assert refused in why and bool(why) == bool(refused)
+
+
+def test_no_line_hides_from_the_legacy_dialect_to_count_in_an_instance() -> None:
+    """Both readings of the template are equal; an instance whose legacy reading is invalid gets the current one."""
+    content = STORED["api-user@.service"] + "Environment=A%i=1\n#\rUser=%i000\n"
+    assert "change User=" in _refusal(OPERATOR, "unit.submit", files=[{"name": "api-user@", "content": content}])
 
 
 def test_a_drop_in_is_a_part_of_the_file() -> None:
