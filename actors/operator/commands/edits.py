@@ -13,6 +13,7 @@ from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
 from fleet.unitfile import limits, names, parser, readings, syntax
+from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
 from fleet.version import KNOWS_DIALECTS
@@ -144,6 +145,19 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
     if problems:
         raise syntax.UnitFileError(problems)
     return checked._replace(warnings=limits.shortened(checked.warnings, MESSAGES_MAX))
+
+
+async def new_meanings(call: Call, files: CheckedFiles) -> list[str]:
+    """Warnings about units that an earlier version stored, and that these files make the cluster read differently."""
+    pace, warnings = Pace(call.actor), []
+    for unit, text in files.texts.items():
+        stored = call.fleet.unit(unit)
+        if stored is None or dialect_of(stored.content) is not Dialect.LEGACY or stored.content == text:
+            continue
+        if changes := readings.changes(unit, stored.content, text):
+            warnings.append(f"{unit} is no longer read as in Argosy 0.2.0, which changes {'; '.join(changes)}")
+        await pace.spend(2 * (len(stored.content) + len(text)))
+    return limits.shortened(warnings, MESSAGES_MAX)
 
 
 def refuse_other_names(known: StoredUnits, files: CheckedFiles) -> None:

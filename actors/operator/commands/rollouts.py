@@ -20,7 +20,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
-from .edits import check_files, parse_related, refuse_cycles, refuse_other_names
+from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_other_names
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 
@@ -58,7 +58,7 @@ class VersionRow(Struct, frozen=True):
 async def update(call: Call, args: UpdateArguments) -> Updated:
     """Give known units new files, each by a rollout; answers when these have begun."""
     checked = await check_files(call, args)
-    files, warnings = checked.texts, checked.warnings
+    files, warnings = checked.texts, checked.warnings + await new_meanings(call, checked)
     try:
         how = rollout.policy(args.policy) if args.policy else None
     except ValueError as error:

@@ -27,6 +27,7 @@ from .edits import (
     change_units,
     check_files,
     is_timer,
+    new_meanings,
     parts,
     refuse_cycles,
     refuse_other_names,
@@ -61,7 +62,7 @@ class Destroyed(Struct):
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
     """Check and store unit files."""
     checked = await check_files(call, args)
-    files, warnings = checked.texts, checked.warnings
+    files, warnings = checked.texts, checked.warnings + (await new_meanings(call, checked) if args.replace else [])
     changes: dict[str, str] = {}
     kept: dict[str, str] = {}  # warnings, by unit
     notes: list[str] = []

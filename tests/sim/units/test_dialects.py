@@ -56,7 +56,8 @@ def test_a_submit_replaces_the_meaning_only_if_asked_to(shell: Shell, tmp_path: 
     result = shell.run("unit", "submit", tmp_path / "reset.service")
     assert result.exit_code == 0 and f"--replace changes {CHANGE}" in result.stderr
     assert "reset.service" not in running(shell)
-    shell.ok("unit", "submit", "--replace", tmp_path / "reset.service")
+    result = shell.run("unit", "submit", "--replace", tmp_path / "reset.service")
+    assert result.exit_code == 0 and f"0.2.0, which changes {CHANGE}" in result.stderr
     shell.world.run(2)
     assert "reset.service" in running(shell)
 
