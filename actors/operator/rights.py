@@ -6,12 +6,13 @@ administrator wrote it, so that nobody becomes root through a unit.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from fleet.records import Access, Role, StateRecord
-from fleet.unitfile import names, parser, readings, syntax
+from fleet.unitfile import instances, names, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
@@ -141,11 +142,14 @@ def check_change(unit: str, stored: str, content: str) -> None:
     """Raise :class:`Forbidden` if a file differs from another one in more than what an operator may change."""
     old, new = (syntax.read("", unmarked(text), dialect_of(text)).settings for text in (stored, content))
     if dialect_of(stored) is not dialect_of(content):  # they differ in the white space of continued lines
-        old, new = ([replace(s, value=" ".join(s.value.split())) for s in settings] for settings in (old, new))
+        old, new = ([replace(s, value=re.sub("[ \t]+", " ", s.value)) for s in settings] for settings in (old, new))
     _check_settings(unit, old, new)
-    if dialect_of(content) is Dialect.LEGACY:  # an instance that is invalid in this dialect is read in the current one
+    if dialect_of(content) is Dialect.LEGACY:  # a hidden line would count when the file is next submitted
         old, new = (syntax.read("", unmarked(text), Dialect.CURRENT).settings for text in (stored, content))
         _check_settings(unit, old, new)
+    # these are found in the legacy dialect, even where the current one takes them for a part of another line
+    if instances.own_texts(unmarked(stored)) != instances.own_texts(unmarked(content)):
+        raise Forbidden(f"{unit}: only administrators change the drop-ins of instances, or a template that has some")
 
 
 def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:

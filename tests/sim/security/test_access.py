@@ -18,6 +18,7 @@ from actors.replica.messages import Propose
 from actors.store_client import to_json
 from brain.store import Item
 from fleet.records import MACHINES, UNITS, Access, Role, StateRecord, key_of
+from fleet.unitfile import instances
 from fleet.unitfile.dialect import marked
 from fleet.workloads import LogPage
 from kernel.errors import BadRequest
@@ -39,6 +40,7 @@ STORED = {
     "api-setup.service": PLAIN + "PermissionsStartOnly=yes\n",
     "api-login.service": PLAIN + "PAMName=login\n",
     "api-legacy.service": ROOT + "EnvironmentFile=/etc/api\n",
+    "api-confined.service": PLAIN + "InaccessiblePaths=/a \\\n  /b\n",
     "api-box.service": CONTAINER,
     "api-user@.service": CONTAINER + "User=1000\n",
     "db.service": PLAIN + "[Install]\nAlias=api-db.service\n",
@@ -210,9 +212,24 @@ def test_an_operators_file_is_checked_in_both_dialects(content: str, refused: st
 
 
 def test_no_line_hides_from_the_legacy_dialect_to_count_in_an_instance() -> None:
-    """Both readings of the template are equal; an instance whose legacy reading is invalid gets the current one."""
+    """Both readings of the template are equal; those of its instances are not."""
     content = STORED["api-user@.service"] + "Environment=A%i=1\n#\rUser=%i000\n"
     assert "change User=" in _refusal(OPERATOR, "unit.submit", files=[{"name": "api-user@", "content": content}])
+
+
+def test_an_operator_gives_no_instance_a_file_of_its_own() -> None:
+    """The current dialect takes these lines for descriptions, and the legacy one refuses the percent sign."""
+    lines = instances.section("2", ROOT).strip().split("\n")
+    hidden = "[Unit]\nDescription=90% full\n" + "".join(f"#\rDescription=\\\n{line}\n" for line in lines)
+    assert instances.own_texts(PLAIN + hidden) == {"2": ROOT}
+    why = _refusal(OPERATOR, "unit.submit", files=[{"name": "api@", "content": PLAIN + hidden}])
+    assert "only administrators change the drop-ins of instances" in why
+
+
+@pytest.mark.parametrize(("space", "refused"), [(" \\\n  ", False), ("\N{NO-BREAK SPACE}", True)])
+def test_an_operator_joins_no_words_when_the_dialect_changes(space: str, refused: bool) -> None:
+    content = f"{PLAIN}InaccessiblePaths=/a{space}/b\n[Unit]\nDescription=90% full\n"
+    assert bool(_refusal(OPERATOR, "unit.submit", files=[{"name": "api-confined", "content": content}])) is refused
 
 
 def test_a_drop_in_is_a_part_of_the_file() -> None:
