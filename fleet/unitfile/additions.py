@@ -8,9 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from . import native, syntax, values
+from . import ignored, native, syntax, values
 from .syntax import Setting
 
+#: The sections that it reads.
+_SECTIONS = ("Unit", "Service", "Timer", "Container", "Install", "X-Fleet", "X-Argosy")
+#: Keys whose values no version reads.
+_IGNORED = {"Unit": ignored.UNIT, "Service": ignored.SERVICE, "Timer": ignored.TIMER, "Install": ignored.INSTALL}
 #: Keys of services that it does not know.
 _SERVICE_KEYS = {
     "Unit": """
@@ -88,12 +92,14 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:
     section, key, value = setting.section, setting.key, setting.value
-    if key.startswith("X-") and section != "X-Fleet":
+    if section not in _SECTIONS or (key.startswith("X-") and section != "X-Fleet"):
         return False
     if is_timer:
         is_unknown = key not in _TIMER_KEYS[section] if section in _TIMER_KEYS else key == "DeferReactivation"
     else:
         is_unknown = key in _SERVICE_KEYS.get(section, ())
+    if key in _IGNORED.get(section, ()):
+        return is_unknown
     has_new_form = any(keys.fullmatch(key) and form.search(value) for keys, form in _FORMS.items())
     return is_unknown or has_new_form or bool(_SPECIFIER.search(value))
 

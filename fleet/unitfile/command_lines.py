@@ -35,12 +35,18 @@ def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
     return found
 
 
-def health_command(draft: Draft[UnitSpec], value: str) -> ExecCommand:
-    """The command of ``HealthCheck=exec:``, from what follows the colon; raises ``ValueError``."""
+def health_command(draft: Draft[UnitSpec], value: str) -> ExecCommand | None:
+    """The command of ``HealthCheck=exec:``, from what follows the colon; raises ``ValueError``.
+
+    None: the legacy dialect accepts the value but cannot split it, so every check fails.
+    """
     if draft.is_legacy:
         text = draft.expand(value).strip()
         commands(text)
-        return ExecCommand(tuple(shlex.split(text)), no_expansion="$" in text)
+        try:
+            return ExecCommand(tuple(shlex.split(text)), no_expansion="$" in text)
+        except ValueError:
+            return None
     command, *others = parse(draft, value)
     if others:
         raise ValueError("a health check is one command; write \\; for a semicolon, or use sh -c")

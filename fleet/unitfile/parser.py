@@ -146,12 +146,21 @@ def _read_submitted(
 
 
 def _read_stored(unit: str, text: str, machine: MachineSpecifiers | None, file: str) -> _Reader:
-    """Read a text in its dialect.  One that is invalid in the legacy dialect has no earlier meaning to keep."""
+    """Read a text in its dialect.  One that 0.2.0 cannot have stored has no earlier meaning to keep."""
     if dialect_of(text) is Dialect.LEGACY:
         reader = _read(unit, text, Dialect.LEGACY, machine, file)
-        if not reader.problems:
+        if not reader.problems or _is_legacy_file(unit, text):
             return reader
     return _read(unit, text, Dialect.CURRENT, machine, file)
+
+
+def _is_legacy_file(unit: str, text: str) -> bool:
+    """Whether the legacy dialect accepts a text when it is submitted, for this unit or for its template.
+
+    Neither the name of an instance nor a machine may choose the dialect: rights were checked in this one.
+    """
+    submitted = filter(None, (unit, names.parse(unit).template))
+    return any(not _read(name, text, Dialect.LEGACY, None, "").problems for name in submitted)
 
 
 def _read(

@@ -62,6 +62,28 @@ def test_a_marker_is_void_if_the_text_was_changed() -> None:
     assert parser.load(UNIT, stored.replace("A=1", "A=1\rUser=root"))[0].user == "web"
 
 
+def test_the_name_of_an_instance_does_not_change_the_dialect() -> None:
+    """Whoever starts an instance chooses its name, and 0.2.0 has checked the template only in its own dialect."""
+    template = MINIMAL + "User=web\nExecStartPre=-%i\nEnvironment=A=1\rUser=root\n"
+    assert parser.load("web@true.service", template)[0].user == "web"
+    with pytest.raises(UnitFileError, match="a command is missing"):
+        parser.load("web@-.service", template)
+
+
+def test_a_health_check_that_never_ran_does_not_change_the_dialect() -> None:
+    """0.2.0 accepted this command, and failed to split it at each check."""
+    spec, _ = parser.load(UNIT, DIFFERENT + "[X-Argosy]\nHealthCheck=exec:test 'a\\'b'\n")
+    assert spec.user == ""
+
+
+@pytest.mark.parametrize(
+    "lines", ["[Unit]\nDocumentation=https://example.org/%D0%B0\n", "[X-Other]\nMemory=50%\nFormat=%d\n"]
+)
+def test_values_that_nobody_reads_need_no_new_version(lines: str) -> None:
+    text = MINIMAL + lines
+    assert readings.to_store(UNIT, text) == readings.to_store(UNIT, text, ["m2"]) == (text, [])
+
+
 def test_the_marker_consists_of_settings_that_operators_cannot_change() -> None:
     for start in (MINIMAL, MINIMAL + "Environment=A=1 \\"):
         settings = syntax.read(UNIT, marked(start), Dialect.LEGACY).settings
