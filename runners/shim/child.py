@@ -17,6 +17,8 @@ CHDIR, LIMITS, EXEC, STDOUT, GROUP, USER, CGROUP, DIRECTORY = 200, 205, 203, 209
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: Signals that a shim handles, and its children do not.
 HANDLED = (signal.SIGCHLD, signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
+#: The limit of open files that even root cannot exceed, and so the meaning of infinity.
+_NR_OPEN = "/proc/sys/fs/nr_open"
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -94,8 +96,8 @@ def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | Non
 def set_closest_limit(kind: int, soft: int, hard: int) -> None:
     """Set a limit of setrlimit(2); as in systemd, one that may not be raised so far becomes the highest possible."""
     ceilings = [resource.getrlimit(kind)[1]]
-    if kind == resource.RLIMIT_NOFILE:  # even root cannot exceed this, so it is what infinity means
-        ceilings.insert(0, int(read_small("/proc/sys/fs/nr_open")))
+    if kind == resource.RLIMIT_NOFILE and os.access(_NR_OPEN, os.R_OK):
+        ceilings.insert(0, int(read_small(_NR_OPEN)))
     for ceiling in ceilings:
         try:
             resource.setrlimit(kind, (soft, hard))

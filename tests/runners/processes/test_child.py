@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from runners.shim import child
 from runners.shim.groups import Group
 
 ROOT = Path(__file__).parents[3]
@@ -37,6 +38,14 @@ def run(script: str, **setup: object) -> str:
 def test_an_infinite_limit_of_open_files_is_the_highest_possible() -> None:
     """The kernel refuses infinity even to root."""
     assert int(run("ulimit -n", limits={"NOFILE": (-1, -1)})) >= resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+
+
+def test_a_limit_that_can_be_set_needs_no_file_in_proc(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every command has a limit of open files, and sandboxes hide ``/proc/sys``."""
+    monkeypatch.setattr(child, "_NR_OPEN", "/no/such/file")
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    child.set_closest_limit(resource.RLIMIT_NOFILE, *limits)
+    assert resource.getrlimit(resource.RLIMIT_NOFILE) == limits
 
 
 @pytest.mark.parametrize("wanted", [None, False, True])
