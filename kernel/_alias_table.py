@@ -368,6 +368,7 @@ NAMES = {
     "fleet.container_values:bind": "fleet.container.mounts:bind",
     "fleet.container_values:mount": "fleet.container.mounts:mount",
     "fleet.draft:Machine": "fleet.unitfile.draft:MachineSpecifiers",
+    "fleet.keys:CONDITIONS": "fleet.unitfile.conditions:KINDS",
     "fleet.placement:size": "fleet.sizes:format_size",
     "fleet.spec:Command": "fleet.unitfile.spec:ExecCommand",
     "fleet.syntax:split_words": "fleet.unitfile.legacy:split_words",
