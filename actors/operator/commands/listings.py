@@ -6,11 +6,11 @@ from typing import Any
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from brain.store import Store
 from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, endpoint_key, key_of
-from fleet.unitfile import names
+from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import Missing
@@ -168,10 +168,11 @@ def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
     for unit, record in sorted(fleet.units().items()):
         if args.units is None or unit in args.units:
             machines = sorted(fleet.placements_of(unit))
-            states = _states_of(fleet, unit, record)
-            found.append(
-                UnitDetails(unit, unmarked(record.content), record.desired, states, machines, len(machines) > 1)
-            )
+            content, states = unmarked(record.content), _states_of(fleet, unit, record)
+            if content != record.content:  # fleet's clients expect the hash of the file that they are shown
+                shown = parser.content_hash(content)
+                states = [replace(state, hash=shown) if state.hash == record.hash else state for state in states]
+            found.append(UnitDetails(unit, content, record.desired, states, machines, len(machines) > 1))
     return found
 
 

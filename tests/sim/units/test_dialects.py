@@ -12,6 +12,7 @@ from actors.leader.stored_units import new_record
 from actors.raft_peer import Propose
 from brain import commands
 from fleet.records import MACHINES, UNITS, Desired, key_of
+from fleet.unitfile.parser import content_hash
 
 from ..shell import SERVICE, Shell, open_shell
 
@@ -49,7 +50,9 @@ def test_a_plan_shows_what_changes_and_an_apply_changes_only_that(shell: Shell, 
     assert "reset.service" in running(shell) and running(shell)["same.service"] == before["same.service"]
     assert "0 to change" in shell.ok("unit", "plan", tmp_path)
     assert shell.ask("unit.cat", {"unit": "reset"}) == RESET
-    assert [record["content"] for record in shell.ask("unit.records", {})] == [RESET, SERVICE]
+    records = shell.ask("unit.records", {})
+    assert [record["content"] for record in records] == [RESET, SERVICE]
+    assert [record["states"][0]["hash"] for record in records] == [content_hash(RESET), content_hash(SERVICE)]
 
 
 def test_a_submit_replaces_the_meaning_only_if_asked_to(shell: Shell, tmp_path: Path) -> None:
