@@ -78,7 +78,8 @@ def test_faults_of_environment_files_are_reported(cluster: Cluster, tmp_path: Pa
     assert cluster.row("warned")["health"] == "passing"
     log = cluster.ok("unit", "logs", "warned")
     assert "marked: line 2 is ignored" in log and "wide: is encoded in UTF-16" in log
-    assert f"warned.service: {tmp_path}/marked: line 2 is ignored" in cluster.host_logs()
+    host_log = (cluster.dir / cluster.row("warned")["machine"] / "host.log").read_text()
+    assert f"warned.service: {tmp_path}/marked: line 2 is ignored" in host_log
     cluster.submit("failing", service_file("Type=exec", f"ExecStart={UNIT} sleep", f"EnvironmentFile={tmp_path}/wide"))
     failed = cluster.argosy("unit", "start", "failing")
     assert failed.returncode == 1 and "wide: is encoded in UTF-16" in failed.stderr
