@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 
+import hypothesis
 import pytest
 
 from . import skips
@@ -14,6 +15,11 @@ REAL = ("real", "conformance", "deploy")
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(skips)
+    # No result depends on the machine's speed.
+    hypothesis.settings.register_profile(
+        "any-speed", hypothesis.settings(), deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
+    )
+    hypothesis.settings.load_profile("any-speed")
     # A script's background job ignores SIGINT, and so would the commands that tests interrupt.
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
