@@ -12,7 +12,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from fleet.records import Access, Role, StateRecord
-from fleet.unitfile import instances, names, parser, readings, syntax
+from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
@@ -36,6 +36,9 @@ _PROCESS_KEYS = frozenset(
 _CONTAINER_KEYS = frozenset(
     {("Unit", "Description"), ("Container", "Environment"), ("Container", "Exec"), ("Container", "Image")}
 )
+
+#: Characters that are a line break or white space to only some readers of unit files, and control characters.
+_AMBIGUOUS = re.compile(r"[^\S \t]|[\x00-\x08\x0a-\x1f\x7f-\x9f\ufeff]")
 
 
 class Forbidden(ArgosyError):
@@ -82,6 +85,8 @@ def check(
             raise Forbidden(
                 f"{unit} is new, and in a path it names another directory: an administrator starts it first"
             )
+        if right is Right.OPERATE and unit not in known and not _is_pattern(unit):
+            _check_new_instance(unit, known)
     if right is Right.OPERATE and isinstance(arguments, FilesArguments):
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
@@ -118,6 +123,18 @@ def _leaves_its_directory(instance: str) -> bool:
     return parts == {""} or not parts.isdisjoint((".", ".."))
 
 
+def _check_new_instance(unit: str, known: StoredUnits) -> None:
+    """Raise :class:`Forbidden` if the name of an instance makes it run as root, as with ``User=%i``."""
+    template = known.source(unit)
+    if not template or "%" not in (text := known[template].record.content) or not unit.endswith(".service"):
+        return
+    general = known.spec(template)
+    if general is not None and _is_root(general.user):
+        return
+    if (own := _spec(unit, text)) is not None and _is_root(own.user):
+        raise Forbidden(f"{unit} is new, and its name makes it run as root: an administrator starts it first")
+
+
 def _check_file(file: UnitFile, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if an operator's file changes more than what the unit runs."""
     unit = names.parse(file.name).full
@@ -128,18 +145,70 @@ def _check_file(file: UnitFile, known: StoredUnits) -> None:
     stored = known[source].record.content
     if marked(content) == stored:
         return
-    for text in readings.candidates(unit, content):
-        check_change(unit, stored, text)
+    preferred, *others = readings.candidates(unit, content)
+    for text in (preferred, *others):
+        _check_text(unit, stored, text)
+        if text == preferred or dialect_of(stored) is Dialect.LEGACY:  # 0.2.0 reads even a marked text in its dialect
+            _check_specs(unit, stored, text)
         if text == stored or not unit.endswith(".service"):
             continue
         # only an administrator can have written a stored file that runs as root
         is_approved = unmarked(text) == stored and _root_problem(parser.load(unit, stored)[0])
         if not is_approved:
-            _refuse_root(unit, parser.load(unit, text)[0])
+            for name in _samples(unit, text):
+                if (spec := _spec(name, text)) is not None:
+                    _refuse_root(name, spec)
+    _check_characters(unit, stored, content)
+
+
+def _check_characters(unit: str, stored: str, content: str) -> None:
+    """Raise :class:`Forbidden` if a new line of a file may look different to different readers."""
+    old, new = (re.split(r"\r?\n", text.removeprefix("\ufeff")) for text in (stored, content))
+    approved = set(old)
+    for number, line in enumerate(new, 1):
+        if line not in approved and (found := _AMBIGUOUS.search(line)):
+            raise Forbidden(
+                f"{unit}:{number}: only administrators write the character U+{ord(found[0]):04X}, which may be taken "
+                "for a line break or a space; remove it, or use a plain space or an escape sequence"
+            )
 
 
 def check_change(unit: str, stored: str, content: str) -> None:
     """Raise :class:`Forbidden` if a file differs from another one in more than what an operator may change."""
+    _check_text(unit, stored, content)
+    _check_specs(unit, stored, content)
+
+
+def _check_specs(unit: str, stored: str, content: str) -> None:
+    """Compare what the parser makes of two stored texts: equal lines may mean something else in another dialect."""
+    for name in _samples(unit, content) if unit.endswith(".service") else ():
+        old, new = _spec(name, stored), _spec(name, content)
+        if old is None or new is None:
+            continue
+        if changed := protected.differences(old, new):
+            raise Forbidden(
+                f"{unit}: this file would change the unit's {', '.join(changed)}, perhaps because Argosy 0.2.0 read "
+                "it differently: an administrator submits it"
+            )
+        if not _root_problem(old):
+            _refuse_root(name, new)
+
+
+def _samples(unit: str, text: str) -> list[str]:
+    """The names under which a file is checked: of a template, also the instance that ``User=%i`` would make root."""
+    return [unit, unit.replace("@", "@root")] if names.parse(unit).is_template and "%" in text else [unit]
+
+
+def _spec(unit: str, text: str) -> UnitSpec | None:
+    """The spec of a stored text; None if the unit cannot run with it."""
+    try:
+        return parser.load_shared(unit, text)
+    except ValueError:
+        return None
+
+
+def _check_text(unit: str, stored: str, content: str) -> None:
+    """Compare the assignments of two stored texts."""
     old, new = (syntax.read("", unmarked(text), dialect_of(text)).settings for text in (stored, content))
     if dialect_of(stored) is not dialect_of(content):  # they differ in the white space of continued lines
         old, new = ([replace(s, value=re.sub("[ \t]+", " ", s.value)) for s in settings] for settings in (old, new))
@@ -148,7 +217,8 @@ def check_change(unit: str, stored: str, content: str) -> None:
         old, new = (syntax.read("", unmarked(text), Dialect.CURRENT).settings for text in (stored, content))
         _check_settings(unit, old, new)
     # these are found in the legacy dialect, even where the current one takes them for a part of another line
-    if instances.own_texts(unmarked(stored)) != instances.own_texts(unmarked(content)):
+    before, after = (instances.own_texts(unmarked(text)) for text in (stored, content))
+    if before != after or (after and dialect_of(stored) is Dialect.LEGACY):  # which ignores them
         raise Forbidden(f"{unit}: only administrators change the drop-ins of instances, or a template that has some")
 
 
@@ -180,6 +250,10 @@ def _refuse_root(unit: str, spec: UnitSpec) -> None:
         raise Forbidden(f"{unit} {problem}")
 
 
+def _is_root(user: str) -> bool:
+    return user == "root" or not user.strip("0")
+
+
 def _root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
     if spec.container is not None:
@@ -193,7 +267,7 @@ def _root_problem(spec: UnitSpec) -> str:
         *spec.exec_stop,
         *spec.exec_stop_post,
     )
-    if spec.user in ("", "root") or (spec.user.isdigit() and not int(spec.user)):
+    if _is_root(spec.user):
         return "runs as root: only administrators choose its commands, until one sets User="
     if any(command.privileged or command.prefix for command in commands):
         return "has commands with +, ! or PermissionsStartOnly=, which run as root: only administrators change it"

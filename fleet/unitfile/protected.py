@@ -1,0 +1,46 @@
+"""The parts of a spec that only administrators change (docs/security.md).
+
+A field is protected unless it is listed here, so a new one is protected from the start.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import fields, replace
+
+import msgspec
+
+from .spec import UnitSpec
+
+#: What an operator chooses, and what follows from it.
+_COMMANDS = "exec_condition exec_start_pre exec_start exec_start_post exec_reload exec_stop exec_stop_post"
+_OPEN_OF_PROCESS = frozenset(f"description environment {_COMMANDS}".split())
+_OPEN_OF_CONTAINER = frozenset(
+    f"container.{name}" for name in "image platform pull retry retry_delay exec environment passed_variables".split()
+) | {"description"}
+#: What may differ between the dialects for the same lines, and gives a unit no access to anything.
+_HARMLESS = frozenset(("legacy_architecture", "legacy_environment_files", "timeout_stop_sec", "health")) | {
+    f"container.{name}"
+    for name in (
+        "has_own_environment has_full_scratch late_keys options stop_timeout memory memory_and_swap cpu_shares ulimits "
+        "health_cmd entrypoint labels log_options passes_proxies"
+    ).split()
+}
+
+
+def differences(old: UnitSpec, new: UnitSpec) -> list[str]:
+    """The names of the protected fields in which two specs differ."""
+    before, after = _fields(old), _fields(new)
+    exempt = _HARMLESS | (_OPEN_OF_PROCESS if old.container is None else _OPEN_OF_CONTAINER)
+    return [name for name in before | after if name not in exempt and before.get(name) != after.get(name)]
+
+
+def _fields(spec: UnitSpec) -> dict[str, object]:
+    """The fields of a spec and of its container, without what only tells the dialect."""
+    found: dict[str, object] = msgspec.structs.asdict(spec)
+    found["native"] = [(key, re.sub("[ \t]+", " ", value)) for key, value in spec.native]
+    found["conditions"] = [replace(condition, is_legacy=False) for condition in spec.conditions]
+    if spec.container is not None:
+        found["container"] = True
+        found |= {f"container.{field.name}": getattr(spec.container, field.name) for field in fields(spec.container)}
+    return found

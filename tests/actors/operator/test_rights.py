@@ -1,0 +1,121 @@
+"""No file of an operator changes as whom a unit runs, or what it is given."""
+
+from __future__ import annotations
+
+import random
+from contextlib import suppress
+
+import msgspec
+import pytest
+
+from actors.leader.stored_units import StoredUnits
+from actors.operator.arguments import Arguments, FilesArguments, UnitFile
+from actors.operator.call import Right
+from actors.operator.command import Command
+from actors.operator.rights import Forbidden, check, check_change
+from actors.operator.table import COMMANDS
+from actors.store_client import to_json
+from brain.store import Item
+from fleet.records import UNITS, Access, Role, key_of
+from fleet.unitfile import instances, parser, readings
+from fleet.unitfile.dialect import marked
+from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.syntax import UnitFileError
+
+TEMPLATE = "api@.service"
+PROCESS = "[Unit]\nDescription=API\n[Service]\nExecStart=/bin/serve %i\nUser=app\nProtectSystem=strict\n"
+CONTAINER = "[Container]\nImage=app:1\nUser=1000\nVolume=/srv/%i:/srv:ro\nNoNewPrivileges=yes\n"
+LINES = (
+    *("Environment=A=1", "Environment=A%i=1", "Description=90% full", "Exec=sh", "Image=app:2", "#", ""),
+    *("User=0", "User=", "ExecStartPre=+/bin/sh", "ExecStop=/bin/sh", "ProtectSystem=no", "Volume=/:/host"),
+    *("[Unit]", "[Service]", "[Container]", "[X-Instance 2]", 'Line="[Service]"'),
+)
+ENDS = ("\n",) * 8 + ("\r\n", "\r", "\n\r", "\\\n", "\\ \n", "\\\\\n", "\\\r\n", "\xa0\n", "\n\ufeff", "\x0b", "\u2028")
+
+
+def run(verb: str, arguments: Arguments, stored: str) -> None:
+    record = to_json({"content": stored, "hash": "h", "desired": "inactive"})
+    known = StoredUnits({key_of(UNITS, TEMPLATE): Item(record, 1, 1, 1, 0, 0)})
+    check(Access(Role.OPERATOR, 0.0, ("api@*",)), verb, Right.OPERATE, arguments, lambda: known, lambda _: {})
+
+
+def submit(stored: str, content: str) -> None:
+    run("unit.submit", FilesArguments([UnitFile(TEMPLATE, content)]), stored)
+
+
+def given(unit: str, text: str) -> UnitSpec:
+    """A spec without what an operator chooses; fails if a command is privileged."""
+    spec = parser.load(unit, text)[0]
+    commands = [name for name in spec.__struct_fields__ if name.startswith("exec_")]
+    assert not any(command.privileged for name in commands for command in getattr(spec, name))
+    if spec.container is None:
+        return msgspec.structs.replace(spec, description="", environment={}, **dict.fromkeys(commands, ()))
+    spec.container.image, spec.container.exec, spec.container.environment = "", [], {}
+    return msgspec.structs.replace(spec, description="")
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("is_marked", [False, True])
+@pytest.mark.parametrize("text", [PROCESS, CONTAINER], ids=["process", "container"])
+def test_what_is_accepted_leaves_the_protected_fields_unchanged(text: str, is_marked: bool, seed: int) -> None:
+    dice, stored, accepted = random.Random(seed), marked(text) if is_marked else text, 0
+    for _ in range(100):
+        lines = text.splitlines(keepends=True)
+        for _ in range(dice.randint(1, 3)):
+            lines.insert(dice.randint(0, len(lines)), dice.choice(LINES) + dice.choice(ENDS))
+        content = "".join(lines)
+        try:
+            submit(stored, content)
+        except (Forbidden, UnitFileError):
+            continue
+        accepted += 1
+        for candidate in readings.candidates(TEMPLATE, content):
+            for unit in (TEMPLATE, "api@2.service", "api@root.service"):
+                with suppress(UnitFileError):  # then it does not run
+                    assert given(unit, candidate) == given(unit, stored), repr(content)
+    assert accepted
+
+
+@pytest.mark.parametrize("char", "\x01\x0b\x0c\x1c\x1b\x7f\x85\xa0\u2028\u3000\ufeff")
+def test_only_administrators_write_ambiguous_characters(char: str) -> None:
+    content = PROCESS.replace("API", f"A{char}PI")
+    with pytest.raises(Forbidden, match=rf"api@.service:2: .* U\+{ord(char):04X}"):
+        submit(PROCESS, content)
+    submit(content, content.replace("serve", "serve-2"))
+
+
+@pytest.mark.parametrize("text", [PROCESS, CONTAINER + "ReadOnly=yes\nEnvironmentFile=/etc/api\n"])
+def test_ordinary_changes_are_accepted(text: str) -> None:
+    content = text + "# für\talle\nEnvironment=A=1 \\\n\tB=2\n"
+    for stored in (text, marked(text)):
+        for new in (content, content.replace("\n", "\r\n"), "\ufeff" + content):
+            submit(stored, new)
+
+
+def test_an_operator_changes_no_mount_by_changing_the_dialect() -> None:
+    legacy = CONTAINER + "Volume=/etc/${APP}:/etc/app\n"
+    with pytest.raises(Forbidden, match=r"container\.volumes.*an administrator submits it"):
+        submit(legacy, legacy)
+    submit(marked(legacy), legacy.replace("app:1", "app:2"))
+
+
+def test_an_operator_activates_no_ignored_file_of_an_instance() -> None:
+    legacy = PROCESS + instances.section("2", PROCESS.replace("app", "root"))
+    with pytest.raises(Forbidden, match="drop-ins of instances"):
+        submit(legacy, legacy)
+
+
+def test_the_name_of_an_instance_makes_no_operator_root() -> None:
+    stored = PROCESS.replace("app", "%i")
+    with pytest.raises(Forbidden, match=r"api@root\.service runs as root"):
+        submit(stored, stored.replace("serve", "sh"))
+    read = COMMANDS["unit.start"].read
+    run("unit.start", read(Command("unit.start", {"units": ["api@www"]})), stored)
+    for unit in ("api@root", "api@0"):
+        with pytest.raises(Forbidden, match="its name makes it run as root"):
+            run("unit.start", read(Command("unit.start", {"units": [unit]})), stored)
+
+
+def test_a_rollback_brings_no_privileged_command_back() -> None:
+    with pytest.raises(Forbidden, match="which run as root"):
+        check_change(TEMPLATE, PROCESS, PROCESS + "ExecStartPre=+/bin/setup\n")
