@@ -45,6 +45,7 @@ class Draft(Generic[S]):
     warnings: list[str] = field(default_factory=list)  # about the assignment at hand; the parser adds its position
     health: dict[str, Any] = field(default_factory=dict)  # the settings of the health check
     has_start_timeout: bool = False
+    specifiers: set[str] = field(default_factory=set)  # the letters of those that were replaced
     #: for Asserts (True) and Conditions: how many of both were in the spec when an empty value cleared that kind
     cleared_conditions: dict[bool, int] = field(default_factory=dict)
     secret_targets: set[tuple[bool, str]] = field(default_factory=set)  # whether it is a variable, and its name
@@ -67,6 +68,7 @@ class Draft(Generic[S]):
 
     def _specifier(self, letter: str) -> str | None:
         name, machine = self.name, self.machine
+        self.specifiers.add(letter)
         if letter in _RELEASE:
             return dict(machine.release).get(_RELEASE[letter], "") if machine.release else _ANY_RELEASE
         if letter in "yY":
@@ -90,7 +92,7 @@ class Draft(Generic[S]):
             "m": machine.id,
             "b": machine.boot_id,
             "v": "0" if self.is_legacy else machine.kernel,
-            "a": machine.architecture,
+            "a": "x86-64" if self.is_legacy else machine.architecture,
             "f": f"/{_unescaped(instance or name.prefix)}",
         }
         return table.get(letter)
@@ -99,6 +101,12 @@ class Draft(Generic[S]):
 #: Specifiers that stand for fields of os-release(5), and their value while a file is only checked.
 _RELEASE = {"o": "ID", "w": "VERSION_ID", "W": "VARIANT_ID", "B": "BUILD_ID", "M": "IMAGE_ID", "A": "IMAGE_VERSION"}
 _ANY_RELEASE = "linux"
+#: Specifiers whose values the voters do not have when they check what a unit or its machine may access.
+LOCAL_SPECIFIERS = frozenset(("a", "v", *_RELEASE))
+#: A machine on which each of them differs from its placeholder.
+OTHER_MACHINE = MachineSpecifiers(
+    kernel="1.1", architecture="arm64", release=tuple((name, "other") for name in _RELEASE.values())
+)
 _CREDENTIALS = (
     "%d is right only for the credentials that systemd gives to ExecStart=; $CREDENTIALS_DIRECTORY always is. "
     "%% is a percent sign"

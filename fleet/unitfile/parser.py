@@ -17,9 +17,9 @@ from typing import Any
 from ..container import legacy as legacy_container
 from ..container import reading
 from ..container import section as container
-from . import command_lines, dropins, instances, limits, names, native, resets, rules, syntax, timer
+from . import command_lines, dropins, instances, limits, names, native, resets, rules, secrets, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
-from .draft import ANY_INSTANCE, Draft, MachineSpecifiers
+from .draft import ANY_INSTANCE, LOCAL_SPECIFIERS, OTHER_MACHINE, Draft, MachineSpecifiers
 from .dropins import Origins
 from .keys import IGNORED, KEYS
 from .spec import UnitSpec
@@ -138,11 +138,38 @@ def _read_submitted(
         return dropins.too_many_instances(file or name.full).problems, [], []
     units = [name.full, *(name.full.replace("@", f"@{instance}") for instance in own)]
     readers = [_read(one, text, Dialect.CURRENT, None, file, origins, has_systemd) for one in units]
+    for reader in readers:
+        reader.problems += _local_rights(reader, text)
     return (
         list(dict.fromkeys(problem for reader in readers for problem in reader.problems)),
         limits.shortened([warning for reader in readers for warning in reader.warnings], WARNINGS_MAX),
         limits.shortened([note for reader in readers for note in reader.draft.notes], WARNINGS_MAX),
     )
+
+
+def _local_rights(reader: _Reader, text: str) -> list[Problem]:
+    """Problems of a service whose access to the store depends on what only its machine knows."""
+    draft = reader.draft
+    letters = ", ".join(f"%{letter}" for letter in sorted(draft.specifiers & LOCAL_SPECIFIERS))
+    if not letters or reader.problems or not isinstance(draft.spec, UnitSpec):
+        return []
+    other = _read(draft.name.full, text, Dialect.CURRENT, OTHER_MACHINE, draft.file)
+    if other.problems:
+        return []
+    here, there = _rights(draft.spec), _rights(other.draft.spec)
+    reason = f"must not depend on {letters}: access is checked on other machines; write the value, or use %H or %i"
+    return [Problem(draft.file, 0, key, reason) for key in here if here[key] != there[key]]
+
+
+def _rights(spec: UnitSpec) -> dict[str, object]:
+    """What a unit accesses in the store, by the key that names it."""
+    needed = secret_names(spec)
+    return {
+        "Keys": spec.keys,
+        "Announce": spec.announce,
+        "Secret": [name for name in needed if not secrets.is_login(name)],
+        "Image": [name for name in needed if secrets.is_login(name)],
+    }
 
 
 def _read_stored(unit: str, text: str, machine: MachineSpecifiers | None, file: str) -> _Reader:
@@ -236,6 +263,7 @@ class _Reader:
         self.finish()
         if self.draft.is_legacy and not self._is_timer:
             self.draft.spec.legacy_environment_files = bool(self.draft.spec.environment_files)
+            self.draft.spec.legacy_architecture = "a" in self.draft.specifiers
             command_lines.keep_legacy_variables(self.draft.spec)
 
     def take(self, setting: Setting) -> None:

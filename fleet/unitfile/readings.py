@@ -19,6 +19,7 @@ from .timer import TimerSpec
 _SHOWN_CHARS_MAX, _SHOWN_MACHINES_MAX = 200, 5
 #: Fields of a spec whose values would not tell a user what changes.
 _EXPLAINED = {
+    "legacy_architecture": "%a: it is the machine's architecture, not always x86-64",
     "legacy_environment_files": "EnvironmentFile: the files are read exactly as systemd reads them",
     "has_own_environment": "Container: as in Podman, variables of [Service] replace ${NAME} and stay outside the "
     "container, and its environment files are taken literally",

@@ -129,6 +129,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     related: dict[str, list[str]] = msgspec.field(default_factory=dict)
     #: other names of the unit; of a template, other templates
     aliases: list[str] = msgspec.field(default_factory=list)
+    #: the file has %a, which the legacy dialect takes for x86-64 on every machine
+    legacy_architecture: bool = False
     # [Service]: life cycle
     type: str = "simple"
     remain_after_exit: bool = False
