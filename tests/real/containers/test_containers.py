@@ -385,7 +385,7 @@ def test_a_new_host_process_adopts_the_container(make_host: Callable[..., Host],
     """The process is the same, there is no second container, and no log line is lost or duplicated."""
     old = make_host()
     unit = old.unit()
-    counting = "Exec=/bin/sh -c 'n=0; while test $n -lt 3000; do n=$((n+1)); echo line $n; test $((n%50)) = 0 && sleep 0.1; done; sleep 1000'"
+    counting = "Exec=/bin/sh -c 'n=0; while test $n -lt 3000; do n=$((n+1)); echo line $n; test $((n%%50)) = 0 && sleep 0.1; done; sleep 1000'"
     pid = unit.start(counting).pid
     wait_until("some output", lambda: len(unit.log()) > 100)
     old.end()
