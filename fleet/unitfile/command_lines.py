@@ -12,7 +12,7 @@ from .draft import Draft
 from .spec import ExecCommand, UnitSpec
 
 _PREFIXES = "-@:+!"
-_NOT_A_PROGRAM = re.compile(r"""["'\\\x00-\x1f\x7f]|/$""")
+_NOT_A_PROGRAM = re.compile(r'["\\\x00-\x1f\x7f]|/$')
 
 
 def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
@@ -25,7 +25,11 @@ def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
     for command in found:
         if _NOT_A_PROGRAM.search(command.words[0]):
             raise ValueError(
-                f"{command.words[0]!r}: a program has no quotes, backslashes, control characters or final /"
+                f"{command.words[0]!r}: a program has no double quotes, backslashes, control characters or final /"
+            )
+        if "'" in command.words[0]:
+            draft.warnings.append(
+                f"{command.words[0]}: only the built-in supervisor starts a program with an apostrophe"
             )
         if command.no_expansion:
             continue

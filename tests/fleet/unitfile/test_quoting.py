@@ -107,7 +107,7 @@ def test_a_health_check_is_a_command_line() -> None:
     ("lines", "part"),
     [
         (r"ExecStop=/bin/echo \xff", "are not UTF-8"),
-        ("ExecStop= \\ ", "a program has no quotes, backslashes"),
+        ("ExecStop= \\ ", "a program has no double quotes, backslashes"),
         ("Environment=A=1 B", "'B' is not NAME=value"),
         ("EnvironmentFile=web.env", "an absolute path"),
         ("ExecStop=@/bin/sh $NAME", "may not be a variable"),
@@ -153,3 +153,9 @@ def test_a_reset_covers_the_old_name_of_a_key() -> None:
         MINIMAL + "[X-Fleet]\nX-ConditionMachineMetadata=disk=hdd\nMachineMetadata=\nMachineMetadata=disk=ssd\n"
     )
     assert found.machine_metadata == [("disk", "ssd")]
+
+
+def test_a_program_with_an_apostrophe_gets_a_warning() -> None:
+    problems, warnings = parser.verify("web.service", '[Service]\nExecStart="/home/o\'hara/web"\n')
+    assert not problems
+    assert len(warnings) == 1 and "only the built-in supervisor" in warnings[0]
