@@ -14,7 +14,6 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, ClientSession, die
 from ..units.arguments import as_name
-from ..units.files import read_files
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
 #: Phases of a rollout that are final, or that only an operator ends.
@@ -58,6 +57,8 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
     Instances that do not become healthy return to their old file.  Exits with 1 when an update was rolled
     back, paused or failed.
     """
+    from ..units.files import read_files
+
     answer = session.call(deploy_verbs.UPDATE(files=read_files(files), policy=policy))
     rows = [
         watch_rollout(session, row["unit"], no_block, as_json) if row["change"] in ("rollout", "under way") else row

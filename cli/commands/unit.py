@@ -17,7 +17,6 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json
 from ..units.arguments import as_name, resolve
-from ..units.files import FileReader, read_file, read_files
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
@@ -65,6 +64,8 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
+    from ..units.files import read_files
+
     answer = session.call(unit_verbs.SUBMIT(files=read_files(files), replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
     return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
@@ -84,6 +85,7 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
     from runners.processes.supervisor import missing
 
     from ..output.screen import console
+    from ..units.files import FileReader
 
     found = []
     for path in files:
@@ -143,6 +145,8 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
     @answers
     @pass_session
     def change(session: ClientSession, units: tuple[str, ...], no_block: bool) -> Answer:
+        from ..units.files import read_file
+
         named = resolve(units)
         for file in (one.file for one in named if one.file):  # fleetctl starts files, too
             session.call(unit_verbs.SUBMIT(files=[read_file(file)], replace=False))
