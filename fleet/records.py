@@ -170,6 +170,14 @@ class NamedPort(NamedTuple):
     number: int
 
 
+class PortMapping(NamedTuple):
+    """A port on which a container listens, and the port of its machine that leads there; 0 if it is not published."""
+
+    inner: int
+    outer: int
+    protocol: str  # tcp or udp
+
+
 class EndpointRecord(Record, frozen=True):
     """Where a unit can be reached; it exists while the unit is up and not failing, bound to the machine's lease."""
 
@@ -177,7 +185,13 @@ class EndpointRecord(Record, frozen=True):
     machine: str  # its id
     fence: int  # of two copies of a unit, the one that was placed later has the higher number
     address: str  # a host name or an IP address
-    ports: tuple[NamedPort, ...]  # in the order of the unit file; at least one
+    ports: tuple[NamedPort, ...]  # in the order of the unit file
+    #: the container's own address on the private network; empty if it has none
+    container_address: str = ""
+    #: the ports that a container publishes or exposes, in the order of the unit file
+    mappings: tuple[PortMapping, ...] = ()
+    #: not 0 while a planned stop waits for the traffic to leave; each withdrawal has another number
+    withdrawal: int = 0
 
     def addresses(self) -> dict[str, str]:
         """``HOST:PORT`` by the name of the port."""

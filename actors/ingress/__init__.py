@@ -1,0 +1,1 @@
+"""The actors that configure the ingress and obtain its certificates."""

@@ -1,0 +1,1 @@
+"""The ingress and its certificates, without I/O: routes, records and the configuration of HAProxy."""

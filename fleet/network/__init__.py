@@ -1,0 +1,1 @@
+"""The private network and the names of services, without I/O: records, addresses and generated configuration."""

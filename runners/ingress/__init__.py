@@ -1,0 +1,1 @@
+"""What talks to HAProxy and to ACME servers."""

@@ -1,0 +1,1 @@
+"""What sets up the private network on a machine: interfaces, firewall rules and the resolver."""
