@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.network.port import MachineNetwork
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
 
@@ -27,3 +28,5 @@ class Ports:
     volumes: Volumes | None = None
     #: where the cluster's log and vote are kept; None if the hosts keep and vote themselves
     etcd: Etcd | None = None
+    #: None on a machine whose network Argosy must leave alone
+    network: MachineNetwork | None = None

@@ -1,0 +1,56 @@
+"""Runs the programs that configure the kernel's network.  These functions block."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Sequence
+
+from fleet.network.port import NetworkError
+
+#: Seconds that a program may take.
+PROGRAM_S_MAX = 30.0
+#: The Debian package of each program whose name differs from it.
+_PACKAGES = {"nft": "nftables", "ip": "iproute2", "bridge": "iproute2", "wg": "wireguard-tools", "modprobe": "kmod"}
+
+
+def find_program(name: str) -> str:
+    """The path of a program, also where PATH lacks the administrator's directories; empty if it is not installed."""
+    return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") or ""
+
+
+def missing_programs(*names: str) -> str:
+    """Which of these programs are missing, with the command that installs them; empty if none is."""
+    missing = [name for name in names if not find_program(name)]
+    if not missing:
+        return ""
+    packages = " ".join(dict.fromkeys(_PACKAGES.get(name, name) for name in missing))
+    return f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} not installed; run: apt-get install {packages}"
+
+
+def run_program(argv: Sequence[str], stdin: str = "") -> str:
+    """Run a program and return its output; raises :class:`NetworkError` with the beginning of its complaint."""
+    name = argv[0]
+    path = find_program(name)
+    if not path:
+        raise NetworkError(missing_programs(name))
+    try:
+        done = subprocess.run(
+            [path, *argv[1:]],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            env={"LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
+            timeout=PROGRAM_S_MAX,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise NetworkError(f"{name} did not finish within {PROGRAM_S_MAX:g} s") from None
+    except OSError as error:
+        raise NetworkError(f"{name} could not be started: {error.strerror}") from None
+    if done.returncode != 0:
+        complaint = " ".join(done.stderr.strip().splitlines()[:2]) or f"exit status {done.returncode}"
+        raise NetworkError(f"{name} failed: {' '.join(complaint.split())}")
+    return done.stdout
