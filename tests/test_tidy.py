@@ -172,6 +172,7 @@ def test_no_file_is_unused() -> None:
         "runners.shim.__main__",
         "runners.systemd.__main__",
         "runners.container_guard",
+        "runners.sim.network",
         "runners.sim.processes",
         "runners.sim.volumes",
         "kernel.sim",
