@@ -1,0 +1,130 @@
+"""The stored certificates of the ingress, and which of them serves a host name.
+
+A record describes a certificate.  Its chain and key are a secret whose name has a slash, so no unit file or
+``argosy secret`` command can name it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+
+from ..records import Record, key_of
+from .records import INGRESS, Tls
+
+#: :class:`CertificateRecord` by source and name: ``acme/shop.example.com``.
+CERTIFICATES = INGRESS + b"certificates/"
+#: :class:`AuthorityRecord`.
+AUTHORITY = INGRESS + b"authority"
+#: :class:`AccountRecord`.
+ACCOUNT = INGRESS + b"acme-account"
+#: :class:`OrderRecord` by host name.
+ORDERS = INGRESS + b"orders/"
+
+#: The prefix of the names of all secrets of the ingress.
+SECRETS_PREFIX = "ingress/"
+#: The prefix of those that hold a certificate's chain and key.  Machines with an ingress read these, and no others.
+BUNDLES = SECRETS_PREFIX + "certificates/"
+#: The keys of the authority and of the ACME account, which never leave the voters.
+AUTHORITY_KEY, ACCOUNT_KEY = SECRETS_PREFIX + "authority", SECRETS_PREFIX + "acme-account"
+
+
+class Source(StrEnum):
+    """Who provides a certificate, in the order of preference."""
+
+    OPERATOR = "operator"
+    ACME = "acme"
+    INTERNAL = "internal"
+
+
+class CertificateRecord(Record, frozen=True, omit_defaults=True):
+    """A certificate, without its key.  Times are in seconds since 1970."""
+
+    source: Source
+    name: str  # unique for each source
+    hosts: tuple[str, ...]  # may have wildcards
+    issuer: str  # for people
+    fingerprint: str  # SHA-256 of the whole chain
+    not_before: float
+    not_after: float
+    #: The fingerprint of the cluster's authority, or the URL of the ACME directory.  A change causes a renewal.
+    origin: str = ""
+    renew_at: float = 0.0  # 0: only the operator replaces it
+    ask_at: float = 0.0  # when to ask the ACME server again for the time of renewal (RFC 9773); 0: never
+    unused_since: float = 0.0  # 0 while a route needs it
+    expired: bool = False  # the leader sets it, so that all machines change certificates together
+
+    @property
+    def id(self) -> str:
+        """Source and name."""
+        return f"{self.source}/{self.name}"
+
+    @property
+    def key(self) -> bytes:
+        """The key of this record."""
+        return key_of(CERTIFICATES, self.id)
+
+    @property
+    def secret(self) -> str:
+        """The name of the secret with the chain and the key, in PEM."""
+        return BUNDLES + self.id
+
+
+class AuthorityRecord(Record, frozen=True):
+    """The authority that signs internal certificates.  Hosts and clients of the cluster do not trust it."""
+
+    certificate: str  # in PEM
+    fingerprint: str
+    not_after: float
+
+
+class AccountRecord(Record, frozen=True):
+    """The cluster's ACME account; one key serves for all ACME servers."""
+
+    thumbprint: str  # RFC 7638, in base64url
+    directory: str = ""  # a server that has asked for a pause,
+    paused_until: float = 0.0  # and its end
+
+
+class OrderRecord(Record, frozen=True, omit_defaults=True):
+    """The attempts to get an ACME certificate for a host name; deleted when one succeeds."""
+
+    directory: str
+    next_at: float  # no attempt begins earlier
+    url: str = ""  # of the order that is under way; any leader can finish it
+    failures: int = 0  # of orders, in a row
+    doubted_since: float = 0.0  # when the check of the host name first failed after the last order
+    not_before: float = 0.0  # the server's Retry-After, which no command overrides
+    problem: str = ""
+
+
+def hosts_of(routes: Iterable[tuple[str, Tls]]) -> dict[str, Tls]:
+    """The host names that need a certificate.  If the routes of one differ, ACME wins over the default and internal."""
+    order = (Tls.ACME, Tls.DEFAULT, Tls.INTERNAL, Tls.NONE)
+    hosts: dict[str, Tls] = {}
+    for host, tls in routes:
+        if order.index(tls) < order.index(hosts.get(host, Tls.NONE)):
+            hosts[host] = tls
+    return hosts
+
+
+def choose(hosts: Mapping[str, Tls], records: Iterable[CertificateRecord]) -> dict[str, CertificateRecord]:
+    """The certificate of each host name that has one.
+
+    One that is valid wins, then the preferred source, then an exact name over a wildcard, then the later end.
+    """
+    by_host: dict[str, list[CertificateRecord]] = {}
+    for record in records:
+        for name in record.hosts:
+            by_host.setdefault(name, []).append(record)
+    sources, chosen = list(Source), {}
+    for host, tls in hosts.items():
+        ranked = [
+            ((record.expired, sources.index(record.source), name != host, -record.not_after, record.name), record)
+            for name in (host, "*." + host.partition(".")[2])
+            for record in by_host.get(name, ())
+            if not (record.source is Source.ACME and tls is Tls.INTERNAL)
+        ]
+        if ranked:
+            chosen[host] = min(ranked, key=lambda pair: pair[0])[1]
+    return chosen
