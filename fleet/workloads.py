@@ -41,6 +41,9 @@ class Started(Event, frozen=True, tag="started"):
     main: bool
     pid: int
     container: str = ""
+    #: of a container: its address on the private network, if any, and the TCP ports that it or its image exposes
+    address: str = ""
+    exposed: tuple[int, ...] = ()
 
 
 class Failed(Event, frozen=True, tag="failed"):
@@ -103,6 +106,9 @@ class Keeper(msgspec.Struct, frozen=True):
 
     pid: int = 0
     container: str = ""
+    #: as in :class:`Started`
+    address: str = ""
+    exposed: tuple[int, ...] = ()
 
 
 class Hello(Event, frozen=True, tag="hello"):

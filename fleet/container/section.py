@@ -42,6 +42,17 @@ class VolumeSpec:
 
 
 @dataclass(slots=True)
+class PrivateNetwork:
+    """A network of a ``.network`` file, as one container is in it."""
+
+    name: str  # the same on all machines
+    #: what its other members call the container, in lower case: the name of the container or its pod, and aliases
+    aliases: list[str] = field(default_factory=list)
+    #: it has no route to the outside
+    is_internal: bool = False
+
+
+@dataclass(slots=True)
 class ContainerSpec:
     """The settings of a [Container] section, with Quadlet's defaults; times in seconds."""
 
@@ -89,7 +100,9 @@ class ContainerSpec:
     has_full_scratch: bool = False
     shm_size: int = 0  # bytes; 0: the engine's default
     # network
-    networks: list[str] = field(default_factory=list)
+    networks: list[str] = field(default_factory=list)  # of the engine
+    private_networks: list[PrivateNetwork] = field(default_factory=list)
+    pod: str = ""  # the name of its pod
     publish: list[Publish] = field(default_factory=list)
     expose: list[str] = field(default_factory=list)
     hosts: list[str] = field(default_factory=list)

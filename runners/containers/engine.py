@@ -10,7 +10,7 @@ import json
 import signal
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from http.client import HTTPException
 from typing import Any, TypeVar
@@ -31,6 +31,8 @@ IDLE_CLIENTS_MAX = 8
 HEALTH_DETAIL_CHARS_MAX = 200
 #: Labels that name the run of a unit, and the step of it.
 INVOCATION, STEP = "argosy.invocation", "argosy.step"
+#: The label with a container's address on the private network, which may be that of its pod.
+ADDRESS = "argosy.address"
 
 
 class EngineUnavailable(Exception):
@@ -64,6 +66,12 @@ class ContainerState:
     health: str
     health_detail: str
     stop_signal: str
+    exposed: tuple[int, ...] = ()  # TCP ports, in ascending order
+
+    @property
+    def address(self) -> str:
+        """Its address on the private network; empty if it has none."""
+        return self.labels.get(ADDRESS, "")
 
     @property
     def invocation(self) -> str:
@@ -100,7 +108,13 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         str(health.get("Status", "")),
         output[:HEALTH_DETAIL_CHARS_MAX],
         str(config.get("StopSignal") or ""),
+        _tcp_ports(config.get("ExposedPorts") or ()),
     )
+
+
+def _tcp_ports(exposed: Iterable[str]) -> tuple[int, ...]:
+    ports = (port.removesuffix("/tcp") for port in exposed)
+    return tuple(sorted({int(port) for port in ports if port.isdecimal() and 0 < int(port) < 2**16}))
 
 
 class Engine:

@@ -35,7 +35,7 @@ from fleet.workloads import (
 from ..container_guard import RECORD_FILE
 from ..machine.processes import visible_start
 from ..units.sessions import UnitSession
-from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Refused
+from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .image_pull import Cancelled
@@ -206,10 +206,7 @@ class ContainerHandle(Handle):
                         and recorded.invocation == self._record.invocation
                         and self._is_alive(recorded)
                     ):
-                        labels = {**self._labels, INVOCATION: recorded.invocation, STEP: recorded.step}
-                        current = ContainerState(
-                            recorded.id, "", labels, True, True, recorded.pid, 0, False, "", "", recorded.stop_signal
-                        )
+                        current = recorded.state(self._labels)
                         break
                     if time.monotonic() - began > self._calls.patience_s:
                         self._lose(str(error), gone=False)
@@ -223,7 +220,7 @@ class ContainerHandle(Handle):
         self._ready = True
         self._report(
             Hello(
-                keeper=Keeper(container=current.id if current is not None else ""),
+                keeper=Keeper() if current is None else Keeper(0, current.id, current.address, current.exposed),
                 notes=self._record.notes,
                 processes={} if current is None else {current.pid: self._known(current)},
                 ends=self._record.ends,
@@ -291,6 +288,8 @@ class ContainerHandle(Handle):
             seen.invocation,
             seen.stop_signal,
             self.is_fenced,
+            seen.address,
+            seen.exposed,
         )
         self._record.save(self._folder)
         self._watch = ContainerWatch(
@@ -335,7 +334,7 @@ class ContainerHandle(Handle):
         if not self._is_current(seen):
             self._adopt(seen)
         self._start = None
-        self._report(Started(start.step, True, seen.pid, seen.id))
+        self._report(Started(start.step, True, seen.pid, seen.id, seen.address, seen.exposed))
         if start.cancelled:  # while the engine was starting it
             await self._signal(start.cancelled)
 

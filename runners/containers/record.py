@@ -16,7 +16,7 @@ from kernel.atomic_file import write_atomically
 from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
-from .engine import ContainerState
+from .engine import ADDRESS, INVOCATION, STEP, ContainerState
 from .engine_calls import EngineCalls
 from .engine_log import LogStart
 from .fence import ContainerFence
@@ -66,6 +66,15 @@ class RunningContainer(msgspec.Struct, frozen=True):
     invocation: str
     stop_signal: str
     fenced: bool = True
+    address: str = ""
+    exposed: tuple[int, ...] = ()
+
+    def state(self, labels: dict[str, str]) -> ContainerState:
+        """What the engine would say of it while it runs.  ``labels``: those of its unit."""
+        labels = {**labels, INVOCATION: self.invocation, STEP: self.step, ADDRESS: self.address}
+        return ContainerState(
+            self.id, "", labels, True, True, self.pid, 0, False, "", "", self.stop_signal, self.exposed
+        )
 
     @property
     def is_alive(self) -> bool:
