@@ -181,17 +181,23 @@ class PortMapping(NamedTuple):
 class EndpointRecord(Record, frozen=True):
     """Where a unit can be reached; it exists while the unit is up and not failing, bound to the machine's lease."""
 
+    service: str
     unit: str
     machine: str  # its id
     fence: int  # of two copies of a unit, the one that was placed later has the higher number
     address: str  # a host name or an IP address
-    ports: tuple[NamedPort, ...]  # in the order of the unit file
+    ports: tuple[NamedPort, ...]  # those of Port=, in the order of the unit file; a container may have none
     #: the container's own address on the private network; empty if it has none
     container_address: str = ""
     #: the ports that a container publishes or exposes, in the order of the unit file
     mappings: tuple[PortMapping, ...] = ()
     #: not 0 while a planned stop waits for the traffic to leave; each withdrawal has another number
     withdrawal: int = 0
+
+    @property
+    def key(self) -> bytes:
+        """Where the record is stored."""
+        return endpoint_key(self.service, self.machine, self.unit)
 
     def addresses(self) -> dict[str, str]:
         """``HOST:PORT`` by the name of the port."""
@@ -203,20 +209,29 @@ class EndpointRecord(Record, frozen=True):
         return join_host_port(self.address, self.ports[0].number)
 
 
-def endpoints_prefix(unit: str) -> bytes:
-    """The prefix of the endpoint records of a unit's service: ``api`` for ``api.service`` and ``api@1.service``."""
-    return key_of(ENDPOINTS, unit.removesuffix(".service") if "@" not in unit else unit.partition("@")[0], "")
+class EndpointName(NamedTuple):
+    """The parts of the key of an endpoint record."""
+
+    service: str
+    machine: str
+    unit: str
 
 
-def endpoint_key(machine: str, unit: str) -> bytes:
+def endpoints_prefix(service: str) -> bytes:
+    """The prefix of the endpoint records of a service."""
+    return key_of(ENDPOINTS, service, "")
+
+
+def endpoint_key(service: str, machine: str, unit: str) -> bytes:
     """The key of a unit's endpoint record on a machine."""
-    return key_of(endpoints_prefix(unit), machine, unit)
+    return key_of(ENDPOINTS, service, machine, unit)
 
 
-def names_in_endpoint_key(key: bytes) -> tuple[str, str]:
-    """The machine and the unit in the key of an endpoint record."""
-    machine, _, unit = key[len(ENDPOINTS) :].decode().partition("/")[2].partition("/")
-    return machine, unit
+def names_in_endpoint_key(key: bytes) -> EndpointName:
+    """The reverse of :func:`endpoint_key`."""
+    service, _, rest = key[len(ENDPOINTS) :].decode().partition("/")
+    machine, _, unit = rest.partition("/")
+    return EndpointName(service, machine, unit)
 
 
 class StateRecord(Record, frozen=True, omit_defaults=True):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import to_builtins
@@ -19,6 +19,7 @@ from brain import commands, kv, locks
 from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.deploy.rollout import Phase
+from fleet.endpoints import is_valid
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -44,13 +45,11 @@ from fleet.records import (
     Record,
     StateRecord,
     UpdateStatus,
-    endpoint_key,
     key_of,
     names_in,
     names_in_endpoint_key,
 )
 from fleet.unitfile import names, parser, secrets
-from kernel.host_port import PORT_MAX
 from transport.handshake import AGENT
 
 from ..leader.inventory import orders
@@ -65,6 +64,8 @@ CLAIMS_MAX = 4_096
 AGENTS_MAX = 16_384
 #: Longest time to live of an agent's lease.
 LEASE_MS_MAX = 60_000
+#: What a file with Service= must contain, other than the header of the section [Service].
+_SERVICE_KEY = re.compile(rb"Service(?!\])")
 #: Decisions on the reboot lock that a machine may ask for, for itself.
 _LOCK_VERBS = ("acquire", "release", "phase")
 
@@ -99,7 +100,7 @@ def is_own_endpoint(agent: str, key: bytes) -> bool:
     """Whether a key is that of the endpoint record of a unit on this machine."""
     if not key.startswith(ENDPOINTS) or not key.isascii():
         return False
-    return key == endpoint_key(agent, names_in_endpoint_key(key)[1])
+    return names_in_endpoint_key(key).machine == agent
 
 
 def secret_named(key: bytes) -> str:
@@ -116,14 +117,21 @@ def _machine(store: Store, agent: str) -> parser.MachineSpecifiers:
     return parser.MachineSpecifiers(agent, about.get("name", ""), about.get("boot_id", ""), architecture=architecture)
 
 
+class _Claims(NamedTuple):
+    """What the file of a placed unit entitles its machine to."""
+
+    announcement: bytes = b""  # the key
+    secrets: frozenset[str] = frozenset()  # and logins
+    service: str = ""
+
+
 @lru_cache(CLAIMS_MAX)
-def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> tuple[bytes, frozenset[str]]:
-    """The key that a placed unit is announced with, and the secrets and logins that its file names."""
+def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _Claims:
     try:
-        spec = parser.load(unit, json.loads(placement)["content"], machine)[0]
+        spec = parser.load_shared(unit, json.loads(placement)["content"], machine)
     except ValueError:
-        return b"", frozenset()
-    return spec.announcement.encode(), frozenset(parser.secret_names(spec))
+        return _Claims()
+    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service)
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
@@ -131,13 +139,13 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
     prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
     if any(
-        name in _claims(unit, value, machine)[1]
+        name in _claims(unit, value, machine).secrets
         for unit, value in placed.items()
         if b"Secret" in value or b"Image" in value  # reading a file for the first time takes long
     ):
         return True
     return secrets.is_login(name) and any(
-        name in _claims(unit, file, machine)[1] for unit in placed for file in _next_files(store, unit)
+        name in _claims(unit, file, machine).secrets for unit in placed for file in _next_files(store, unit)
     )
 
 
@@ -162,9 +170,25 @@ def announces(store: Store, agent: str, key: bytes) -> bool:
     for place, item in store.range(prefix, prefix_end(prefix)):
         unit = names.parse(place[len(prefix) :].decode())
         is_named_so = key.endswith(f"/{unit.instance or unit.prefix}".encode())
-        if is_named_so and _claims(unit.full, item.value, machine)[0] == key:
+        if is_named_so and _claims(unit.full, item.value, machine).announcement == key:
             return True
     return False
+
+
+def _may_put_endpoint(store: Store, agent: str, key: bytes) -> bool:
+    """Whether a unit that is placed on a machine names the service in a key.
+
+    A record that exists may be rewritten: a unit is withdrawn after its placement has changed or is gone.
+    """
+    if key in store.live:
+        return True
+    service, _, unit = names_in_endpoint_key(key)
+    placed = store.live.get(key_of(PLACES, agent, unit))
+    if placed is None:
+        return False
+    if _SERVICE_KEY.search(placed.value) is None:  # reading a file for the first time takes long
+        return service == names.parse(unit).prefix
+    return service == _claims(unit, placed.value, _machine(store, agent)).service
 
 
 def permitted(store: Store, agent: str, command: Command, granted: int) -> Command:
@@ -172,7 +196,7 @@ def permitted(store: Store, agent: str, command: Command, granted: int) -> Comma
 
     Fields that an agent does not decide keep their stored values: see :func:`_with_stored_fields`.  In a transaction,
     changes to application keys that are not its announcements are dropped, as are endpoint records of units that are
-    not placed on it: they are merely late, and the states of its units must still be written.  Raises
+    not placed on it with that service: they are merely late, and the states of its units must still be written.  Raises
     :class:`NotAllowed` for another machine's lease, and when no operation is left; ``StoreError`` for a lease that does
     not exist.
     """
@@ -251,7 +275,7 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
     if lease and not has_lease(store, agent, lease, granted):
         raise NotAllowed(f"machine {agent} may attach keys only to its own lease")
     if is_put and key.startswith(ENDPOINTS):
-        return bool(lease) and key_of(PLACES, agent, names_in_endpoint_key(key)[1]) in store.live
+        return bool(lease) and _may_put_endpoint(store, agent, key)
     if key.startswith(OWN_PREFIX):
         return True  # check_command has accepted the key
     if is_put:
@@ -376,8 +400,7 @@ def _is_endpoint(put: PutView) -> bool:
     except (ValueError, TypeError, RecursionError):
         return False
     assert isinstance(record, EndpointRecord)
-    has_ports = bool(record.ports) and all(0 <= port.number <= PORT_MAX for port in record.ports)
-    return has_ports and (record.machine, record.unit) == names_in_endpoint_key(put.key)
+    return record.key == put.key and is_valid(record)
 
 
 def _check_lock(name: str, lock: LockView) -> None:

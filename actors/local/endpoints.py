@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from fleet.records import ENDPOINTS, EndpointRecord, endpoint_key, names_in_endpoint_key
+from fleet.records import ENDPOINTS, EndpointRecord, StateRecord, endpoint_key, names_in_endpoint_key
+from fleet.unitfile import names
 from kernel.errors import ArgosyError
 from kernel.turns import Turns
 
@@ -34,36 +35,47 @@ class StoredEndpoints:
         self._turns = turns
         self._machine = machine
         self._rewrite = rewrite
-        self._stored: dict[str, tuple[int, bytes]] = {}  # by unit: the record's lease and value
+        self._stored: dict[str, dict[bytes, tuple[int, bytes]]] = {}  # by unit and key: the lease and value
         self._deferred: set[str] = set()  # units whose record waits for the next attempt
         self._is_refused = False
 
     def changes(self, unit: str, wanted: EndpointRecord | None, lease: int) -> dict[bytes, bytes | None]:
-        """The change, if any, that gives the store the ``wanted`` record; None deletes it.
+        """The changes that leave the store with the ``wanted`` record of a unit, and no other; None deletes a key.
 
         The record counts as unknown until :meth:`confirm` is called.
         """
-        value = wanted.dump() if wanted is not None else None
-        if self._stored.get(unit) == (None if value is None else (lease, value)):
-            return {}
-        if self._is_refused:
+        stored = self._stored.get(unit, {})
+        kept = {wanted.key: wanted.dump()} if wanted is not None else {}
+        changes: dict[bytes, bytes | None] = {key: None for key in stored if key not in kept}
+        changes |= {key: value for key, value in kept.items() if stored.get(key) != (lease, value)}
+        if changes and self._is_refused:
             self._deferred.add(unit)
             return {}
-        self._stored[unit] = _UNKNOWN
-        return {endpoint_key(self._machine, unit): value}
+        for key in changes:
+            self._stored.setdefault(unit, {})[key] = _UNKNOWN
+        return changes
 
     def confirm(self, changes: Mapping[bytes, bytes | None], lease: int) -> None:
         """Note that the result of :meth:`changes` was committed."""
         for key, value in changes.items():
-            unit = names_in_endpoint_key(key)[1]
+            unit = names_in_endpoint_key(key).unit
+            stored = self._stored.setdefault(unit, {})
             if value is None:
-                self._stored.pop(unit, None)
+                stored.pop(key, None)
             else:
-                self._stored[unit] = (lease, value)
+                stored[key] = (lease, value)
+            if not stored:
+                del self._stored[unit]
 
-    def may_exist(self, unit: str) -> None:
-        """Note that an earlier incarnation may have written a record of this unit."""
-        self._stored.setdefault(unit, _UNKNOWN)
+    def note_state(self, state: StateRecord) -> None:
+        """Note the record that an earlier incarnation may have written with a stored state."""
+        if state.endpoint is not None:
+            self._may_exist(state.endpoint.key)
+        elif state.ports:  # a voter of 0.2.0 may have refused its deletion; Service= cannot be used beside one
+            self._may_exist(endpoint_key(names.parse(state.unit).prefix, self._machine, state.unit))
+
+    def _may_exist(self, key: bytes) -> None:
+        self._stored.setdefault(names_in_endpoint_key(key).unit, {}).setdefault(key, _UNKNOWN)
 
     def defer(self) -> None:
         """Leave records out of transactions for a while: a voter has refused them."""
@@ -84,7 +96,8 @@ class StoredEndpoints:
                 break
             except Exception:  # no quorum, or a voter of 0.2.0
                 await self._turns.sleep(RETRY_S)
-        for machine, unit in map(names_in_endpoint_key, keys):
+        for key in keys:
+            _, machine, unit = names_in_endpoint_key(key)
             if machine == self._machine:
-                self.may_exist(unit)
+                self._may_exist(key)
                 self._rewrite(unit)

@@ -17,7 +17,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.records import PLACES, STATES, StateRecord, endpoint_key, key_of, name_in
+from fleet.records import PLACES, STATES, StateRecord, key_of, name_in
 from kernel.turns import Turns
 
 from ..store_client import is_refusal
@@ -36,8 +36,8 @@ RETRY_S = 0.2
 CLAIM_PAUSE_S_MAX = 0.5
 #: Units in one write.
 UNITS_PER_WRITE = 40
-#: Keys that change for one unit: its state, its endpoint record, its old and its new announcement.
-KEYS_PER_UNIT_MAX = 4
+#: Keys that change for one unit: its state, and its old and its new endpoint record and announcement.
+KEYS_PER_UNIT_MAX = 5
 
 
 def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
@@ -239,8 +239,7 @@ class UnitStates:
         """
         unit, state = name_in(self._prefix, key), StateRecord.load(item.value)
         self._written[key] = item.value if is_current else b""
-        if state.ports:
-            self._endpoints.may_exist(unit)
+        self._endpoints.note_state(state)
         for name, value in state.announce.items():
             if name.encode() not in self._written:  # of two units, the first by name has the key
                 self._announced.setdefault(unit, set()).add(name.encode())
@@ -367,7 +366,7 @@ class UnitStates:
         }
         others = {key: value for key, value in written.items() if key not in states}
         endpoints = {
-            endpoint_key(record.machine, record.unit): record.dump()
+            record.key: record.dump()
             for value, _ in states.values()
             if (record := StateRecord.load(value).endpoint) is not None
         }

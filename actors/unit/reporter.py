@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from fleet.records import EndpointRecord, NamedPort, StateRecord
 from fleet.service import Service
+from fleet.unitfile.spec import UnitSpec
 from kernel.actor import Ref, Timer
 from kernel.turns import Turns
 
@@ -74,7 +75,7 @@ class Reporter:
         )
         if service is None:
             return state
-        endpoint = self._endpoint(state) if service.is_up and not is_failing else None
+        endpoint = self._endpoint(service.spec, state) if service.is_up and not is_failing else None
         key = service.spec.announcement
         return replace(
             state,
@@ -89,12 +90,12 @@ class Reporter:
             endpoint=endpoint,
         )
 
-    def _endpoint(self, state: StateRecord) -> EndpointRecord | None:
+    def _endpoint(self, spec: UnitSpec, state: StateRecord) -> EndpointRecord | None:
         """Where the unit can be reached; None if it has no ports."""
         if not state.ports:
             return None
         ports = tuple(NamedPort(name, number) for name, number in state.ports.items())
-        return EndpointRecord(self._unit, self._here.id, state.fence, self._here.host, ports)
+        return EndpointRecord(spec.service, self._unit, self._here.id, state.fence, self._here.host, ports)
 
     def forget(self) -> None:
         """Send the next report even if nothing has changed."""

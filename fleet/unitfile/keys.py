@@ -324,6 +324,12 @@ def _announce(value: str) -> str:
     return value
 
 
+def _service(draft: Draft[UnitSpec], value: str) -> None:
+    if found := re.search(r"%[^iIjJpP]", value):
+        raise ValueError(f"{found[0]} is not accepted: a service has the same name on every machine; use %p, %i or %j")
+    draft.spec.declared_service = values.dns_label(draft.expand(value))
+
+
 def _keys(draft: Draft[UnitSpec], value: str) -> list[unit_identity.KeyRight]:
     found = unit_identity.parse_keys(value, draft.expand)
     if len(draft.spec.keys) + len(found) > unit_identity.KEYS_MAX:
@@ -470,6 +476,8 @@ KEYS: dict[str, dict[str, Handler]] = {
     "X-Argosy": {
         "Port": _port,
         "Announce": _parsed("announce", _announce),
+        "Service": _service,
+        "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "HealthCheck": _health_check,
         "HealthInterval": _health_setting("interval", syntax.duration),
         "HealthTimeout": _health_setting("timeout", syntax.duration),

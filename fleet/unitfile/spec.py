@@ -215,6 +215,10 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     keys: list[KeyRight] = msgspec.field(default_factory=list)
     ports: list[tuple[str, int]] = msgspec.field(default_factory=list)
     announce: str = ""
+    #: the value of Service=; empty: see :attr:`service`
+    declared_service: str = ""
+    #: the value of WithdrawDelay=; None: the default of ``fleet/withdrawal.py``
+    withdraw_delay: float | None = None
     health: HealthCheck | None = None
     #: what to do while its machine holds no lease, ``stop`` or ``keep``; empty: see :meth:`keeps_running`
     on_partition: str = ""
@@ -245,6 +249,11 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""
         return msgspec.structs.replace(self, name=name)
+
+    @property
+    def service(self) -> str:
+        """The service that the unit is an instance of.  Only a declared name is certain to be a DNS label."""
+        return self.declared_service or self.name.prefix
 
     @property
     def announcement(self) -> str:

@@ -21,6 +21,8 @@ _LIMITS = {
     "nice": "NICE",
 }
 LIMITS = {name: kind for kind, listed in _LIMITS.items() for name in listed.split()}
+#: The longest WithdrawDelay=, in seconds.
+WITHDRAW_DELAY_S_MAX = 300
 
 #: Runs of named exit statuses, by their first number (systemd.exec(5), "Process exit codes").
 _STATUS_NAMES = {
@@ -173,6 +175,24 @@ def port(word: str) -> tuple[str, int]:
     if colon and not (number.isdigit() and 1 <= int(number) <= 65535):
         raise ValueError(f"{number!r} is not a port: 1 to 65535")
     return name, int(number) if colon else 0
+
+
+def dns_label(text: str) -> str:
+    """A label of a host name (RFC 1123), in lower case."""
+    if not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", text):
+        raise ValueError(
+            f"{text[:80]!r} is not a DNS label: 1 to 63 lower-case letters, digits and hyphens, "
+            "with no hyphen at either end"
+        )
+    return text
+
+
+def withdraw_delay(text: str) -> float:
+    """A time span of at most :data:`WITHDRAW_DELAY_S_MAX` seconds."""
+    seconds = syntax.duration(text)
+    if seconds > WITHDRAW_DELAY_S_MAX:
+        raise ValueError(f"{text!r} is too long: every stop waits for it; at most {WITHDRAW_DELAY_S_MAX // 60}min")
+    return seconds
 
 
 def _check_host(host: str, url: str) -> None:

@@ -22,7 +22,7 @@ from actors.replica.state import PeerSettings
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
-from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, endpoint_key, key_of
+from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
@@ -430,7 +430,7 @@ def _check_announcements(fleet: Fleet) -> None:
     stored = {key.decode(): item.value.decode() for key, item in live.items() if key.startswith(b"/services/")}
     if stored != named:
         raise FleetFailure(fleet.report(f"the store announces {stored}, the states of units {named}"))
-    wanted = {endpoint_key(e.machine, e.unit): e for state in states if (e := state.endpoint) is not None}
+    wanted = {e.key: e for state in states if (e := state.endpoint) is not None}
     records = {key: EndpointRecord.load(item.value) for key, item in live.items() if key.startswith(ENDPOINTS)}
     if records != wanted:
         raise FleetFailure(fleet.report(f"the store has the endpoints {records}, the states of units {wanted}"))

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from brain.store import Store
-from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, endpoint_key, key_of
+from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
@@ -240,7 +240,7 @@ class StatusRow(UnitRow):
 async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
     fleet = call.fleet
     # a host that was rolled back to 0.2.0 may leave a record behind, but its states name none
-    keys = [endpoint_key(m, unit) for m, state in fleet.states_of(unit).items() if state.endpoint is not None]
+    keys = [state.endpoint.key for state in fleet.states_of(unit).values() if state.endpoint is not None]
 
     def read(store: Store) -> list[EndpointRecord]:
         return [EndpointRecord.load(store.live[key].value) for key in keys if key in store.live]

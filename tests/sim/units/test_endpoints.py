@@ -48,7 +48,7 @@ class Watcher(StoreClient):
         self._changes, self._shown = changes, mirrors
 
     def on_start(self) -> None:
-        prefix = endpoints_prefix("api.service")
+        prefix = endpoints_prefix("api")
         self._shown.append(self.mirror(prefix, on_change=lambda key, item, before: self._changes.append(key)))
 
 
@@ -89,7 +89,7 @@ def test_an_agent_watches_one_service_on_another_machine(stage: Stage) -> None:
     key = b"/_argosy/endpoints/api/a1/api.service"
     record = EndpointRecord.load(mirror.items[key].value)
     ports = (NamedPort("web", 8080), NamedPort("admin", 81))
-    assert record == EndpointRecord("api.service", "a1", record.fence, "a1", ports)
+    assert record == EndpointRecord("api", "api.service", "a1", record.fence, "a1", ports)
     announcement = live(stage)[b"/services/api/api"]
     assert (announcement.value, announcement.mod) == (b"a1:8080", mirror.items[key].mod)
     (row,) = stage.fleet.do("unit.status", unit="api")["rows"]
@@ -99,6 +99,17 @@ def test_an_agent_watches_one_service_on_another_machine(stage: Stage) -> None:
     stage.wait(lambda: not mirror.items and not stored(stage))
     assert changes == [key, key]
     assert stage.fleet.do("unit.status", unit="api")["rows"][0]["endpoints"] == {}
+
+
+def test_a_record_follows_the_service_that_the_file_names(stage: Stage) -> None:
+    def keys() -> list[bytes]:
+        return [key.removeprefix(ENDPOINTS) for key in live(stage) if key.startswith(ENDPOINTS)]
+
+    start(stage, web=on("a1", PORTS + "Service=shop"))
+    stage.wait(lambda: keys() == [b"shop/a1/web.service"])
+    stage.do("unit.destroy", "web")
+    start(stage, web=on("a1", PORTS + "Service=%p-2"))
+    stage.wait(lambda: keys() == [b"web-2/a1/web.service"])
 
 
 def test_a_record_costs_no_write_of_its_own(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -129,7 +140,7 @@ def test_the_records_of_a_lost_machine_end_with_its_lease(stage: Stage) -> None:
 
 @pytest.mark.parametrize("is_planned", [True, False])
 def test_a_record_outlasts_a_restart_of_the_host(stage: Stage, is_planned: bool) -> None:
-    key, host = endpoint_key("a1", "api.service"), stage.machine("a1")
+    key, host = endpoint_key("api", "a1", "api.service"), stage.machine("a1")
     start(stage, api=on("a1"))
     stage.wait(lambda: stored(stage))
     before = live(stage)[key]
@@ -149,8 +160,8 @@ def test_a_record_outlasts_a_restart_of_the_host(stage: Stage, is_planned: bool)
 
 def test_an_agent_writes_only_valid_records_of_units_that_are_placed_on_it(stage: Stage) -> None:
     start(stage, api=on("a1"))
-    own = EndpointRecord("api.service", "a1", 1, "a1", (NamedPort("web", 80),))
-    own_key, own_lease = endpoint_key("a1", "api.service"), live(stage)[key_of(ALIVE, "a1")].lease
+    own = EndpointRecord("api", "api.service", "a1", 1, "a1", (NamedPort("web", 80),))
+    own_key, own_lease = endpoint_key("api", "a1", "api.service"), live(stage)[key_of(ALIVE, "a1")].lease
 
     def refusal(*command: Any) -> str:
         answer = stage.machine("a1").host.raft.ask(Propose(list(command)), block=False)
@@ -164,10 +175,18 @@ def test_an_agent_writes_only_valid_records_of_units_that_are_placed_on_it(stage
         ("put", own_key, replace(own, machine="a2").dump(), own_lease),
         ("put", own_key, replace(own, ports=()).dump(), own_lease),
         ("put", own_key, replace(own, ports=(NamedPort("web", 65_536),)).dump(), own_lease),
+        ("put", own_key, replace(own, address="a1\nserver evil").dump(), own_lease),
+        ("put", own_key, replace(own, container_address="10.0.0.1; flush").dump(), own_lease),
         ("put", ENDPOINTS + b"db/a1/api.service", own.dump(), own_lease),
-        ("put", endpoint_key("a1", "db.service"), replace(own, unit="db.service").dump(), own_lease),
-        ("put", endpoint_key("a2", "api.service"), replace(own, machine="a2").dump(), own_lease),
-        ("delete", endpoint_key("a2", "api.service")),
+        ("put", ENDPOINTS + b"db/a1/api.service", replace(own, service="db").dump(), own_lease),
+        (
+            "put",
+            endpoint_key("db", "a1", "db.service"),
+            replace(own, service="db", unit="db.service").dump(),
+            own_lease,
+        ),
+        ("put", endpoint_key("api", "a2", "api.service"), replace(own, machine="a2").dump(), own_lease),
+        ("delete", endpoint_key("api", "a2", "api.service")),
         ("delete", ENDPOINTS + b"\xff/a1/\xff"),
     ):
         assert refusal(*command) == NotAllowed.code, command
