@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
@@ -30,3 +31,5 @@ class Ports:
     etcd: Etcd | None = None
     #: None on a machine whose network Argosy must leave alone
     network: MachineNetwork | None = None
+    #: None on a machine without a resolver
+    names: Names | None = None
