@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from ..records import Record
+from ..records import Record, key_of
+
+#: The global unit that runs HAProxy.
+UNIT = "argosy-ingress.service"
 
 INGRESS = b"/_argosy/ingress/"
 #: :class:`IngressConfig`; it exists while the ingress is enabled.
 CONFIG = INGRESS + b"config"
-#: :class:`RouteRecord` by host name and path: ``shop.example.com/api``.
+#: :class:`RouteRecord` by host name and path (``shop.example.com/api``), while the ingress is enabled.
 ROUTES = INGRESS + b"routes/"
+#: Written by every transaction that claims a route, so that two of them cannot both find it free.
+LAST_CLAIM = INGRESS + b"last-claim"
 #: A key for each machine whose ingress may be sending requests, bound to its lease.
 SERVING = INGRESS + b"serving/"
 #: :class:`Confirmation` by the machine of a unit, the unit, and the machine of the ingress that writes it.
@@ -38,7 +43,6 @@ class RouteRecord(Record, frozen=True):
     """The service that gets the requests for a host name and path."""
 
     service: str
-    port: str = ""  # a name or a number; empty: the service's first
     tls: Tls = Tls.DEFAULT
 
 
@@ -46,3 +50,13 @@ class Confirmation(Record, frozen=True):
     """An ingress sends no more requests to a withdrawn instance, and those that it has sent have ended."""
 
     withdrawal: int  # as in the instance's endpoint record
+
+
+def confirmations_prefix(machine: str, unit: str) -> bytes:
+    """The prefix of the confirmations for a unit on a machine."""
+    return key_of(CONFIRMATIONS, machine, unit, "")
+
+
+def confirmation_key(machine: str, unit: str, ingress: str) -> bytes:
+    """The key under which the machine ``ingress`` confirms; that machine deletes it once the withdrawal is over."""
+    return key_of(CONFIRMATIONS, machine, unit, ingress)

@@ -11,7 +11,7 @@ from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
 from ..scheduling.dependencies import RELATIONS
-from . import command_lines, conditions, ignored, names, quoting, secrets, syntax, values
+from . import command_lines, conditions, ignored, names, quoting, routes, secrets, syntax, values
 from .draft import Draft
 from .quoting import Backslash
 from .spec import DIRECTORY_ROOTS, UnitSpec
@@ -477,6 +477,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Port": _port,
         "Announce": _parsed("announce", _announce),
         "Service": _service,
+        "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "HealthCheck": _health_check,
         "HealthInterval": _health_setting("interval", syntax.duration),

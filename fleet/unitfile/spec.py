@@ -10,6 +10,7 @@ import msgspec
 
 from ..container.section import ContainerSpec
 from ..deploy.rollout import Policy
+from ..ingress.routes import Route
 from ..scheduling.constraints import Affinity, Rule
 from ..unit_identity import KeyRight
 from . import legacy, names, syntax, variables
@@ -217,6 +218,7 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     announce: str = ""
     #: the value of Service=; empty: see :attr:`service`
     declared_service: str = ""
+    routes: tuple[Route, ...] = ()
     #: the value of WithdrawDelay=; None: the default of ``fleet/withdrawal.py``
     withdraw_delay: float | None = None
     health: HealthCheck | None = None

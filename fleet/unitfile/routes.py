@@ -1,0 +1,40 @@
+"""The key ``Route=`` of a unit file, and its rules about the unit's ports."""
+
+from __future__ import annotations
+
+import re
+
+from ..ingress import routes
+from .draft import Draft
+from .spec import UnitSpec
+
+#: The port that a route implies for a process without Port=.
+IMPLIED_PORT = "http"
+
+
+def take(draft: Draft[UnitSpec], value: str) -> None:
+    """Add the routes of one assignment; raises ``ValueError``."""
+    if found := re.search(r"%[^iIjJpP]", value):
+        raise ValueError(f"{found[0]} is not accepted: a route is the same on every machine; use %p, %i or %j")
+    spec = draft.spec
+    for word in draft.words(value):
+        route = routes.parse(word)
+        if any(other.name == route.name for other in spec.routes):
+            raise ValueError(f"{route.name} is given twice")
+        if len(spec.routes) == routes.UNIT_ROUTES_MAX:
+            raise ValueError(f"unit_routes_max: a unit has at most {routes.UNIT_ROUTES_MAX} routes")
+        spec.routes += (route,)
+
+
+def finish(spec: UnitSpec) -> list[tuple[str, str]]:
+    """Add the port that a route implies; returns pairs of a key and its error message."""
+    if spec.routes and spec.container is None and not spec.ports:
+        first = spec.routes[0].port
+        spec.ports = [(IMPLIED_PORT, int(first) if first.isdigit() else 0)]
+    names = [name for name, _ in spec.ports]
+    known = f"it has {', '.join(names)}" if names else "a number names a port inside the container"
+    return [
+        ("Route", f"port={route.port}: the unit has no such Port=; {known}")
+        for route in spec.routes
+        if route.port and not route.port.isdigit() and route.port not in names
+    ]
