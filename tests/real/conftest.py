@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from .cluster import Cluster, running
+from .network.site import Site
 
 Made = Callable[..., Cluster]
 
@@ -21,6 +22,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         for value in item.funcargs.values():
             if isinstance(value, Cluster):
                 report.sections.append((f"hosts in {value.dir}", value.host_logs()))
+            elif isinstance(value, Site):
+                report.sections.append((f"hosts in {value.folder}", value.host_logs()))
     return report
 
 

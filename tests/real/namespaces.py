@@ -57,17 +57,39 @@ class Network:
         _run("ip", "netns", "add", self._hub)
         self._inside(self._hub, "ip", "link", "add", "bridge", "type", "bridge")
         self._inside(self._hub, "ip", "link", "set", "bridge", "up")
-        for name, address in self.addresses.items():
-            space, far = self.space(name), f"v{self._tag}{name}"
-            _run("ip", "netns", "add", space)
-            self._inside(self._hub, "ip", "link", "add", far, "type", "veth", "peer", "name", "eth0", "netns", space)
-            self._inside(self._hub, "ip", "link", "set", far, "master", "bridge", "up")
-            own = (f"{address}/64", "nodad") if self.is_ipv6 else (f"{address}/24",)
-            self._inside(space, "ip", "address", "add", *own, "dev", "eth0")
-            self._inside(space, "ip", "link", "set", "eth0", "up")
-            self._inside(space, "ip", "link", "set", "lo", "up")
-            if self.is_ipv6:
-                self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
+        for name in self.addresses:
+            self.add(name)
+
+    def add(self, name: str) -> None:
+        """Create the namespace of a machine, which has the same hardware address each time."""
+        space, far, address = self.space(name), self._port(name), self.addresses[name]
+        hardware = f"02:77:00:00:00:{list(self.addresses).index(name) + 1:02x}"
+        near = ("name", "eth0", "address", hardware, "netns", space)
+        _run("ip", "netns", "add", space)
+        self._inside(self._hub, "ip", "link", "add", far, "type", "veth", "peer", *near)
+        self._inside(self._hub, "ip", "link", "set", far, "master", "bridge", "up")
+        own = (f"{address}/64", "nodad") if self.is_ipv6 else (f"{address}/24",)
+        self._inside(space, "ip", "address", "add", *own, "dev", "eth0")
+        self._inside(space, "ip", "link", "set", "eth0", "up")
+        self._inside(space, "ip", "link", "set", "lo", "up")
+        if self.is_ipv6:
+            self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
+
+    def remove(self, name: str) -> None:
+        """Remove the namespace of a machine; its link goes first, so that it sends nothing more."""
+        self._inside(self._hub, "ip", "link", "delete", self._port(name))
+        _run("ip", "netns", "del", self.space(name))
+
+    def narrow(self, name: str, mtu: int = 1500) -> None:
+        """Silently drop larger packets to and from a machine, whose own interface does not show it."""
+        self._inside(self._hub, "ip", "link", "set", self._port(name), "mtu", str(mtu))
+        # The kernel passes on packets of any size if it has yet to segment them.
+        for other in self.addresses:
+            self._inside(self.space(other), "ip", "link", "set", "eth0", "gso_max_segs", "1")
+
+    def _port(self, name: str) -> str:
+        """The machine's port of the bridge."""
+        return f"v{self._tag}{name}"
 
     def close(self) -> None:
         """Remove the namespaces."""

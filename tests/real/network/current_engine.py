@@ -1,0 +1,52 @@
+"""A current Docker engine, unpacked from Debian unstable; nothing is installed, and runc stays the machine's."""
+
+from __future__ import annotations
+
+import fcntl
+import subprocess
+import tempfile
+from pathlib import Path
+
+from ..booted import ROOT
+
+_UNPACKED = ROOT / ".cache" / "current-engine"
+_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+
+
+def search_path() -> str:
+    """The directories of its programs, which are downloaded on first use."""
+    _UNPACKED.parent.mkdir(exist_ok=True)
+    with _UNPACKED.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not _UNPACKED.exists():
+            with tempfile.TemporaryDirectory(dir=_UNPACKED.parent) as name:
+                folder = Path(name)
+                for package in _download(folder, "docker.io", "containerd"):
+                    _run("dpkg-deb", "--extract", str(package), str(folder / "root"))
+                (folder / "root").rename(_UNPACKED)
+    return f"{_UNPACKED}/usr/sbin:{_UNPACKED}/usr/bin"
+
+
+def _download(folder: Path, *packages: str) -> list[Path]:
+    """Fetch packages from the mirror that apt uses here, with lists of their own."""
+    mirrors = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
+    assert mirrors, "apt knows no mirror of Debian; as root: apt-get update"
+    (folder / "lists" / "partial").mkdir(parents=True)
+    (folder / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {mirrors[0]} unstable main\n")
+    settings = {
+        "Dir::Etc::SourceList": folder / "sources.list",
+        "Dir::Etc::SourceParts": "-",
+        "Dir::State::Lists": folder / "lists",
+        "Dir::Cache": folder,
+        "Acquire::Languages": "none",
+    }
+    options = [f"-o{key}={value}" for key, value in settings.items()]
+    _run("apt-get", *options, "update", "--error-on=any")
+    _run("env", "-C", str(folder), "apt-get", *options, "download", *(f"{name}/unstable" for name in packages))
+    return list(folder.glob("*.deb"))
+
+
+def _run(*words: str) -> str:
+    done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=600)
+    assert done.returncode == 0, f"{' '.join(words)}: {done.stderr}"
+    return done.stdout
