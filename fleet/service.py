@@ -384,7 +384,7 @@ class Service:
             return self._steps_done(state)
         is_main = state is Sub.START and self.spec.type not in ("oneshot", "forking")
         is_stopping = state in (Sub.STOP, Sub.STOP_POST)
-        limit = self._limit(self.spec.timeout_stop_sec if is_stopping else self.spec.timeout_start_sec)
+        limit = self._limit(self._stop_command_sec if is_stopping else self.spec.timeout_start_sec)
         actions: list[Action] = [Run(f"{state.value}.{self._step}", commands[self._step], is_main), limit, Changed()]
         if not is_main:
             self.step_running = True
@@ -393,6 +393,12 @@ class Service:
         if self.spec.type != "simple":
             return actions  # it has started once its program runs, or once it reports that it is ready
         return actions + self._steps(Sub.START_POST)
+
+    @property
+    def _stop_command_sec(self) -> float:
+        """StopTimeout= of a container does not shorten the time of ExecStop= and ExecStopPost=."""
+        container = self.spec.container
+        return self.spec.timeout_stop_sec if container is None else container.stop_commands_timeout
 
     def _steps_done(self, state: Sub) -> list[Action]:
         match state:

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from fleet.container import arguments, assembly, variables
 from fleet.container.arguments import ContainerRun
 from fleet.container.section import ContainerSpec
@@ -123,7 +125,7 @@ class ProcessDriver(Driver):
 
 
 class ContainerDriver(Driver):
-    """A unit whose main process is a container; its other commands run inside that container."""
+    """A unit whose main process is a container.  ReloadCmd= runs inside it, other commands on the machine."""
 
     creates_in_background: ClassVar[bool] = True
 
@@ -137,7 +139,10 @@ class ContainerDriver(Driver):
     def endpoint(self, here: Here) -> str:
         return here.container_endpoint or here.endpoint
 
-    def command(self, service: Service, action: Run, context: CommandContext) -> Inside | ContainerRun:
+    def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
+        is_inside = action.step.startswith("reload.") and bool(self._container.reload_cmd)
+        if not is_inside and not action.step.startswith("start."):
+            return self._on_machine(service, action, context)
         of_service, ports = context.environment, context.notes.ports
         if not action.step.startswith("start.") and self._container.has_own_environment:
             return Inside(action.command.expand(of_service), variables.of_argosy(of_service, ports))
@@ -153,6 +158,12 @@ class ContainerDriver(Driver):
         return arguments.run_arguments(
             container, context.unit, environment, labels, ports, context.container_secrets, of_service
         )
+
+    def _on_machine(self, service: Service, action: Run, context: CommandContext) -> Process:
+        """A command of [Service]; the control group's limits are the container's."""
+        environment = {**context.environment, **_step_variables(service, action.step)}
+        setup = replace(execution.arguments(self.spec, action.command, False, ""), cgroup=None, access="none")
+        return Process(action.command.expand(environment), environment, False, setup)
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Inside:
         if not self._container.has_own_environment:

@@ -229,6 +229,8 @@ class _Reader:
         """Say so if variables of [Service] seem to be meant for the container."""
         inner, spec = self.inner, self._spec
         of_service = {s.key: s for s in self._settings if s.section == "Service"}
+        for command in service.machine_commands(spec):
+            self._used.update(re.findall(r"\$\{?(\w+)", " ".join(command.words)))
         for key, given in (("Environment", spec.environment), ("PassEnvironment", spec.pass_environment)):
             values = dict.fromkeys(given, "")
             inside = variables.of_container(inner, values, {}, dict(spec.ports))

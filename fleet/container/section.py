@@ -146,6 +146,8 @@ class ContainerSpec:
     retry_delay: float = 2.0
     stop_signal: str = ""  # empty: the image's, which is SIGTERM if it names none
     stop_timeout: int = 10  # -1: no limit
+    #: for each ExecStop= and ExecStopPost=, if there are any; from [Service]'s TimeoutStopSec=
+    stop_commands_timeout: float = 0.0
     reload_cmd: list[str] = field(default_factory=list)
     reload_signal: int = 0
     # output

@@ -1,15 +1,17 @@
 """[Service] in the file of a container.
 
 With Podman, the container is in the service's control group and inherits its limits.  Here the engine creates it, so
-those keys become settings of the container, and the others have no effect.
+those keys become settings of the container, and the others apply only to ExecStartPre= and the like, which run on
+the machine.
 """
 
 from __future__ import annotations
 
 import math
+import re
 
 from ..unitfile import execution, native
-from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
+from ..unitfile.spec import DIRECTORY_ROOTS, ExecCommand, UnitSpec
 from ..unitfile.syntax import Setting
 from .section import PIDS_DEFAULT, ContainerSpec
 from .values import MEMORY_BYTES_MIN
@@ -31,13 +33,30 @@ WITHOUT_EFFECT = {
     "MemoryHigh": "the Docker Engine has no such limit; MemoryMax= is accepted",
     "RuntimeDirectoryPreserve": "the runtime directory of a container stays until the machine boots",
 }
+#: The commands that run on the machine, and those of the keys above that apply to them.
+COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStartPost", "ExecReload", "ExecStop", "ExecStopPost")
+_FOR_COMMANDS = "UMask Nice IgnoreSIGPIPE WorkingDirectory SupplementaryGroups StandardOutput StandardError".split()
+_PODMAN = re.compile(r"(^|[\s/;&|(])podman(\s|$)")
+
+
+def machine_commands(spec: UnitSpec) -> list[ExecCommand]:
+    """The commands of a container's unit that run on the machine, as root."""
+    reload = [] if spec.container is not None and spec.container.reload_cmd else spec.exec_reload
+    before = (*spec.exec_condition, *spec.exec_start_pre)
+    return [*before, *spec.exec_start_post, *reload, *spec.exec_stop, *spec.exec_stop_post]
 
 
 def check(inner: ContainerSpec, spec: UnitSpec, settings: list[Setting], findings: Findings) -> None:
     """Report the keys of [Service] that do not do what they would do with Podman."""
+    for setting in settings:
+        if setting.section == "Service" and setting.key in COMMANDS and _PODMAN.search(setting.value):
+            findings.warn(setting, "calls Podman, which does not know the Docker Engine's containers and images")
+    has_commands = bool(machine_commands(spec))
     for key, setting in _last(settings).items():
         if key in _REFUSED:
             findings.refuse(setting, _REFUSED[key])
+        elif key in _FOR_COMMANDS and has_commands:
+            findings.note(setting, f"applies only to the commands of [Service]: {WITHOUT_EFFECT[key]}")
         elif key in WITHOUT_EFFECT or key in native.KEYS:
             findings.warn(setting, f"accepted, and without effect: {WITHOUT_EFFECT.get(key, _NO_PROCESS)}")
         elif key == "MemorySwapMax" and not inner.memory:

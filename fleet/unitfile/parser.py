@@ -216,11 +216,11 @@ def _is_misspelt(section: str, own: str) -> bool:
     return bool(syntax.nearest(section.removeprefix("X-"), [own.removeprefix("X-")]))
 
 
-def _take_native(target: tuple[Draft[UnitSpec], str], value: str) -> None:
+def _take_native(target: tuple[Draft[UnitSpec], str, bool], value: str) -> None:
     """Keep a key for systemd; as there, an empty value clears earlier assignments."""
-    draft, key = target
+    draft, key, has_effect = target
     text = value if key in native.PERCENTAGES and not draft.is_legacy else draft.expand(value)
-    if not draft.is_legacy:
+    if has_effect and not draft.is_legacy:
         native.check(key, text)
     if key in native.SINCE:
         draft.warnings.append(f"systemd before {native.SINCE[key]} ignores this key")
@@ -315,7 +315,7 @@ class _Reader:
     def _take_unknown(self, setting: Setting) -> None:
         section, key = setting.section, setting.key
         if section == "Service" and key in native.KEYS and not self._is_timer:
-            self._set(setting, _take_native, (self.draft, key), setting.value)
+            self._set(setting, _take_native, (self.draft, key, not self._is_container), setting.value)
             if not self._has_systemd and not self._is_container:
                 self.warnings.append(f"{self._at(setting)}: {key}: {_NEEDED if key in native.NEEDED else _NATIVE}")
             return
@@ -330,7 +330,11 @@ class _Reader:
             self._complain(setting, f"belongs to {' or '.join(others)}, not to [{section}]")
             return
         known = {*self._keys[section], *self._ignored.get(section, ()), *(native.KEYS if section == "Service" else ())}
-        self._complain(setting, f"unknown key in [{section}]{syntax.nearest(key, known)}")
+        hint = syntax.nearest(key, known)
+        if section == "Unit" and self._is_container and not hint and not self.draft.is_legacy:  # Quadlet accepts it
+            self.warnings.append(f"{self._at(setting)}: {key}: accepted, and without effect: unknown key in [Unit]")
+        else:
+            self._complain(setting, f"unknown key in [{section}]{hint}")
 
     def _at(self, setting: Setting) -> str:
         """Where a setting is, as ``FILE:LINE``."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from ..container import section
+from ..container import section, service
 from ..container.section import ContainerSpec
 from ..scheduling import placement
 from ..volumes import usage
@@ -15,8 +15,8 @@ from .spec import ExecCommand, HealthCheck, UnitSpec
 
 #: The maximum number of units in each of MachineOf=, Conflicts= and Replaces=.
 PEERS_MAX = 200
-#: Keys of [Service] that containers do not accept.
-_FOR_PROCESSES = ("ExecStart ExecStartPre ExecStartPost ExecStop ExecStopPost ExecReload ExecCondition PIDFile").split()
+#: Keys of [Service] that containers do not accept; in the legacy dialect, neither do they accept other commands.
+_FOR_PROCESSES = ("ExecStart", "PIDFile")
 
 #: Pairs of a key and its error message.
 Problems = list[tuple[str, str]]
@@ -30,7 +30,7 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     spec.conditions = [one for at, one in enumerate(spec.conditions) if at >= cleared.get(one.is_assert, 0)]
     problems: Problems = []
     if spec.container is not None:
-        problems += _finish_container(spec, spec.container, given, is_readable)
+        problems += _finish_container(draft, spec.container, given, is_readable)
     elif not spec.exec_start and is_readable and not (spec.remain_after_exit and spec.exec_stop):
         problems.append(("ExecStart", "a service needs one (or RemainAfterExit=yes and ExecStop)"))
     if spec.permissions_start_only and spec.container is None:
@@ -86,10 +86,16 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
     return problems
 
 
-def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[str], is_readable: bool) -> Problems:
+def _finish_container(
+    draft: Draft[UnitSpec], inner: ContainerSpec, given: Collection[str], is_readable: bool
+) -> Problems:
     """Check a unit whose main process is a container."""
+    spec = draft.spec
     reason = "is for processes; a container has Exec=, User=, ReloadCmd= in [Container]"
-    problems = [(key, reason) for key in _FOR_PROCESSES if key in given]
+    refused = (*_FOR_PROCESSES, *(service.COMMANDS if draft.is_legacy else ()))
+    problems = [(key, reason) for key in refused if key in given]
+    if spec.exec_reload and (inner.reload_cmd or inner.reload_signal):
+        problems.append(("ExecReload", "excludes ReloadCmd= and ReloadSignal= in [Container]"))
     if spec.secrets:
         problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
     if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
@@ -111,7 +117,10 @@ def _finish_container(spec: UnitSpec, inner: ContainerSpec, given: Collection[st
 def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
     """Give a unit the commands and the stop timeout of its container."""
     spec.exec_start = [ExecCommand(("container",))]
-    spec.exec_reload = [ExecCommand(tuple(inner.reload_cmd))] if inner.reload_cmd else []
+    if inner.reload_cmd:
+        spec.exec_reload = [ExecCommand(tuple(inner.reload_cmd))]
+    if spec.exec_stop or spec.exec_stop_post:
+        inner.stop_commands_timeout = spec.timeout_stop_sec
     spec.timeout_stop_sec = float(inner.stop_timeout) if inner.stop_timeout >= 0 else syntax.INFINITY
 
 

@@ -39,6 +39,7 @@ from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .image_pull import Cancelled
+from .machine_commands import MachineCommands, Owner
 from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession
 from .start import ContainerStart, LeaseOver
@@ -71,6 +72,8 @@ class ContainerHandle(Handle):
         self._watch: ContainerWatch | None = None
         self._watching: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        owner = Owner(self._record, self._spawn, self._report, self._report_if_empty, self._write)
+        self._commands = MachineCommands(context, unit, fenced, owner)
         self._spawn(self._open())
 
     # -- commands ----------------------------------------------------------------------------
@@ -80,8 +83,9 @@ class ContainerHandle(Handle):
             return
         if isinstance(command, Inside):
             self._spawn(self._run_inside(step, command))
+        elif isinstance(command, Process):
+            self._commands.run(step, command)
         elif self._start is None:  # else the answer to that start is the answer to this one
-            assert isinstance(command, ContainerRun), "the engine runs no processes of the machine"
             self._start = ContainerStart(
                 self._context, self.unit, step, command, self._record, self.is_fenced, self._report
             )
@@ -110,14 +114,15 @@ class ContainerHandle(Handle):
     def kill(self, number: int, whole: bool) -> None:
         """SIGTERM is sent as the container's own stop signal.
 
-        ``whole`` makes no difference: when the first process ends, so do all others.
+        ``whole`` makes no difference to it: when the first process ends, so do all others.
         """
         if not self._ready:
             return
+        self._commands.kill(number, whole)
         if self._start is not None and self._current is None:
             self._start.cancel(number)
         elif self._current is None and not self._stale:
-            self._calls.loop.call_soon(self._report, Empty())
+            self._calls.loop.call_soon(self._report_if_empty)
         else:
             self._spawn(self._signal(int(number)))
 
@@ -148,6 +153,7 @@ class ContainerHandle(Handle):
             self._start.cancel(signal.SIGKILL)
         for task in self._tasks:
             task.cancel()
+        self._commands.close()
         if self._tail is not None:
             self._tail.close()
 
@@ -182,6 +188,23 @@ class ContainerHandle(Handle):
         if not self.is_closed:
             self._on_event(event)
 
+    def _report_empty(self) -> None:
+        """The container is gone; if a command still runs on the machine, its end reports this."""
+        if self._commands.is_empty:
+            self._report(Empty())
+
+    def _report_if_empty(self) -> None:
+        if self._current is None and self._start is None and not self._stale:
+            self._report_empty()
+
+    def _write(self, text: str) -> None:
+        """Add lines of Argosy's own to the unit's log."""
+        if self._tail is None:
+            write_note(self._folder, text)
+            return
+        for line in text.splitlines():
+            self._tail.note(line)
+
     def _lose(self, error: str, gone: bool) -> None:
         self._report(Lost(error, gone))
         self.close()
@@ -193,6 +216,7 @@ class ContainerHandle(Handle):
 
     async def _open(self) -> None:
         """Report ``Hello``: from the engine, or from a live process if the engine does not answer."""
+        await self._commands.adopt()
         back_off, began = BackOff(), time.monotonic()
         while True:
             async with self._calls.lock(self.unit):
@@ -222,12 +246,13 @@ class ContainerHandle(Handle):
             Hello(
                 keeper=Keeper() if current is None else Keeper(0, current.id, current.address, current.exposed),
                 notes=self._record.notes,
-                processes={} if current is None else {current.pid: self._known(current)},
+                processes=self._commands.processes | ({} if current is None else {current.pid: self._known(current)}),
                 ends=self._record.ends,
-                empty=current is None and not self._stale,
+                empty=current is None and not self._stale and self._commands.is_empty,
                 pending=tuple(self._record.ends.values()),
             )
         )
+        self._commands.watch()
 
     def _is_alive(self, recorded: RunningContainer) -> bool:
         return recorded.boot_id == self._context.boot_id and recorded.is_alive
@@ -329,7 +354,7 @@ class ContainerHandle(Handle):
             self._start = None
             self._context.secrets.drop(self.unit)
             self._report(event)
-            self._report(Empty())
+            self._report_empty()
             return
         if not self._is_current(seen):
             self._adopt(seen)
@@ -357,7 +382,7 @@ class ContainerHandle(Handle):
         self._tail = self._current = None
         self._context.secrets.drop(self.unit)
         self._report(event)
-        self._report(Empty())
+        self._report_empty()
         try:
             async with self._calls.lock(self.unit):
                 await self._remove(seen.id)
@@ -399,7 +424,7 @@ class ContainerHandle(Handle):
         if self._watch is not None:
             self._watch.wake()
         if self._current is None and not self._stale:
-            self._report(Empty())
+            self._report_empty()
 
     async def _signal_by_engine(self, number: int) -> None:
         current = self._current
@@ -417,6 +442,7 @@ class ContainerHandle(Handle):
     async def _quit(self) -> None:
         if self._watching is not None:
             self._watching.cancel()
+        await self._commands.quit()
         back_off = BackOff()
         while True:
             try:
@@ -430,6 +456,6 @@ class ContainerHandle(Handle):
             event = self._note_end(self._current, REMOVED)
             self._current = None
             self._report(event)
-            self._report(Empty())
+            self._report_empty()
         (self._folder / RECORD_FILE).unlink(missing_ok=True)
         self._lose("the container was removed", gone=True)

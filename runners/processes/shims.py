@@ -114,8 +114,12 @@ class Shims:
         except (OSError, ValueError):
             saved = {}  # missing or damaged: processes may run all the same
         if saved.get("shim", {}).get("boot_id", self.boot_id).replace("-", "") == self.boot_id:
-            kill_marked(str(self.base), unit)
+            self.kill_processes(unit)
         state.unlink(missing_ok=True)
+
+    def kill_processes(self, unit: str) -> None:
+        """Kill what a shim of the unit has started, without its help.  It blocks."""
+        kill_marked(str(self.base), unit)
 
     def forget(self, unit: str) -> None:
         """Remove the directory of a unit, but keep its log beside the others."""

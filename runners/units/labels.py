@@ -22,14 +22,17 @@ def unit_name(folder: str) -> str:
     return folder.replace("_x5c_", "\\")
 
 
-def kill_marked(directory: str, unit: str = "", rounds: int = 50) -> int:
+def kill_marked(directory: str, unit: str = "", rounds: int = 50, also: str = "") -> int:
     """SIGKILL all processes of a machine's directory, or only those of one unit; returns how many there were.
 
-    Repeated until none is found, because a process may fork while others are killed.
+    ``also``: a further ``NAME=value`` that they must have.  Repeated until none is found, because a process may fork
+    while others are killed.
     """
     wanted = {f"{DIRECTORY_VARIABLE}={directory}".encode()}
     if unit:
         wanted.add(f"{UNIT_VARIABLE}={unit}".encode())
+    if also:
+        wanted.add(also.encode())
     killed = 0
     for _ in range(rounds):
         found = sum(_kill(int(name), wanted) for name in os.listdir("/proc") if name.isdigit())

@@ -1,0 +1,38 @@
+"""ExecStartPre= and the other commands in the [Service] of a container."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.service import Service
+from fleet.service_types import Arm
+from fleet.unitfile import parser, readings
+from fleet.unitfile.syntax import UnitFileError
+
+from .requests import UNIT, load, problems, text_of, warnings
+
+
+def test_they_are_not_stored_while_a_machine_would_refuse_them() -> None:
+    with pytest.raises(UnitFileError, match="finish the upgrade first"):
+        readings.to_store(UNIT, text_of("[Service]", "ExecStartPre=mkdir -p /srv/a"), older=["m1"])
+
+
+def test_the_stop_timeout_of_the_container_does_not_shorten_them() -> None:
+    service = Service(load("StopTimeout=3", "[Service]", "ExecStop=/bin/save"))
+    service.adopt(True)
+    assert Arm(90.0) in service.stop()
+
+
+def test_what_cannot_work_is_named() -> None:
+    assert "excludes ReloadCmd=" in str(problems("ReloadCmd=a", "[Service]", "ExecReload=/bin/b"))
+    assert "is for processes" in str(problems("[Service]", "ExecStart=/bin/b"))
+    assert "calls Podman" in str(warnings("[Service]", "ExecStartPre=-/usr/bin/podman pull a"))
+    assert not warnings("[Service]", "Environment=A=/a", "UMask=077", "ExecStartPre=mkdir $A /srv/podman/a")
+
+
+def test_what_systemd_would_pass_over_gets_a_warning() -> None:
+    text = text_of("[Unit]", "Foo=bar", "[Service]", "DynamicUser=foobar")
+    unknown, unused = parser.check(UNIT, text)
+    assert "Foo: accepted, and without effect" in unknown
+    assert "DynamicUser: accepted, and without effect" in unused
+    assert "did you mean Requires" in str(problems("[Unit]", "Requiers=a.service"))
