@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
+from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
@@ -20,7 +21,9 @@ from kernel.errors import ArgosyError
 from ..leader.stored_units import StoredUnits
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
-from .commands.edits import refuse_many_units
+from .commands.edits import UNITS_MAX, instance, refuse_many_units
+from .named_identity import named_identity
+from .verbs.deploy import ScaleArguments
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -92,6 +95,9 @@ def check(
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
         for file in arguments.files:
             _check_file(file, known)
+    elif isinstance(arguments, ScaleArguments):
+        for unit in units:
+            _check_scale(unit, arguments.count, known)
     elif right is Right.ENTER:
         for unit in units:
             _check_session(unit, known, states_of(unit))
@@ -124,15 +130,20 @@ def _leaves_its_directory(instance: str) -> bool:
 
 
 def _check_new_instance(unit: str, known: StoredUnits) -> None:
-    """Raise :class:`Forbidden` if the name of an instance makes it run as root, as with ``User=%i``."""
-    template = known.source(unit)
-    if not template or "%" not in (text := known[template].record.content) or not unit.endswith(".service"):
+    """Raise :class:`Forbidden` if the name of an instance chooses a user or group, as with ``User=%i``."""
+    if setting := named_identity(unit, known):
+        raise Forbidden(
+            f"{unit} is new, and its name chooses a user or group ({setting}): an administrator starts it first"
+        )
+
+
+def _check_scale(template: str, count: int, known: StoredUnits) -> None:
+    """Raise :class:`Forbidden` if the number of a new instance would be the id of its user or group."""
+    if template not in known:
         return
-    general = known.spec(template)
-    if general is not None and _is_root(general.user):
-        return
-    if (own := _spec(unit, text)) is not None and _is_root(own.user):
-        raise Forbidden(f"{unit} is new, and its name makes it run as root: an administrator starts it first")
+    wanted = (instance(template, number) for number in range(1, min(count, UNITS_MAX) + 1))
+    if new := next((unit for unit in wanted if unit not in known), ""):
+        _check_new_instance(new, known)
 
 
 def _check_file(file: UnitFile, known: StoredUnits) -> None:
@@ -256,8 +267,9 @@ def _is_root(user: str) -> bool:
 
 def _root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
-    if spec.container is not None:
-        return ""
+    if spec.container is not None:  # the commands may trust what the container has written
+        problem = "has commands in [Service], which run as root on the machine: only administrators change it"
+        return problem if machine_commands(spec) else ""
     commands = (
         *spec.exec_condition,
         *spec.exec_start_pre,

@@ -10,7 +10,6 @@ import pytest
 
 from actors.leader.stored_units import StoredUnits
 from actors.operator.arguments import Arguments, FilesArguments, UnitFile
-from actors.operator.call import Right
 from actors.operator.command import Command
 from actors.operator.rights import Forbidden, check, check_change
 from actors.operator.table import COMMANDS
@@ -18,7 +17,7 @@ from actors.store_client import to_json
 from brain.store import Item
 from fleet.records import UNITS, Access, Role, key_of
 from fleet.unitfile import instances, parser, readings
-from fleet.unitfile.dialect import marked
+from fleet.unitfile.dialect import marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.syntax import UnitFileError
 
@@ -33,10 +32,17 @@ LINES = (
 ENDS = ("\n",) * 8 + ("\r\n", "\r", "\n\r", "\\\n", "\\ \n", "\\\\\n", "\\\r\n", "\xa0\n", "\n\ufeff", "\x0b", "\u2028")
 
 
-def run(verb: str, arguments: Arguments, stored: str) -> None:
-    record = to_json({"content": stored, "hash": "h", "desired": "inactive"})
-    known = StoredUnits({key_of(UNITS, TEMPLATE): Item(record, 1, 1, 1, 0, 0)})
-    check(Access(Role.OPERATOR, 0.0, ("api@*",)), verb, Right.OPERATE, arguments, lambda: known, lambda _: {})
+def run(verb: str, arguments: Arguments, stored: str, others: dict[str, str] | None = None) -> None:
+    records = {
+        key_of(UNITS, unit): to_json({"content": text, "hash": "h", "desired": "inactive"})
+        for unit, text in {TEMPLATE: stored, **(others or {})}.items()
+    }
+    known = StoredUnits({key: Item(record, 1, 1, 1, 0, 0) for key, record in records.items()})
+    check(Access(Role.OPERATOR, 0.0, ("api@*",)), verb, COMMANDS[verb].right, arguments, lambda: known, lambda _: {})
+
+
+def asked(verb: str, **arguments: object) -> tuple[str, Arguments]:
+    return verb, COMMANDS[verb].read(Command(verb, arguments))
 
 
 def submit(stored: str, content: str) -> None:
@@ -109,11 +115,42 @@ def test_the_name_of_an_instance_makes_no_operator_root() -> None:
     stored = PROCESS.replace("app", "%i")
     with pytest.raises(Forbidden, match=r"api@root\.service runs as root"):
         submit(stored, stored.replace("serve", "sh"))
-    read = COMMANDS["unit.start"].read
-    run("unit.start", read(Command("unit.start", {"units": ["api@www"]})), stored)
-    for unit in ("api@root", "api@0"):
-        with pytest.raises(Forbidden, match="its name makes it run as root"):
-            run("unit.start", read(Command("unit.start", {"units": [unit]})), stored)
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [
+        *(PROCESS + f"{line}\n" for line in ("User=%i", "Group=%i", "SupplementaryGroups=web %I", "Group=%%%i")),
+        CONTAINER + "GroupAdd=%i\n",
+    ],
+)
+def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored: str) -> None:
+    for command in (asked("unit.start", units=["api@disk"]), asked("unit.scale", unit="api@", count=2)):
+        with pytest.raises(Forbidden, match=r"api@(disk|2).service is new, and its name chooses a user or group"):
+            run(*command, stored, {"api@1.service": stored})
+    run(*asked("unit.start", units=["api@1"]), stored, {"api@1.service": stored})
+    run(*asked("unit.scale", unit="api@", count=1), stored, {"api@1.service": stored})
+
+
+def test_an_operator_chooses_no_group_through_a_unit_that_starts_another() -> None:
+    job = {"job@.service": PROCESS + "Group=%i\n", "step@.service": PROCESS + "[Unit]\nOnSuccess=job@%i.service\n"}
+    timer = {"api@.timer": "[Timer]\nOnActiveSec=1\nUnit=job@%i.service\n"}
+    start = asked("unit.start", units=["api@disk"])
+    with pytest.raises(Forbidden, match=r"Group=%i in job@\.service"):
+        run(*start, PROCESS + "[Unit]\nWants=step@%i.service\n", job)
+    with pytest.raises(Forbidden, match=r"Group=%i in job@\.service"):
+        run(*asked("unit.start", units=["api@disk.timer"]), PROCESS, job | timer)
+    run(*start, PROCESS + "Group=%p\n[Unit]\nWants=job@www.service\nAfter=job@%i.service\n", job)
+
+
+def test_only_administrators_change_a_container_with_commands_on_the_machine() -> None:
+    stored = marked(CONTAINER + "[Service]\nExecStopPost=/srv/%i/backup\n")
+    with pytest.raises(Forbidden, match="run as root on the machine"):
+        submit(stored, unmarked(stored).replace("app:1", "app:2"))
+    with pytest.raises(Forbidden, match="only administrators change ExecStartPre="):
+        submit(CONTAINER, CONTAINER + "[Service]\nExecStartPre=/bin/sh\n")
+    run(*asked("unit.start", units=["api@1"]), stored)
+    submit(CONTAINER + "ReloadCmd=reload\n", CONTAINER.replace("app:1", "app:2") + "ReloadCmd=reload\n")
 
 
 def test_a_rollback_brings_no_privileged_command_back() -> None:

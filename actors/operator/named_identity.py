@@ -1,0 +1,53 @@
+"""Finds templates in which the name of an instance chooses as whom a unit runs, as with ``User=%i``."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from fleet.unitfile import names, parser, syntax
+from fleet.unitfile.dialect import dialect_of, unmarked
+
+from ..leader.stored_units import StoredUnits
+
+_IDENTITY_KEYS = frozenset(("User", "Group", "SupplementaryGroups", "GroupAdd"))
+#: A specifier whose value has the instance in it.
+_INSTANCE = re.compile(r"(?<!%)(?:%%)*%[iInNfd]")
+#: Keys through which a unit starts, and so creates, others.
+_STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess")
+
+
+def named_identity(unit: str, known: StoredUnits) -> str:
+    """The setting by which an instance's name chooses a user or group, also of a unit that it starts; empty if none."""
+    instance = names.parse(unit).instance
+    pending, seen = [unit], set[str]()
+    while pending:
+        name = pending.pop()
+        template = names.parse(name).template
+        if template in seen or template not in known:
+            continue
+        seen.add(template)
+        text = known[template].record.content
+        if setting := _identity_setting(text):
+            return f"{setting} in {template}"
+        if "@" in text or "%" in text or name.endswith(".timer"):  # else it names no instance
+            started = map(known.canonical, _started_by(name, text))
+            pending += [other for other in started if instance in names.parse(other).instance]
+    return ""
+
+
+@lru_cache(256)
+def _identity_setting(text: str) -> str:
+    settings = syntax.read("", unmarked(text), dialect_of(text)).settings if "%" in text else []
+    found = (s for s in settings if s.key in _IDENTITY_KEYS and _INSTANCE.search(s.value))
+    return next((f"{setting.key}={setting.value}" for setting in found), "")
+
+
+def _started_by(unit: str, text: str) -> list[str]:
+    try:
+        if unit.endswith(".timer"):
+            return [parser.load_timer(unit, text).unit]
+        related = parser.load_shared(unit, text).related
+    except ValueError:
+        return []  # it cannot be started
+    return [other for key in _STARTS for other in related.get(key, ())]
