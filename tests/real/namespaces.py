@@ -103,8 +103,9 @@ class Network:
             self._inside(self.space(name), "iptables", "-A", chain, way, "eth0", "-j", "DROP")
 
     def heal(self, name: str) -> None:
-        """Remove the firewall rules."""
-        self._inside(self.space(name), "iptables", "-F")
+        """Undo :meth:`cut`."""
+        for chain in ("INPUT", "OUTPUT"):
+            self._inside(self.space(name), "iptables", "-F", chain)
 
     def command(self, name: str, *words: str) -> list[str]:
         """A command as it is run on a machine."""
