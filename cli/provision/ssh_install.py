@@ -16,7 +16,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from fleet.cluster.user_data import Command, Invitation, install_command, transport_address
+from fleet.cluster.user_data import (
+    NETWORK_PACKAGES,
+    Command,
+    Invitation,
+    install_command,
+    network_installation,
+    transport_address,
+)
 from kernel.host_port import split_host_port
 from transport import tls
 from transport.context import Context
@@ -119,16 +126,28 @@ class Remote:
 
 
 def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:
-    """Copy the package to the machine, and install it with what it depends on."""
+    """Copy the package to the machine, and install it with the programs for the network, names and ingress."""
     report(f"copying {package.name}")
     remote.write(_PACKAGE, package.read_bytes())
     report("installing it")
     try:
-        remote.call(("env", "DEBIAN_FRONTEND=noninteractive", *install_command(_PACKAGE)))
-    except AddError:  # perhaps for a dependency that the machine's package lists do not have yet
-        remote.call(("apt-get", "update", "-q"))
-        remote.call(("env", "DEBIAN_FRONTEND=noninteractive", *install_command(_PACKAGE)))
+        _apt(remote, network_installation())  # first, for the host that an upgrade restarts
+    except AddError as error:
+        report(
+            f"warning: {str(error).splitlines()[-1]}; for the private network and the ingress, "
+            f"run there: apt-get install {' '.join(NETWORK_PACKAGES)}"
+        )
+    _apt(remote, install_command(_PACKAGE))
     remote.call(("rm", _PACKAGE))
+
+
+def _apt(remote: Remote, command: Command) -> None:
+    quiet = ("env", "DEBIAN_FRONTEND=noninteractive", *command)
+    try:
+        remote.call(quiet)
+    except AddError:  # perhaps for a package that the machine's lists do not have yet
+        remote.call(("apt-get", "update", "-q"))
+        remote.call(quiet)
 
 
 def start(remote: Remote, invitation: Invitation | None) -> None:

@@ -17,6 +17,17 @@ TUNNEL = "argosy"
 _DOWNLOADED = "/run/argosy.deb"
 #: A program and its arguments.
 Command = tuple[str, ...]
+#: The Debian packages that the private network, service names and the ingress need.  A host runs without them.
+NETWORK_PACKAGES = (
+    "conntrack",
+    "haproxy",
+    "iproute2",
+    "iptables",
+    "kmod",
+    "nftables",
+    "wireguard-go",
+    "wireguard-tools",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +71,18 @@ def transport_address(host: str) -> str:
     return join_host_port(host, 7001)
 
 
-def install_command(package: str) -> Command:
-    """The command that installs a package file and keeps existing configuration files."""
-    return ("apt-get", "install", "-y", "-q", "-o", "Dpkg::Options::=--force-confold", package)
+def install_command(*packages: str) -> Command:
+    """The command that installs packages, given by name or path, and keeps existing configuration files.
+
+    What they recommend is left out: for wireguard-tools, that is a kernel.
+    """
+    options = ("-y", "-q", "--no-install-recommends", "-o", "Dpkg::Options::=--force-confold")
+    return ("apt-get", "install", *options, *packages)
+
+
+def network_installation() -> Command:
+    """The command that adds the missing :data:`NETWORK_PACKAGES`; it upgrades none, which would restart its service."""
+    return install_command("--no-upgrade", *NETWORK_PACKAGES)
 
 
 def installation(package: str) -> list[Command]:
@@ -74,7 +94,7 @@ def installation(package: str) -> list[Command]:
     if not package:
         return []
     if package.startswith("/"):
-        return [("apt-get", "update", "-q"), install_command(package)]
+        return [("apt-get", "update", "-q"), install_command(package), network_installation()]
     url, _, digest = package.partition("#sha256=")
     if digest and not re.fullmatch("[0-9a-f]{64}", digest):
         raise ValueError(f"{digest!r} is not a SHA-256 digest: 64 digits and letters from a to f")

@@ -8,16 +8,18 @@ import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
+from fleet.cluster.user_data import NETWORK_PACKAGES
+
 from . import payload
 from .tools import DISK_TOOLS, ImageError, run
 
 #: The release of Debian that images contain, and its version of Python.
 SUITE, PYTHON = "bookworm", (3, 11)
 PACKAGES = (
-    "linux-image-amd64 initramfs-tools zstd kmod systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
-    "udev dbus iproute2 procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
-    "libnss-myhostname docker.io iptables apparmor wireguard-tools dmsetup"
-).split() + sorted(DISK_TOOLS.values())
+    "linux-image-amd64 initramfs-tools zstd systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
+    "udev dbus procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
+    "libnss-myhostname docker.io apparmor dmsetup"
+).split() + sorted([*DISK_TOOLS.values(), *NETWORK_PACKAGES])
 #: Documentation, and drivers that servers do not need.
 LEFT_OUT = (
     *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),
@@ -97,6 +99,8 @@ def build(folder: Path, additions: Additions, epoch: int) -> None:
         f'cd "$1" && mkdir efi && touch etc/.updated && rm -rf {REMOVED}',
         'ln -sf ../run/systemd/resolve/stub-resolv.conf "$1/etc/resolv.conf"',
     ]
+    if "haproxy" not in additions.packages:  # the ingress starts an HAProxy of its own
+        steps.append('chroot "$1" systemctl --quiet mask haproxy.service')
     if additions.files is not None:
         payload.write_folder(folder / "files.tar", additions.files, epoch)
         steps.append(f"tar-in {shlex.quote(str(folder / 'files.tar'))} /")

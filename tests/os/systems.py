@@ -25,7 +25,7 @@ def argosy(*words: str | Path) -> str:
 
 
 def build(folder: Path) -> Path:
-    """An image with HAProxy and the programs of ``examples/picture``, with timeouts for emulated machines."""
+    """An image with the programs of ``examples/picture``, with timeouts for emulated machines."""
     picture = folder / "files" / "opt" / "picture"
     shutil.copytree(PICTURE, picture)
     template = picture / "haproxy.cfg.j2"
@@ -33,11 +33,10 @@ def build(folder: Path) -> Path:
     template.write_text(text.replace("connect 500ms", "connect 3s"))
     units = folder / "files" / "etc" / "systemd" / "system"
     units.mkdir(parents=True)
-    (units / "haproxy.service").touch()  # masks Debian's own
     for name in ("docker.socket", "docker.service", "containerd.service"):  # they take a third of an emulated boot
         (units / f"{name}.d").mkdir()
         (units / f"{name}.d" / "test.conf").write_text("[Unit]\nConditionHost=!m[123]\n")
-    argosy("os", "build", "--out", folder / "argosy.img", "--package", "haproxy", "--files", folder / "files")
+    argosy("os", "build", "--out", folder / "argosy.img", "--files", folder / "files")
     return folder / "argosy.img"
 
 

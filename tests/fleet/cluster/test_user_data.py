@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
+from pathlib import Path
 
 import pytest
 import yaml
 
-from fleet.cluster.user_data import Invitation, installation, user_data
+from fleet.cluster.user_data import NETWORK_PACKAGES, Invitation, installation, user_data
+from runners.os_image import debian
 
 DIGEST = "0123456789abcdef" * 4
 
@@ -42,6 +45,14 @@ def test_a_package_is_downloaded_only_if_nobody_can_replace_it() -> None:
     for package in ("http://x/a.deb", "a.deb", f"http://x/a.deb#sha256={DIGEST[1:]}", "ftp://x/a.deb"):
         with pytest.raises(ValueError, match="neither|not a SHA-256"):
             installation(package)
+
+
+def test_every_way_of_installing_brings_the_programs_for_the_network() -> None:
+    *_, last = installation("https://x/a.deb")
+    deploy = Path(__file__).parents[3] / "deploy"
+    (recommends,) = re.findall(r"^Recommends: (.*)", (deploy / "debian" / "build").read_text(), re.MULTILINE)
+    for words in (last, recommends.split(", "), (deploy / "Dockerfile").read_text().split(), debian.PACKAGES):
+        assert set(NETWORK_PACKAGES) <= set(words)
 
 
 def test_the_first_machine_creates_the_cluster() -> None:
