@@ -27,6 +27,10 @@ SECRETS_PREFIX = "ingress/"
 BUNDLES = SECRETS_PREFIX + "certificates/"
 #: The keys of the authority and of the ACME account, which never leave the voters.
 AUTHORITY_KEY, ACCOUNT_KEY = SECRETS_PREFIX + "authority", SECRETS_PREFIX + "acme-account"
+#: The prefix of the keys of ACME orders that are under way.
+ORDER_KEYS = SECRETS_PREFIX + "orders/"
+#: The most certificates that operators may add, and the most bytes of one with its chain and key.
+ADDED_MAX, BUNDLE_BYTES_MAX = 1000, 32_000
 
 
 class Source(StrEnum):
@@ -49,8 +53,10 @@ class CertificateRecord(Record, frozen=True, omit_defaults=True):
     not_after: float
     #: The fingerprint of the cluster's authority, or the URL of the ACME directory.  A change causes a renewal.
     origin: str = ""
+    stored_at: float = 0.0
+    renewal_id: str = ""  # its name at the ACME server (RFC 9773)
     renew_at: float = 0.0  # 0: only the operator replaces it
-    ask_at: float = 0.0  # when to ask the ACME server again for the time of renewal (RFC 9773); 0: never
+    ask_at: float = 0.0  # when to ask the ACME server again for the time of renewal; 0: never
     unused_since: float = 0.0  # 0 while a route needs it
     expired: bool = False  # the leader sets it, so that all machines change certificates together
 
@@ -90,12 +96,16 @@ class OrderRecord(Record, frozen=True, omit_defaults=True):
     """The attempts to get an ACME certificate for a host name; deleted when one succeeds."""
 
     directory: str
-    next_at: float  # no attempt begins earlier
+    settings: str  # a digest of the configuration: a correction ends the back-off
+    next_at: float = 0.0  # the end of the back-off
+    not_before: float = 0.0  # the server's Retry-After, which nothing overrides
+    began_at: float = 0.0  # of the last attempt
     url: str = ""  # of the order that is under way; any leader can finish it
-    failures: int = 0  # of orders, in a row
-    doubted_since: float = 0.0  # when the check of the host name first failed after the last order
-    not_before: float = 0.0  # the server's Retry-After, which no command overrides
-    problem: str = ""
+    outages: int = 0  # attempts in a row that the server did not answer
+    refusals: int = 0  # orders in a row that failed
+    refused_at: tuple[float, ...] = ()  # the last of them
+    problem: str = ""  # of the last attempt
+    doubt: str = ""  # why the leader did not reach the ingress by this name
 
 
 def hosts_of(routes: Iterable[tuple[str, Tls]]) -> dict[str, Tls]:
@@ -106,6 +116,11 @@ def hosts_of(routes: Iterable[tuple[str, Tls]]) -> dict[str, Tls]:
         if order.index(tls) < order.index(hosts.get(host, Tls.NONE)):
             hosts[host] = tls
     return hosts
+
+
+def names_for(host: str) -> tuple[str, str]:
+    """The names by which a certificate may cover a host name: a wildcard stands for one label."""
+    return host, "*." + host.partition(".")[2]
 
 
 def choose(hosts: Mapping[str, Tls], records: Iterable[CertificateRecord]) -> dict[str, CertificateRecord]:
@@ -121,7 +136,7 @@ def choose(hosts: Mapping[str, Tls], records: Iterable[CertificateRecord]) -> di
     for host, tls in hosts.items():
         ranked = [
             ((record.expired, sources.index(record.source), name != host, -record.not_after, record.name), record)
-            for name in (host, "*." + host.partition(".")[2])
+            for name in names_for(host)
             for record in by_host.get(name, ())
             if not (record.source is Source.ACME and tls is Tls.INTERNAL)
         ]

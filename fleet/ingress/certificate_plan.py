@@ -1,0 +1,177 @@
+"""Decides which certificates are signed, ordered, renewed and removed, from the stored records and the time."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from ..records import name_in
+from . import orders
+from .certificates import (
+    ACCOUNT,
+    AUTHORITY,
+    CERTIFICATES,
+    ORDERS,
+    AccountRecord,
+    AuthorityRecord,
+    CertificateRecord,
+    OrderRecord,
+    Source,
+    choose,
+    hosts_of,
+)
+from .records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
+
+#: How long a certificate outlives its route.  Let's Encrypt counts the certificates of a name for a week.
+KEPT_S = {Source.INTERNAL: orders.HOUR_S, Source.ACME: 7 * orders.DAY_S}
+
+
+class Inventory:
+    """The records that certificates depend on."""
+
+    def __init__(self) -> None:
+        self.config: IngressConfig | None = None
+        self.authority: AuthorityRecord | None = None
+        self.account: AccountRecord | None = None
+        self.certificates: dict[str, CertificateRecord] = {}  # by id
+        self.orders: dict[str, OrderRecord] = {}  # by host name
+        self.routes: dict[str, Tls] = {}  # by host name and path
+        self.serving: set[bytes] = set()
+
+    def put(self, key: bytes, value: bytes | None) -> bool:
+        """Note the value of a key, or its deletion; returns whether certificates depend on it."""
+        if key == CONFIG:
+            self.config = IngressConfig.load(value) if value is not None else None
+        elif key == AUTHORITY:
+            self.authority = AuthorityRecord.load(value) if value is not None else None
+        elif key == ACCOUNT:
+            self.account = AccountRecord.load(value) if value is not None else None
+        elif key.startswith(SERVING):
+            (self.serving.add if value is not None else self.serving.discard)(key)
+        elif value is None:
+            return self._drop(key)
+        elif key.startswith(CERTIFICATES):
+            self.certificates[name_in(CERTIFICATES, key)] = CertificateRecord.load(value)
+        elif key.startswith(ORDERS):
+            self.orders[name_in(ORDERS, key)] = OrderRecord.load(value)
+        elif key.startswith(ROUTES):
+            self.routes[name_in(ROUTES, key)] = RouteRecord.load(value).tls
+        else:
+            return False
+        return True
+
+    def _drop(self, key: bytes) -> bool:
+        for prefix, records in ((CERTIFICATES, self.certificates), (ORDERS, self.orders), (ROUTES, self.routes)):
+            if key.startswith(prefix):
+                records.pop(name_in(prefix, key), None)
+                return True
+        return False
+
+    def hosts(self) -> dict[str, Tls]:
+        """The host names that need a certificate."""
+        routes = self.routes.items() if self.config is not None else ()
+        return hosts_of((name.partition("/")[0], tls) for name, tls in routes)
+
+    @property
+    def directory(self) -> str:
+        """The URL of the ACME directory; empty if nothing may be ordered."""
+        return self.config.acme if self.config is not None else ""
+
+    def needs_acme(self, host: str, tls: Tls, served: CertificateRecord | None) -> bool:
+        """Whether certificates are ordered for a host name, which is ``served`` with this one now."""
+        is_added = served is not None and served.source is Source.OPERATOR and not served.expired
+        return bool(self.directory) and tls is not Tls.INTERNAL and not is_added and not orders.unsupported(host)
+
+    def order_of(self, host: str) -> OrderRecord:
+        """The attempts for a host name at the configured server."""
+        assert self.config is not None
+        return orders.current(self.orders.get(host), self.config)
+
+    @property
+    def paused_until(self) -> float:
+        """The end of a pause that the configured server has asked for."""
+        return self.account.paused_until if self.account and self.account.directory == self.directory else 0.0
+
+
+@dataclass(slots=True)
+class Plan:
+    """What is due now, and when to decide again."""
+
+    now: float
+    wake_at: float = math.inf
+    updates: list[CertificateRecord] = field(default_factory=list)
+    removals: list[CertificateRecord] = field(default_factory=list)
+    forgotten: list[str] = field(default_factory=list)  # host names whose order records are deleted
+    needs_authority: bool = False
+    needs_account: bool = False
+    sign: list[str] = field(default_factory=list)  # host names
+    order: list[str] = field(default_factory=list)  # host names to probe, or whose orders take a step
+    ask: list[CertificateRecord] = field(default_factory=list)  # for renewal information
+
+    def is_due(self, moment: float) -> bool:
+        """Whether a time has come; if not, the plan is made again then."""
+        if moment > self.now:
+            self.wake_at = min(self.wake_at, moment)
+        return moment <= self.now
+
+
+def make_plan(inventory: Inventory, now: float) -> Plan:
+    """Every host name gets a valid certificate at once, and the one that its route asks for as soon as possible."""
+    plan, hosts = Plan(now), inventory.hosts()
+    records = [replace(record, expired=plan.is_due(record.not_after)) for record in inventory.certificates.values()]
+    chosen = choose(hosts, records)
+    authority = inventory.authority
+    plan.needs_authority = inventory.config is not None and (authority is None or plan.is_due(authority.not_after))
+    ordered = set()
+    for host, tls in hosts.items():
+        served = chosen.get(host)
+        if authority is not None and not plan.needs_authority and _needs_signing(plan, host, served, authority):
+            plan.sign.append(host)
+        if inventory.needs_acme(host, tls, served) and _plan_acme(plan, inventory, host):
+            ordered.add(host)
+    used = {record.id for record in chosen.values()}
+    for record in records:
+        _plan_upkeep(plan, inventory.certificates[record.id], record, record.id in used, record.name in chosen)
+    idle = (host for host in inventory.orders if host not in ordered)
+    plan.forgotten = [host for host in idle if plan.is_due(orders.kept_until(inventory.orders[host]))]
+    return plan
+
+
+def _needs_signing(plan: Plan, host: str, served: CertificateRecord | None, authority: AuthorityRecord) -> bool:
+    if served is None or served.expired:
+        return True
+    if served.source is not Source.INTERNAL:
+        return False
+    return served.name != host or served.origin != authority.fingerprint or plan.is_due(served.renew_at)
+
+
+def _plan_acme(plan: Plan, inventory: Inventory, host: str) -> bool:
+    """Returns whether the host name needs a new certificate."""
+    held = inventory.certificates.get(f"{Source.ACME}/{host}")
+    if held is not None and held.origin == inventory.directory and not plan.is_due(held.renew_at):
+        if held.ask_at and plan.is_due(max(held.ask_at, inventory.paused_until)):
+            plan.ask.append(held)
+        return False
+    order = inventory.order_of(host)
+    if inventory.account is None:
+        plan.needs_account = True
+    elif inventory.serving and plan.is_due(max(orders.allowed_at(order), inventory.paused_until)):
+        if plan.is_due(order.next_at) or (order.doubt and not order.url):
+            plan.order.append(host)
+    return True
+
+
+def _plan_upkeep(
+    plan: Plan, stored: CertificateRecord, record: CertificateRecord, is_used: bool, is_routed: bool
+) -> None:
+    """Mark a certificate that has expired or lost its route, and remove it in time; an operator's is never removed."""
+    record = replace(record, unused_since=0.0 if is_used else record.unused_since or plan.now)
+    if not is_used and record.source in KEPT_S:
+        is_superseded = record.source is Source.INTERNAL and is_routed
+        if is_superseded or record.expired or plan.is_due(record.unused_since + KEPT_S[record.source]):
+            plan.removals.append(record)
+            return
+    if record != stored:
+        plan.updates.append(record)

@@ -1,0 +1,246 @@
+"""Requests to an ACME server (RFC 8555) with the ``acme`` library; they block.
+
+An order is taken one step at a time, from its URL and the server's state alone, so another process can continue it.
+"""
+
+from __future__ import annotations
+
+import ssl
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from email.utils import parsedate_to_datetime
+from http import HTTPStatus
+
+import josepy as jose
+import requests
+from acme import challenges, errors, messages
+from acme.client import ClientNetwork, ClientV2
+from cryptography.x509 import load_pem_x509_certificates
+
+from fleet.ingress.certificates import Source
+from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
+from fleet.ingress.records import IngressConfig
+from fleet.version import VERSION
+
+from . import x509
+
+#: Seconds that the server has for each request.
+REQUEST_S = 20
+#: A server may reject any nonce; the library tries twice for each of these attempts.
+NONCE_ATTEMPTS = 5
+#: What the library raises for an answer that is not what the protocol prescribes.
+_MALFORMED = (errors.Error, jose.Error, ValueError, TypeError, KeyError, AttributeError)
+
+
+class _NewOrder(messages.NewOrder):
+    """With the field of RFC 9773 by which a renewal is exempt from rate limits."""
+
+    replaces: str | None = jose.field("replaces", omitempty=True)
+
+
+class _Network(ClientNetwork):
+    """Keeps the last response, whose status and Retry-After the library's errors lack."""
+
+    last: requests.Response | None = None
+
+    def _send_request(self, method: str, url: str, *args: object, **kwargs: object) -> requests.Response:
+        self.last = None
+        self.last = super()._send_request(method, url, *args, **kwargs)
+        return self.last
+
+    def post(self, *args: object, **kwargs: object) -> requests.Response:
+        for _ in range(NONCE_ATTEMPTS - 1):
+            try:
+                return super().post(*args, **kwargs)
+            except messages.Error as error:
+                if error.code != "badNonce":
+                    raise
+        return super().post(*args, **kwargs)
+
+    @property
+    def retry_after_s(self) -> float:
+        """The Retry-After of the last response; 0 without one."""
+        text = self.last.headers.get("Retry-After", "") if self.last is not None else ""
+        with suppress(ValueError, OverflowError):
+            return max(0.0, float(int(text)) if text.isdigit() else parsedate_to_datetime(text).timestamp() - time.time())
+        return 0.0
+
+
+def thumbprint(key: bytes) -> str:
+    """Of an account's key (RFC 7638)."""
+    return jose.encode_b64jose(jose.JWKEC(key=x509.load_key(key)).thumbprint())
+
+
+class AcmeClient:
+    """Methods raise :class:`AcmeError`, and may run in several threads."""
+
+    def __init__(self) -> None:
+        self._registered: dict[Account, messages.RegistrationResource] = {}  # at most one
+
+    def order(self, account: Account, host: str, replaces: str) -> str:
+        with self._signed_in(account) as client:
+            url, names = client.directory["newOrder"], [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
+            if replaces and _renewal_info(client):
+                try:
+                    return _post(client, url, _NewOrder(identifiers=names, replaces=replaces)).headers["Location"]
+                except (errors.ConflictError, messages.Error):  # it was replaced before, or belongs to a lost account
+                    if not _is_refusal(client.net):
+                        raise
+            return _post(client, url, _NewOrder(identifiers=names)).headers["Location"]
+
+    def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
+        with self._signed_in(account) as client:
+            order = messages.Order.from_json(_post(client, url).json())
+            if order.status == messages.STATUS_VALID:
+                return _checked(_post(client, str(order.certificate)).content, host, key)
+            if order.status == messages.STATUS_INVALID:
+                raise AcmeError(_why_invalid(client, order), is_refusal=True)
+            try:
+                if order.status == messages.STATUS_PENDING:
+                    _answer_challenges(client, order)
+                elif order.status == messages.STATUS_READY:
+                    _post(client, order.finalize, messages.CertificateRequest(csr=x509.signing_request(host, key)))
+            except messages.Error as error:
+                if error.code != "orderNotReady":  # the previous leader's request arrived first
+                    raise
+            assert isinstance(client.net, _Network)
+            return Pending(client.net.retry_after_s)
+
+    def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
+        with _connected(config, None) as client:
+            if not (url := _renewal_info(client)):
+                return None
+            info = messages.RenewalInfo.from_json(client.net.get(f"{url.rstrip('/')}/{renewal_id}").json())
+            start, end = info.suggested_window.start.timestamp(), info.suggested_window.end.timestamp()
+            if end <= start:
+                raise ValueError("the renewal window ends before it starts")
+            assert isinstance(client.net, _Network)
+            return Window(start, end, client.net.retry_after_s)
+
+    @contextmanager
+    def _signed_in(self, account: Account) -> Iterator[ClientV2]:
+        try:
+            with _connected(account.config, account.key) as client:
+                client.net.account = self._registered.get(account) or _register(client, account.config.acme_email)
+                self._registered = {account: client.net.account}
+                yield client
+        except AcmeError:
+            self._registered = {}  # the server may have lost the account
+            raise
+
+
+@contextmanager
+def _connected(config: IngressConfig, key: bytes | None) -> Iterator[ClientV2]:
+    """A client that has read the directory; the library's errors become :class:`AcmeError`."""
+    jwk = jose.JWKEC(key=x509.load_key(key)) if key is not None else None
+    net = _Network(jwk, alg=jose.ES256, user_agent=f"argosy/{VERSION}", timeout=REQUEST_S)
+    with ExitStack() as stack:
+        stack.enter_context(closing(net.session))
+        trusted = ssl.get_default_verify_paths().cafile
+        if config.acme_authority:
+            file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix="argosy-acme-", suffix=".pem"))
+            print(config.acme_authority, file=file, flush=True)
+            trusted = file.name
+        net.verify_ssl = trusted or True  # type: ignore[assignment]  # it is passed to requests, which takes a path
+        has_directory = False
+        try:
+            client = ClientV2(ClientV2.get_directory(config.acme, net), net)
+            has_directory = bool(client.directory["newOrder"])
+            yield client
+        except (OSError, *_MALFORMED) as error:
+            raise _translated(error, net, config.acme, has_directory) from None
+
+
+def _translated(error: Exception, net: _Network, url: str, has_directory: bool) -> AcmeError:
+    if isinstance(error, requests.exceptions.SSLError):
+        remedy = "if it has a private authority, give that: argosy ingress enable --acme-authority FILE"
+        return AcmeError(f"no TLS connection to the ACME server {url}: {_root_cause(error)}; {remedy}", False)
+    if net.last is None:
+        return AcmeError(f"the ACME server {url} cannot be reached: {_root_cause(error)}", False)
+    status, pause = net.last.status_code, 0.0 if net.last.ok else net.retry_after_s
+    if not has_directory and status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
+        return AcmeError(f"{url} is not an ACME directory (HTTP status {status}); correct --acme", False)
+    if isinstance(error, messages.Error):
+        return AcmeError(f"the ACME server answered: {_explained(error)}", _is_refusal(net), pause)
+    detail = f": {error}" if net.last.ok else ""
+    return AcmeError(f"unexpected answer of the ACME server (HTTP status {status}){detail}", _is_refusal(net), pause)
+
+
+def _is_refusal(net: ClientNetwork) -> bool:
+    assert isinstance(net, _Network)
+    status = net.last.status_code if net.last is not None else 0
+    return 400 <= status < 500 and status != HTTPStatus.TOO_MANY_REQUESTS
+
+
+def _root_cause(error: BaseException) -> str:
+    while (cause := error.__cause__ or error.__context__) is not None:
+        error = cause
+    return str(getattr(error, "verify_message", "") or getattr(error, "strerror", "") or error)
+
+
+def _explained(error: messages.Error) -> str:
+    return f"{error.detail or error.description or error.title} ({error.typ.rpartition(':')[2]})"
+
+
+def _post(client: ClientV2, url: str, body: jose.JSONDeSerializable | None = None) -> requests.Response:
+    """Without a body, this reads a resource (POST-as-GET)."""
+    return client.net.post(url, body, new_nonce_url=client.directory["newNonce"])
+
+
+def _renewal_info(client: ClientV2) -> str:
+    try:
+        return str(client.directory["renewalInfo"])
+    except KeyError:
+        return ""
+
+
+def _register(client: ClientV2, email: str) -> messages.RegistrationResource:
+    """Create the account, or find it and update its address."""
+    if client.external_account_required():
+        raise AcmeError("the ACME server requires an external account binding, which Argosy does not support", True)
+    wanted = messages.NewRegistration.from_data(email=email or None, terms_of_service_agreed=True)
+    try:
+        return client.new_account(wanted)
+    except errors.ConflictError as conflict:
+        known = client.query_registration(messages.RegistrationResource(uri=conflict.location, body=wanted))
+    if not email or not known.body.emails or known.body.emails == (email,):  # some servers keep no addresses
+        return known
+    return client.update_registration(known, messages.Registration.from_data(email=email))
+
+
+def _authorizations(client: ClientV2, order: messages.Order) -> Iterator[messages.Authorization]:
+    return (messages.Authorization.from_json(_post(client, url).json()) for url in order.authorizations or ())
+
+
+def _answer_challenges(client: ClientV2, order: messages.Order) -> None:
+    for authorization in _authorizations(client, order):
+        if authorization.status != messages.STATUS_PENDING:
+            continue
+        offered = [body for body in authorization.challenges if isinstance(body.chall, challenges.HTTP01)]
+        if not offered:
+            raise AcmeError("the ACME server does not offer HTTP-01, the only challenge that Argosy answers", True)
+        if offered[0].status == messages.STATUS_PENDING:
+            client.answer_challenge(offered[0], offered[0].chall.response(client.net.key))
+
+
+def _why_invalid(client: ClientV2, order: messages.Order) -> str:
+    for authorization in _authorizations(client, order):
+        for body in authorization.challenges or ():
+            if body.error is not None:
+                remedy = "the name must lead to port 80 of an ingress"
+                return f"validation failed; {remedy}: {_explained(body.error)}"
+    return f"the ACME server gave up the order: {_explained(order.error) if order.error else 'it names no reason'}"
+
+
+def _checked(pem: bytes, host: str, key: bytes) -> Issued:
+    private = x509.load_key(key)
+    try:
+        chain = load_pem_x509_certificates(pem)
+        is_ours = chain[0].public_key() == private.public_key() and host in x509.hosts_in(chain[0])
+    except ValueError:
+        is_ours = False
+    if not is_ours:
+        raise AcmeError(f"the ACME server sent something else than the certificate for {host}", True)
+    return x509.describe(Source.ACME, host, chain, private)

@@ -1,0 +1,83 @@
+"""The real :class:`fleet.ingress.issuer.Issuer`.
+
+Each method imports its libraries itself: that takes long, and so happens in a thread, and only on hosts that need them.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from functools import cached_property
+from typing import TYPE_CHECKING, TypeVar
+
+from fleet.ingress.certificates import AuthorityRecord
+from fleet.ingress.issuer import Account, Issued, Issuer, Pending, Window
+from fleet.ingress.records import IngressConfig
+
+if TYPE_CHECKING:
+    from .acme_client import AcmeClient
+
+T = TypeVar("T")
+
+
+class HostIssuer(Issuer):
+    """Works in daemon threads, so that a silent server cannot delay the end of the host."""
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        def run() -> None:
+            try:
+                value = work()
+            except Exception as error:
+                done(None, error)
+            else:
+                done(value, None)
+
+        threading.Thread(target=run, name="certificates", daemon=True).start()
+
+    def new_key(self) -> bytes:
+        from . import x509
+
+        return x509.new_key()
+
+    def new_authority(self, now: float) -> tuple[AuthorityRecord, bytes]:
+        from . import x509
+
+        return x509.new_authority(now)
+
+    def sign(self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float) -> list[Issued]:
+        from . import x509
+
+        return [x509.sign(authority, key, host, now) for host in hosts]
+
+    def check(self, pem: bytes, now: float) -> Issued:
+        from .certificate_files import Contents
+        from .chain import assemble
+
+        contents = Contents()
+        contents.add("the request", pem)
+        return assemble(contents, now)
+
+    def thumbprint(self, key: bytes) -> str:
+        from .acme_client import thumbprint
+
+        return thumbprint(key)
+
+    def probe(self, host: str, thumbprint: str) -> str:
+        from .probe import probe
+
+        return probe(host, thumbprint)
+
+    def order(self, account: Account, host: str, replaces: str) -> str:
+        return self._acme.order(account, host, replaces)
+
+    def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
+        return self._acme.advance(account, url, host, key)
+
+    def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
+        return self._acme.window(config, renewal_id)
+
+    @cached_property
+    def _acme(self) -> AcmeClient:
+        from .acme_client import AcmeClient
+
+        return AcmeClient()
