@@ -1,0 +1,159 @@
+"""Commands about the certificates of the ingress."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from actors.operator.verbs import certificate as certificate_verbs
+
+from ..output.show import Answer, Columns, Table, age, cell, day, stamp
+from ..session import USAGE, ClientSession, die
+from .options import answers, lists, pass_session
+
+#: The largest file of certificates and keys.
+FILE_BYTES_MAX = 256 * 1024
+#: Seconds that a command may take if it waits for the leader, or for the keys of the secrets.
+WAIT_S = 30.0
+
+_COLUMNS: Columns = [
+    ("NAME", "name"),
+    ("SOURCE", "source"),
+    ("STATE", "state"),
+    ("ENDS", lambda row: day(row["not_after"] or 0)),
+    ("LEFT", lambda row: age(row["remaining_s"])),
+    ("RENEWAL", lambda row: day(row["renew_at"] or 0)),
+    ("ROUTES", lambda row: _some(row["serves"])),
+]
+
+
+@click.group()
+def certificate() -> None:
+    """Manage the certificates of the ingress.
+
+    Every route gets one by itself, from the cluster's authority or by ACME, unless you add your own.
+    """
+
+
+@certificate.command("list")
+@lists
+@pass_session
+def certificate_list(session: ClientSession) -> Answer:
+    """List certificates, when they end, and why one is missing."""
+    rows = session.call(certificate_verbs.LIST(), max(session.timeout, WAIT_S))
+    return Answer(rows, Table(rows, _COLUMNS), *(_problem(row) for row in rows if row["problem"]))
+
+
+def _some(hosts: list[str]) -> str:
+    return ",".join(hosts[:3]) + (f" and {len(hosts) - 3} more" if len(hosts) > 3 else "")
+
+
+def _problem(row: Mapping[str, Any]) -> str:
+    wait = (row["next_attempt_at"] or 0) - time.time()
+    return cell(f"{row['name']}: {row['problem']}" + (f"; next attempt in {age(wait)}" if wait >= 1 else ""))
+
+
+@certificate.command("add")
+@click.argument("files", nargs=-1, required=True, metavar="FILE...")
+@click.option("--name", default="", help="Its name; by default its first host name. One of that name is replaced.")
+@click.option("--passphrase-file", metavar="FILE", help="Has the passphrase of an encrypted key; - is standard input.")
+@answers
+@pass_session
+def certificate_add(session: ClientSession, files: tuple[str, ...], name: str, passphrase_file: str | None) -> Answer:
+    """Add a certificate of your own.
+
+    The files hold the certificate, its chain and its key, in any order, as PEM, DER or PKCS #12; - is standard input.
+    It serves every route whose host name it covers.
+    """
+    from runners.ingress.certificate_files import Contents
+    from runners.ingress.chain import assemble
+
+    contents = Contents()
+    try:
+        for file in files:
+            contents.add("standard input" if file == "-" else file, _read(file), partial(_passphrase, passphrase_file))
+        issued = assemble(contents, time.time())
+    except ValueError as error:
+        die(str(error), USAGE)
+    added = session.call(certificate_verbs.ADD(pem=issued.pem, name=name), max(session.timeout, WAIT_S))
+    use = f"serves {_some(added['serves'])}" if added["serves"] else "no route uses it yet"
+    done = f"{added['certificate']}: {'replaced' if added['replaced'] else 'added'}"
+    text = f"{done}, for {_some(added['hosts'])} until {day(added['not_after'])}; {use}"
+    return Answer(added, text, warnings=[cell(f"warning: {warning}") for warning in issued.warnings])
+
+
+def _read(file: str) -> bytes:
+    try:
+        if file == "-":
+            data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+        else:
+            with Path(file).open("rb") as stream:
+                data = stream.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise ValueError(f"{file}: {error.strerror}") from None
+    if len(data) > FILE_BYTES_MAX:
+        raise ValueError(f"{file} is larger than the limit of {FILE_BYTES_MAX} bytes; check that it is the right file")
+    return data
+
+
+def _passphrase(file: str | None, encrypted: str) -> bytes:
+    """The first line of a file, or what is typed at a prompt."""
+    from kernel.text import TextError, decode
+    from runners.ingress.certificate_files import no_passphrase
+
+    if file is not None:
+        try:
+            return decode(_read(file)).partition("\n")[0].encode()
+        except TextError as error:
+            raise ValueError(f"--passphrase-file {file}: {error}") from None
+    if not sys.stdin.isatty():
+        return no_passphrase(encrypted)
+    return str(click.prompt(f"Passphrase of {encrypted}", hide_input=True, err=True)).encode()
+
+
+@certificate.command("remove")
+@click.argument("name")
+@answers
+@pass_session
+def certificate_remove(session: ClientSession, name: str) -> Answer:
+    """Remove a certificate and its key.
+
+    NAME may have its source before it, as in acme/shop.example.com.  Routes that used it get another certificate.
+    """
+    removed = session.call(certificate_verbs.REMOVE(name=name))
+    rest = f"; another certificate will serve {_some(removed['served'])}" if removed["served"] else ""
+    return Answer(removed, f"{removed['certificate']}: removed{rest}")
+
+
+@certificate.command("renew")
+@click.argument("name")
+@answers
+@pass_session
+def certificate_renew(session: ClientSession, name: str) -> Answer:
+    """Renew a certificate now, or repeat an order that failed.
+
+    The current certificate serves until the new one arrives.  The ACME server's rate limits are still observed.
+    """
+    renewal = session.call(certificate_verbs.RENEW(name=name))
+    is_limited = renewal["not_before"] > time.time() + 5
+    when = f"at {stamp(renewal['not_before'])}, because of rate limits" if is_limited else "now"
+    return Answer(renewal, f"{renewal['certificate']}: is requested {when}", hint="argosy certificate list --watch")
+
+
+@certificate.command("authority")
+@click.option("--replace", is_flag=True, help="Create a new authority; clients must then trust that one.")
+@answers
+@pass_session
+def certificate_authority(session: ClientSession, replace: bool) -> Answer:
+    """Print the authority of internal certificates.
+
+    Clients of routes with tls=internal must trust it, as with curl --cacert.
+    """
+    authority = session.call(certificate_verbs.AUTHORITY(replace=replace), max(session.timeout, WAIT_S))
+    return Answer(authority, authority["certificate"].rstrip("\n"))
