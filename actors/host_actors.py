@@ -23,6 +23,7 @@ from transport.router import Router
 from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
+from .ingress.certificate_manager import CertificateManager
 from .leader.etcd_keys import EtcdKeys
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
@@ -126,6 +127,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
+    if ports.issuer is not None:
+        system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
     return actors
 
 

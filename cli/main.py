@@ -32,6 +32,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "volume": ("commands.volume", "volume"),
     "secret": ("commands.secret", "secret"),
     "registry": ("commands.secret", "registry"),
+    "certificate": ("commands.certificate", "certificate"),
     "access": ("commands.access", "access"),
     "events": ("commands.overview", "events"),
     "top": ("commands.overview", "top"),
@@ -41,7 +42,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 #: The same, as the help lists them.
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "unit volume secret registry kv",
+    "Run services": "unit volume secret certificate registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster lock release os access actor",
     "Run a host": "start check-config version",

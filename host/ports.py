@@ -10,6 +10,7 @@ from pathlib import Path
 from actors.ports import Ports
 from runners.boot import SLOTS
 from runners.containers.port import Containers
+from runners.ingress.issuer import HostIssuer
 from runners.machine.clock import RealClock, RealRng
 from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
@@ -66,6 +67,7 @@ class HostPorts:
             keyring=keyring,
             volumes=self._volumes,
             etcd=self._etcd,
+            issuer=HostIssuer(),
         )
 
     def close(self) -> None:

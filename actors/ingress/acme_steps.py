@@ -45,7 +45,9 @@ async def create_account(job: Job, known: AccountRecord | None = None) -> None:
     key = await job.run(job.issuer.new_key)
     thumbprint = await job.run(lambda: job.issuer.thumbprint(key))
     record = replace(known, thumbprint=thumbprint) if known is not None else AccountRecord(thumbprint)
-    await job.write([put_secret(ACCOUNT_KEY, await job.encrypt(ACCOUNT_KEY, key)), commands.put(ACCOUNT, record.dump())])
+    await job.write(
+        [put_secret(ACCOUNT_KEY, await job.encrypt(ACCOUNT_KEY, key)), commands.put(ACCOUNT, record.dump())]
+    )
 
 
 async def ask_for_window(job: Job, config: IngressConfig, record: CertificateRecord) -> None:

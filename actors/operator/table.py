@@ -10,6 +10,7 @@ from .commands import (
     access,
     actors,
     blobs,
+    certificates,
     cluster,
     drains,
     events,
@@ -41,7 +42,7 @@ from .commands import (
 )
 from .verb import A, Verb
 from .verbs import access as access_verbs
-from .verbs import actor, blob, deploy, kv, lock, machine, release, secret, unit, volume
+from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, unit, volume
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
 
@@ -156,6 +157,12 @@ _ROWS = (
     _define(secret.ROTATE, ADMINISTER, secrets.rotate),
     _define(secret.RECOVERY_KEY, ADMINISTER, secrets.show_recovery_key),
     _define(secret.RECOVER, ADMINISTER, secrets.recover),
+    # certificates of the ingress
+    _define(certificate.LIST, LOOK, certificates.list_certificates),
+    _define(certificate.ADD, ADMINISTER, certificates.add),
+    _define(certificate.REMOVE, ADMINISTER, certificates.remove),
+    _define(certificate.RENEW, ADMINISTER, certificates.renew),
+    _define(certificate.AUTHORITY, ADMINISTER, certificates.authority, only_shows=lambda args: not args.replace),
     # locks, keys and actors
     _define(lock.STATUS, LOOK, locks.show),
     _define(lock.ACQUIRE, ADMINISTER, locks.acquire),

@@ -13,11 +13,15 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 
-import josepy as jose
 import requests
 from acme import challenges, errors, messages
 from acme.client import ClientNetwork, ClientV2
 from cryptography.x509 import load_pem_x509_certificates
+from josepy.errors import Error as JoseError
+from josepy.interfaces import JSONDeSerializable
+from josepy.json_util import encode_b64jose, field
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
 
 from fleet.ingress.certificates import Source
 from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
@@ -31,13 +35,13 @@ REQUEST_S = 20
 #: A server may reject any nonce; the library tries twice for each of these attempts.
 NONCE_ATTEMPTS = 5
 #: What the library raises for an answer that is not what the protocol prescribes.
-_MALFORMED = (errors.Error, jose.Error, ValueError, TypeError, KeyError, AttributeError)
+_MALFORMED = (errors.Error, JoseError, ValueError, TypeError, KeyError, AttributeError)
 
 
 class _NewOrder(messages.NewOrder):
     """With the field of RFC 9773 by which a renewal is exempt from rate limits."""
 
-    replaces: str | None = jose.field("replaces", omitempty=True)
+    replaces: str | None = field("replaces", omitempty=True)
 
 
 class _Network(ClientNetwork):
@@ -64,13 +68,15 @@ class _Network(ClientNetwork):
         """The Retry-After of the last response; 0 without one."""
         text = self.last.headers.get("Retry-After", "") if self.last is not None else ""
         with suppress(ValueError, OverflowError):
-            return max(0.0, float(int(text)) if text.isdigit() else parsedate_to_datetime(text).timestamp() - time.time())
+            return max(
+                0.0, float(int(text)) if text.isdigit() else parsedate_to_datetime(text).timestamp() - time.time()
+            )
         return 0.0
 
 
 def thumbprint(key: bytes) -> str:
     """Of an account's key (RFC 7638)."""
-    return jose.encode_b64jose(jose.JWKEC(key=x509.load_key(key)).thumbprint())
+    return encode_b64jose(JWKEC(key=x509.load_key(key)).thumbprint())
 
 
 class AcmeClient:
@@ -134,8 +140,8 @@ class AcmeClient:
 @contextmanager
 def _connected(config: IngressConfig, key: bytes | None) -> Iterator[ClientV2]:
     """A client that has read the directory; the library's errors become :class:`AcmeError`."""
-    jwk = jose.JWKEC(key=x509.load_key(key)) if key is not None else None
-    net = _Network(jwk, alg=jose.ES256, user_agent=f"argosy/{VERSION}", timeout=REQUEST_S)
+    jwk = JWKEC(key=x509.load_key(key)) if key is not None else None
+    net = _Network(jwk, alg=ES256, user_agent=f"argosy/{VERSION}", timeout=REQUEST_S)
     with ExitStack() as stack:
         stack.enter_context(closing(net.session))
         trusted = ssl.get_default_verify_paths().cafile
@@ -184,7 +190,7 @@ def _explained(error: messages.Error) -> str:
     return f"{error.detail or error.description or error.title} ({error.typ.rpartition(':')[2]})"
 
 
-def _post(client: ClientV2, url: str, body: jose.JSONDeSerializable | None = None) -> requests.Response:
+def _post(client: ClientV2, url: str, body: JSONDeSerializable | None = None) -> requests.Response:
     """Without a body, this reads a resource (POST-as-GET)."""
     return client.net.post(url, body, new_nonce_url=client.directory["newNonce"])
 

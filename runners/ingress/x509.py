@@ -61,7 +61,9 @@ def new_authority(now: float) -> tuple[AuthorityRecord, bytes]:
     return AuthorityRecord(pem.decode(), fingerprint.hex(), certificate.not_valid_after_utc.timestamp()), key_pem(key)
 
 
-def sign(authority: AuthorityRecord, authority_key: bytes, host: str, now: float, days: float = INTERNAL_DAYS) -> Issued:
+def sign(
+    authority: AuthorityRecord, authority_key: bytes, host: str, now: float, days: float = INTERNAL_DAYS
+) -> Issued:
     """A server's certificate for a host name, with a new key."""
     issuer, signer = x509.load_pem_x509_certificate(authority.certificate.encode()), load_key(authority_key)
     key = ec.generate_private_key(ec.SECP256R1())

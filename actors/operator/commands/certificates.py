@@ -87,7 +87,7 @@ async def _unreadable(call: Call) -> dict[str, str]:
                 by_key.setdefault(secret.key, {})[name_in(SECRETS, key)] = item.value
         return by_key
 
-    problems = {}
+    problems: dict[str, str] = {}
     for secrets in (await call.read(read)).values():
         try:
             await call.ask(_keys(call), Decrypt(dict([next(iter(secrets.items()))])), KEYS_S)
@@ -137,8 +137,8 @@ async def add(call: Call, args: AddArguments) -> Added:
 
 async def _checked(call: Call, pem: bytes) -> Issued:
     issuer, now = call.host.ports.issuer, call.wall()
-    if issuer is None:
-        raise BadRequest("this host keeps keys only: it has no fleet, and no certificates")
+    if issuer is None or _keys(call) is None:
+        raise BadRequest("this host runs only the store, and has no certificates")
     if len(pem) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"bundle_bytes_max: chain and key have {len(pem)} bytes, more than {BUNDLE_BYTES_MAX}")
     try:

@@ -7,6 +7,7 @@ from typing import Any
 from brain import commands
 from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
+from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.records import SECRETS, key_of, name_in
 from fleet.unitfile import secrets
 from kernel._aliases import keep_old_names
@@ -75,7 +76,9 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 
 
 def _names(store: Store) -> list[str]:
-    return [name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS))]
+    """Without the keys of certificates, which have their own commands and limits."""
+    names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
+    return [name for name in names if not name.startswith(SECRETS_PREFIX)]
 
 
 def _keys(call: Call) -> Any:

@@ -28,5 +28,5 @@ class AuthorityArguments(Arguments, frozen=True):
 LIST = Verb("certificate.list", Arguments)
 ADD = Verb("certificate.add", AddArguments)
 REMOVE = Verb("certificate.remove", CertificateArguments)
-RENEW = Verb("certificate.renew", CertificateArguments)
+RENEW = Verb("certificate.reissue", CertificateArguments)  # certificate.renew is for hosts and clients
 AUTHORITY = Verb("certificate.authority", AuthorityArguments)
