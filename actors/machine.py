@@ -25,6 +25,7 @@ from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
+from .local.confirmations import Confirmations
 from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
 from .local.record import RecordWriter
@@ -35,6 +36,8 @@ from .secret_keys import Decrypt
 from .store_client import StoreClient
 from .unit.messages import (
     Assign,
+    AwaitConfirmed,
+    AwaitWithdrawn,
     Gone,
     Here,
     LeaseState,
@@ -284,6 +287,15 @@ class Machine(StoreClient):
     def _on_report(self, message: Report) -> None:
         if message.state.unit in self._units:  # otherwise the report was sent before the supervisor ended
             self._states.report(message.state)
+
+    @handles(AwaitWithdrawn)
+    async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:
+        is_stored = await self._states.await_withdrawn(message.endpoint, message.seconds)
+        return "" if is_stored else "the store does not answer"
+
+    @handles(AwaitConfirmed)
+    async def _on_await_confirmed(self, message: AwaitConfirmed) -> str:
+        return await Confirmations(self, message.endpoint).wait(message.seconds)
 
     @handles(Gone)
     async def _on_gone(self, message: Gone) -> None:

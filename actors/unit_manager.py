@@ -13,9 +13,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from fleet import workloads
+from fleet import withdrawal, workloads
 from fleet.records import StateRecord
-from fleet.recovery import Notes
+from fleet.recovery import CONTENT_CHARS_MAX, Notes
 from fleet.service import Service
 from fleet.service_types import Sub
 from fleet.unitfile import parser
@@ -35,6 +35,7 @@ from .unit.metrics import unit_metrics
 from .unit.permission import ASK_AGAIN_S, Permission
 from .unit.secrets import UnitSecrets
 from .unit.sessions import SessionError
+from .unit.withdrawal import Withdrawal
 from .unit.workload import Link, Workload
 
 __all__ = ["ASK_AGAIN_S", "FIND_MAIN_S", "GUESSES_MAX", "LEFTOVERS_S", "SECRETS_AGAIN_S", "SHIM_RETRY_S", "UnitManager"]
@@ -62,11 +63,10 @@ class UnitManager(Actor):
         self._is_starting = False  # a start is waiting for permission, or for its conditions to be evaluated
         self._is_start_asked = False  # somebody on the machine waits for a start
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
-        self._executor = Executor(
-            UnitContext(unit, here, self, owner, ports, self.workload, self._secrets),
-            Callbacks(self._settle, self._begin_restart, self._retry_after_fence),
-        )
+        context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets)
+        self._executor = Executor(context, Callbacks(self._settle, self._begin_restart, self._retry_after_fence))
         self._status = self._executor.status
+        self._withdrawal = Withdrawal(context, self._status, self._on_withdrawn)
 
     @property
     def service(self) -> Service | None:
@@ -156,11 +156,10 @@ class UnitManager(Actor):
             self._connect()
             return
         if new is None:
-            if self.service is not None:
-                self._executor.act(self.service.stop())
+            self._stop_unit()
         elif old is None or old.start != new.start:  # changed or restarted: stop what runs first
             if self.service is not None and not self.service.is_idle:
-                self._executor.act(self.service.stop(restarting=new.launched))
+                self._stop_unit()
             else:
                 self._load(new)
         self._settle()
@@ -217,6 +216,8 @@ class UnitManager(Actor):
     def _settle(self) -> None:
         """Take the next step towards the placement, unless one is in progress."""
         workload, placement = self.workload, self.placement
+        if self._withdrawal.is_active:
+            self._stop_unit()  # it may have ended by itself, or by the fence
         if workload.link is not Link.UP:
             return
         is_idle = self.service is None or self.service.is_idle
@@ -232,7 +233,7 @@ class UnitManager(Actor):
             self._executor.report()
         elif not placement.launched:
             if self.service.wanted or not is_idle:
-                self._executor.act(self.service.stop())
+                self._stop_unit()
             self._executor.report()
         elif is_idle and not self.service.wanted and self._may_ask_to_start():
             self.start_task(self._start(placement))
@@ -249,6 +250,41 @@ class UnitManager(Actor):
         if self._is_start_asked and stays_idle:
             self._is_start_asked = False
             self.workload.handle.decline_start()
+
+    # -- stopping ---------------------------------------------------------------------------------------
+
+    def _stop_unit(self) -> None:
+        """Stop the unit as planned: one that has traffic leaves it first, and is then stopped whatever comes."""
+        service = self.service
+        if service is None:
+            return
+        if service.is_up and (self._withdrawal.is_active or self._withdrawal.begin(service.spec)):
+            service.wanted = False  # Restart= does not apply any more
+            self._executor.report()
+        else:
+            self._stop_now()
+
+    def _stop_now(self) -> None:
+        self._withdrawal.end()
+        if self.service is not None:
+            self._executor.act(self.service.stop(restarting=self.placement is not None and self.placement.launched))
+
+    def _on_withdrawn(self) -> None:
+        self._stop_now()
+        self._settle()
+
+    def _unwanted_run(self, event: workloads.Hello) -> Placement | None:
+        """The placement of the run that a shim has, if that run must end and can be adopted for its stop."""
+        notes, placement = Notes.load(event.notes), self.placement
+        is_running = any(known.main for known in event.processes.values()) or (notes.unknown_main and not event.empty)
+        is_stopping = self.service is not None and self.service.active == "deactivating"
+        if not is_running or is_stopping:
+            return None
+        if placement is not None and placement.start == notes.start:
+            return placement if self._withdrawal.is_active or not placement.launched else None
+        if not notes.content:
+            return self._status.loaded if self._withdrawal.is_active else None
+        return Placement(self.unit, notes.content, notes.hash, False, notes.fence, notes.run)
 
     # -- starting and restarting ------------------------------------------------------------------------
 
@@ -301,6 +337,7 @@ class UnitManager(Actor):
     def _begin_run(self, service: Service) -> None:
         """Store the notes of a new run in the shim."""
         assert self.placement is not None
+        content = self.placement.content
         notes = Notes(
             hash=self.placement.hash,
             fence=self.placement.fence,
@@ -309,6 +346,7 @@ class UnitManager(Actor):
             restarts=service.restarts,
             began=round(self._ports.clock.wall(), 3),
             runs=self.workload.notes.runs,
+            content=content if withdrawal.may_have_traffic(service.spec) and len(content) <= CONTENT_CHARS_MAX else "",
         )
         self.workload.note(self._executor.hooks.allocate(service.spec, notes))
 
@@ -349,15 +387,28 @@ class UnitManager(Actor):
             self._is_start_asked = False
         match event:
             case workloads.Hello():
-                self._executor.on_hello(event, self.placement)
-                self._restart_after_fence()
-                self._settle()
+                self._on_hello(event)
             case workloads.Lost():
                 self._on_lost(event)
             case workloads.StartAsked():
                 self._on_start_asked()
             case _:
                 self._executor.on_event(event)
+
+    def _on_hello(self, event: workloads.Hello) -> None:
+        unwanted = self._unwanted_run(event)
+        if unwanted is None:
+            self._executor.on_hello(event, self.placement)
+        else:
+            if self.workload.link is Link.OPENING:
+                self._load(unwanted)
+            self._status.is_muted = True
+            self._executor.on_hello(event, unwanted)
+            self._status.is_muted = False
+            self._stop_unit()
+            self._executor.report()
+        self._restart_after_fence()
+        self._settle()
 
     def _on_start_asked(self) -> None:
         """Begin a new run, under the same conditions as any other: the placement, the lease and the permission."""

@@ -4,13 +4,65 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from kernel.host_port import PORT_MAX
 
-from .records import EndpointRecord
+from .container.section import ContainerSpec
+from .records import EndpointRecord, NamedPort, PortMapping
+from .scheduling.host_ports import reachable_port
+from .unitfile.spec import UnitSpec
 
+#: The ports of a container that its record lists.
+MAPPINGS_MAX = 256
+_PROTOCOLS = ("tcp", "udp")
 _HOST = re.compile(r"[A-Za-z0-9_.:%-]{1,253}")
+_WORD = re.compile(r"[!-~]+")
 _NAME = re.compile(r"[A-Za-z0-9:_.\\@-]{1,256}")
+
+
+class Place(NamedTuple):
+    """Where one run of a unit is."""
+
+    machine: str  # its id
+    address: str  # of the machine
+    fence: int
+    ports: Mapping[str, int]  # the numbers of Port=
+    container_address: str = ""
+    exposed: tuple[int, ...] = ()  # TCP ports, as the engine reports them
+
+
+def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointRecord | None:
+    """The record of a unit that is up; None if there is no way to reach it."""
+    mappings = _mappings(spec.container, place) if spec.container is not None else ()
+    if not (place.ports or place.container_address or spec.routes or any(mapping.outer for mapping in mappings)):
+        return None
+    return EndpointRecord(
+        service=spec.service,
+        unit=spec.name.full,
+        machine=place.machine,
+        fence=place.fence,
+        address=place.address,
+        ports=tuple(NamedPort(name, number) for name, number in place.ports.items()),
+        container_address=place.container_address,
+        mappings=mappings,
+        routes={route.name: route.port for route in spec.routes},
+        withdrawal=withdrawal,
+    )
+
+
+def _mappings(container: ContainerSpec, place: Place) -> tuple[PortMapping, ...]:
+    outer: dict[tuple[int, str], int] = {}  # by the container's own port
+    for port in container.publish:
+        inner = port.port, port.protocol
+        outer[inner] = outer.get(inner) or reachable_port(port, place.ports, place.address)
+    declared = [text.partition("/") for text in container.expose]
+    exposed = [(int(number), protocol or "tcp") for number, _, protocol in declared if number.isdigit()]
+    for inner in (*exposed, *((number, "tcp") for number in place.exposed)):
+        outer.setdefault(inner, inner[0] if container.networks == ["host"] else 0)
+    found = [PortMapping(inner, number, protocol) for (inner, protocol), number in outer.items()]
+    return tuple(mapping for mapping in found if mapping.protocol in _PROTOCOLS)[:MAPPINGS_MAX]
 
 
 def is_valid(record: EndpointRecord) -> bool:
@@ -19,10 +71,11 @@ def is_valid(record: EndpointRecord) -> bool:
     numbers = [port.number for port in record.ports]
     numbers += [number for mapping in record.mappings for number in (mapping.inner, mapping.outer)]
     return (
-        bool(record.ports or record.mappings or record.container_address)
+        bool(record.ports or record.mappings or record.container_address or record.routes)
+        and all(_WORD.fullmatch(name + port) for name, port in record.routes.items())
         and all(_NAME.fullmatch(name) for name in names)
         and all(0 <= number <= PORT_MAX for number in numbers)
-        and all(mapping.protocol in ("tcp", "udp") for mapping in record.mappings)
+        and all(mapping.protocol in _PROTOCOLS for mapping in record.mappings)
         and _HOST.fullmatch(record.address) is not None
         and (not record.container_address or _is_ipv4(record.container_address))
     )

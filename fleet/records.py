@@ -189,8 +189,10 @@ class EndpointRecord(Record, frozen=True):
     ports: tuple[NamedPort, ...]  # those of Port=, in the order of the unit file; a container may have none
     #: the container's own address on the private network; empty if it has none
     container_address: str = ""
-    #: the ports that a container publishes or exposes, in the order of the unit file
+    #: the ports that a container publishes or exposes: those of the unit file in its order, then those of the image
     mappings: tuple[PortMapping, ...] = ()
+    #: the port of each Route= by its host name and path; empty: the default port
+    routes: dict[str, str] = {}
     #: not 0 while a planned stop waits for the traffic to leave; each withdrawal has another number
     withdrawal: int = 0
 

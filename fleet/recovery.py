@@ -20,6 +20,8 @@ from .service_types import Action, Exit, Kill, Sub
 
 #: Ended runs that are remembered of a unit.
 RUNS_KEPT = 5
+#: The longest unit file that notes contain, in characters: they are saved with each change of the state.
+CONTENT_CHARS_MAX = 64 * 1024
 _ENDING = (Sub.STOP, Sub.STOP_WATCHDOG, Sub.STOP_SIGTERM, Sub.STOP_SIGKILL, Sub.STOP_POST, Sub.FINAL_SIGKILL)
 
 
@@ -56,6 +58,8 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     #: the sub-state, and when it was entered; empty in the notes of version 0.2.0
     sub: str = ""
     since: float = 0.0
+    #: the file of a unit that may have traffic: the run can be withdrawn and stopped even if its placement is gone
+    content: str = ""
 
     @property
     def start(self) -> tuple[str, int, int]:

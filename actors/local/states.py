@@ -17,7 +17,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.records import PLACES, STATES, StateRecord, key_of, name_in
+from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
 from kernel.turns import Turns
 
 from ..store_client import is_refusal
@@ -32,7 +32,7 @@ logger = logging.getLogger("argosy.machine")
 WRITE_DELAY_S = 0.01
 #: Seconds until a failed read or write is repeated.
 RETRY_S = 0.2
-#: Longest pause of a claim that waits for the store: hundreds of them must not keep the host busy.
+#: Longest pause of a claim or a withdrawal that waits for the store: hundreds of them must not keep the host busy.
 CLAIM_PAUSE_S_MAX = 0.5
 #: Units in one write.
 UNITS_PER_WRITE = 40
@@ -43,6 +43,10 @@ KEYS_PER_UNIT_MAX = 5
 def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
     """The operations of a transaction; None deletes a key."""
     return [commands.delete(key) if value is None else put(key, value, lease) for key, value in changes.items()]
+
+
+def _has_withdrawal(state: StateRecord, endpoint: EndpointRecord) -> bool:
+    return state.endpoint is not None and state.endpoint.withdrawal == endpoint.withdrawal
 
 
 @dataclass(slots=True)
@@ -197,6 +201,18 @@ class UnitStates:
     def _may_claim(self, placement: Placement, claim: StateRecord) -> bool:
         is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
         return is_current and self._lease.held and not self._stopped
+
+    # -- permission to stop ---------------------------------------------------------------------
+
+    async def await_withdrawn(self, endpoint: EndpointRecord, seconds: float) -> bool:
+        """Wait until a state with this withdrawal is stored; False if the time is up before."""
+        key, deadline, pause = self._key(endpoint.unit), self._turns.now() + seconds, WRITE_DELAY_S
+        while not (value := self._written.get(key)) or not _has_withdrawal(StateRecord.load(value), endpoint):
+            if self._turns.now() >= deadline:
+                return False
+            await self._turns.sleep(pause)
+            pause = min(1.5 * pause, CLAIM_PAUSE_S_MAX)
+        return True
 
     # -- revisions ------------------------------------------------------------------------------
 

@@ -152,7 +152,7 @@ class Executor:
     def _on_started(self, event: workloads.Started) -> None:
         self._workload.empty = False
         if event.main:
-            self._workload.main_pid, self._workload.container = event.pid, event.container
+            self._workload.on_main_started(event)
             if self.service is not None:
                 self.act(self.service.main_started())
         self.report()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fleet.records import StateRecord
+from fleet.records import EndpointRecord, StateRecord
 from fleet.unitfile.draft import MachineSpecifiers
 
 
@@ -79,6 +79,22 @@ class Report:
     """Tell the machine: the state of a unit."""
 
     state: StateRecord
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitWithdrawn:
+    """Ask the machine: answer once the store has this withdrawal; after ``seconds``, with what is missing."""
+
+    endpoint: EndpointRecord
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitConfirmed:
+    """Ask the machine: answer once the ingresses have confirmed a stored withdrawal; as :class:`AwaitWithdrawn`."""
+
+    endpoint: EndpointRecord
+    seconds: float
 
 
 @dataclass(frozen=True, slots=True)

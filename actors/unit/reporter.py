@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from fleet.records import EndpointRecord, NamedPort, StateRecord
+from fleet.endpoints import Place, record_of
+from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.unitfile.spec import UnitSpec
 from kernel.actor import Ref, Timer
@@ -18,6 +19,8 @@ from .workload import Workload
 #: Seconds between two reports in which nothing but the service's own status text is new: every report
 #: is a write in the store, and a service may change that text often.
 STATUS_S_MIN = 5.0
+#: The sub-state of a unit that is out of the traffic, and has not been signalled yet.
+WITHDRAWING = "withdrawing"
 
 
 class Reporter:
@@ -45,10 +48,13 @@ class Reporter:
         self._latest: StateRecord | None = None
         self._timer: Timer | None = None
 
-    def state(self, service: Service | None, loaded: Placement | None, since: float, problem: str) -> StateRecord:
+    def state(
+        self, service: Service | None, loaded: Placement | None, since: float, problem: str, withdrawal: int
+    ) -> StateRecord:
         """The unit's state, in systemd's terms.
 
         ``service``: None if its file cannot be read.  ``loaded``: the placement that it was made for.
+        ``withdrawal``: its number, or 0.
         """
         health, workload = self._health, self._workload
         is_failing = health.status == "failing"
@@ -75,27 +81,29 @@ class Reporter:
         )
         if service is None:
             return state
-        endpoint = self._endpoint(service.spec, state) if service.is_up and not is_failing else None
+        is_withdrawn = service.is_up and withdrawal != 0
+        is_listed = is_withdrawn or (service.is_up and not is_failing)
+        endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
         key = service.spec.announcement
+        is_announced = key and not is_withdrawn
         return replace(
             state,
             load_state="loaded",
-            active=service.active,
-            sub=service.sub.value,
+            active="deactivating" if is_withdrawn else service.active,
+            sub=WITHDRAWING if is_withdrawn else service.sub.value,
             result=service.result,
             restarts=service.restarts,
             last_exit=str(service.last_exit) if service.last_exit is not None else None,
             status=service.status or None,
-            announce={key: endpoint.announcement} if key and endpoint is not None else {},
+            announce={key: endpoint.announcement} if is_announced and endpoint is not None else {},
             endpoint=endpoint,
         )
 
-    def _endpoint(self, spec: UnitSpec, state: StateRecord) -> EndpointRecord | None:
-        """Where the unit can be reached; None if it has no ports."""
-        if not state.ports:
-            return None
-        ports = tuple(NamedPort(name, number) for name, number in state.ports.items())
-        return EndpointRecord(spec.service, self._unit, self._here.id, state.fence, self._here.host, ports)
+    def endpoint(self, spec: UnitSpec, loaded: Placement | None, withdrawal: int) -> EndpointRecord | None:
+        """Where the unit can be reached while it is up; None if there is no way."""
+        here, workload, fence = self._here, self._workload, loaded.fence if loaded is not None else 0
+        place = Place(here.id, here.host, fence, workload.notes.ports, workload.address, workload.exposed)
+        return record_of(spec, place, withdrawal)
 
     def forget(self) -> None:
         """Send the next report even if nothing has changed."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from fleet.records import StateRecord
+from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.service_types import Sub
+from fleet.unitfile.spec import UnitSpec
 
 from .context import UnitContext
 from .health import Health
@@ -22,6 +23,10 @@ class Status:
         self.problem = ""
         #: when the sub-state changed, in seconds since 1970; a reload does not count
         self.since = context.ports.clock.wall()
+        #: not 0 while the unit is out of the traffic, before a planned stop
+        self.withdrawal = 0
+        #: a run is adopted only to be stopped, and must not be announced again meanwhile
+        self.is_muted = False
         self._last_sub: Sub | None = None
         self._clock = context.ports.clock
         self._workload = context.workload
@@ -49,12 +54,20 @@ class Status:
 
     def state(self, service: Service | None) -> StateRecord:
         """The unit's state on this machine, in systemd's terms."""
-        return self._reporter.state(service, self.loaded, self.since, self.problem)
+        return self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
+
+    def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:
+        """The endpoint record that the unit has while it is up."""
+        return self._reporter.endpoint(spec, self.loaded, self.withdrawal)
+
+    def is_reachable(self, spec: UnitSpec) -> bool:
+        """Whether the store may have an endpoint record of the unit, which is up."""
+        return (self._health.status != "failing" or self._health.unchecked) and self.endpoint(spec) is not None
 
     def report(self, service: Service | None, is_blocked: bool) -> None:
         """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start."""
         expects_main = service is not None and service.main_running and service.main_known
         if expects_main and not self._workload.main_pid and not is_blocked:
             return  # the main process is being started: report when the shim answers
-        if not self._health.unchecked:
+        if not self.is_muted and (self.withdrawal or not self._health.unchecked):
             self._reporter.tell(self.state(service))

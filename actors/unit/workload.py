@@ -31,6 +31,8 @@ class Workload:
         self.empty = True  # no process is left
         self.main_pid = 0
         self.container = ""
+        self.address = ""  # of the container, on the private network
+        self.exposed: tuple[int, ...] = ()  # the container's TCP ports
         self.notes = Notes()  # of the current run; the shim keeps them
         self._unit = unit
         self._handle: Handle | None = None
@@ -51,7 +53,7 @@ class Workload:
         self.link = Link.UP
         self.fenced = self.fenced if event.fenced is None else event.fenced
         self.empty = event.empty
-        self.container = event.keeper.container
+        self.container, self.address, self.exposed = event.keeper.container, event.keeper.address, event.keeper.exposed
         if self.notes.invocation and not event.notes:
             self.handle.remember(self.notes.dump())  # a new shim: the old one died
         else:
@@ -63,6 +65,11 @@ class Workload:
             ends={step: End(end.exit, end.fenced) for step, end in event.ends.items()},
             said=event.said,
         )
+
+    def on_main_started(self, event: Started) -> None:
+        """Record the new main process, or container."""
+        self.main_pid, self.container = event.pid, event.container
+        self.address, self.exposed = event.address, event.exposed
 
     def on_lost(self, event: Lost) -> None:
         """Record the end of the connection."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from ..container.arguments import port_number
-from ..container.section import ContainerSpec
+from ..container.section import ContainerSpec, Publish
 from ..unitfile.spec import UnitSpec
 
 #: Wildcard addresses; empty is the engine's default for a published port.
@@ -60,12 +60,19 @@ def tcp_targets(container: ContainerSpec, ports: Mapping[str, int]) -> dict[int,
 
 
 def _published(container: ContainerSpec, ports: Mapping[str, int]) -> Iterator[tuple[HostPort, int]]:
-    numbers = dict(ports)
     for port in container.publish:
-        is_named = port.host and not port.host.isdigit()
-        number = port_number(port.host, numbers) if is_named else int(port.host or 0)
-        if number:
+        if number := _number(port, ports):
             yield HostPort(number, port.protocol, port.address), port.port
+
+
+def _number(port: Publish, ports: Mapping[str, int]) -> int:
+    is_named = port.host and not port.host.isdigit()
+    return port_number(port.host, dict(ports)) if is_named else int(port.host or 0)
+
+
+def reachable_port(port: Publish, ports: Mapping[str, int], address: str) -> int:
+    """The port at a machine's address that leads to a published one; 0 if there is none, or the engine chooses it."""
+    return _number(port, ports) if port.address in (*_ALL, address) else 0
 
 
 def fixed_ports(spec: UnitSpec) -> list[HostPort]:

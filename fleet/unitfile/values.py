@@ -21,8 +21,8 @@ _LIMITS = {
     "nice": "NICE",
 }
 LIMITS = {name: kind for kind, listed in _LIMITS.items() for name in listed.split()}
-#: The longest WithdrawDelay=, in seconds.
-WITHDRAW_DELAY_S_MAX = 300
+#: The longest WithdrawDelay=, in seconds: a whole stop fits into the default deadline of a rollout.
+WITHDRAW_DELAY_S_MAX = 120
 
 #: Runs of named exit statuses, by their first number (systemd.exec(5), "Process exit codes").
 _STATUS_NAMES = {

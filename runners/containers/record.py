@@ -112,7 +112,7 @@ class ContainerRecord(msgspec.Struct):
     def save(self, folder: Path) -> None:
         """Replace the file; a full disk or a folder that was removed does not stop the unit."""
         try:
-            write_atomically(folder / RECORD_FILE, msgspec.json.encode(self))
+            write_atomically(folder / RECORD_FILE, msgspec.json.encode(self), mode=0o600)
         except OSError:
             pass
 

@@ -172,7 +172,7 @@ class Shim:
         """Save for the next shim how the last run ended; returns whether that worked."""
         last_run = {"boot_id": self.boot_id, "meta": self.meta, "ends": self.ends, "said": self.notified}
         try:
-            write_atomically("left.json", json.dumps(last_run).encode())
+            write_atomically("left.json", json.dumps(last_run).encode(), mode=0o600)
         except OSError:
             self.idle_since = boottime()  # tried again after the same time
             return False

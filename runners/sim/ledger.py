@@ -1,6 +1,8 @@
-"""Records which units run where in a simulated cluster, and each violation of their exclusivity."""
+"""Records which units run where in a simulated cluster, and each violation of the rules for starts and stops."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 from kernel.sim import World
 
@@ -16,6 +18,8 @@ class ProcessLedger:
         self.highest_fence: dict[str, int] = {}
         self.everywhere: set[str] = set()  # units that run on every machine
         self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
+        #: whether the store lists a main process, by unit, machine and process id, as ready for traffic
+        self.has_traffic: Callable[[str, str, int], bool] = lambda unit, machine, pid: False
 
     def started(self, unit: str, machine: str, fence: int) -> None:
         """A main process begins; a second one elsewhere is a violation."""
@@ -32,6 +36,11 @@ class ProcessLedger:
             self.violations.append(f"{self.world.now:.4f}: the fence of {unit} went back to {fence}")
         self.highest_fence[unit] = max(fence, self.highest_fence.get(unit, 0))
         where[machine] = fence
+
+    def signalled(self, unit: str, machine: str, pid: int) -> None:
+        """A host that holds its lease signals a main process; that it still has traffic is a violation."""
+        if self.has_traffic(unit, machine, pid):
+            self.violations.append(f"{self.world.now:.4f}: {unit} is signalled on {machine} before its withdrawal")
 
     def ended(self, unit: str, machine: str) -> None:
         """A main process is gone."""

@@ -85,6 +85,12 @@ class _Shim:
         self.emit(Started(step, True, self.pid))
         self.watch_lease()
 
+    def note_signal(self) -> None:
+        """The host, not the fence, signals the workload."""
+        workloads = self.workloads
+        if self.main is not None and workloads.world.now < workloads.stop_at:
+            workloads.ledger.signalled(self.unit, workloads.machine.name, self.pid)
+
     def end(self, number: int) -> None:
         """The main process ends by a signal (0: it exits with status 1)."""
         main, self.main = self.main, None
@@ -271,6 +277,7 @@ class SimHandle(Handle):
         shim = self._shim
         if shim is None or self._closed:
             return
+        shim.note_signal()
         delay = 0.001 if number == 9 else self._owner.machine.world.random.random() * 0.3
         main = shim.main
 
@@ -306,6 +313,7 @@ class SimHandle(Handle):
         if shim is None:
             return
         if shim.main is not None:
+            shim.note_signal()
             shim.end(9)
         shim.alive = False
         self._owner.workloads.shims.pop(self._unit, None)

@@ -1,8 +1,8 @@
 """Whole hosts in the simulator: every actor of a machine, units, and the loss of machines.
 
-The invariant that is checked at every step: an exclusive unit never has two copies. At the end, when everything is
-healed, every wanted unit runs where the store says it runs, and only there: extra copies of units that are not
-exclusive end within :data:`EXTRA_COPIES_S`.
+The invariants that are checked at every step: an exclusive unit never has two copies, and only the fence signals a unit
+that the store still announces. At the end, when everything is healed, every wanted unit runs where the store says it
+runs, and only there: extra copies of units that are not exclusive end within :data:`EXTRA_COPIES_S`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from actors.operator.command import Command
 from actors.operator.commands.listings import rows
 from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
-from actors.replica.state import PeerSettings
+from actors.replica.state import PeerSettings, Replica
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
@@ -120,6 +120,7 @@ class Fleet:
         self.seed = seed
         self.world = world
         self.books = ProcessLedger(world)
+        self.books.has_traffic = self._has_traffic
         self.members = {f"m{n}": (f"m{n}", f"m{n}", "") for n in range(1, size + 1)}
         self.founders = frozenset(list(self.members)[: size - standbys])
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
@@ -200,6 +201,19 @@ class Fleet:
         booted = boot(Environment("cluster", ports, dispatcher, dispatcher, None, fatal), identity, self.settings)
         machine.net.on_link(booted.router.link_changed)  # type: ignore[union-attr]
         return booted
+
+    def _has_traffic(self, unit: str, machine: str, pid: int) -> bool:
+        """Whether the store announces or routes to this process; False unless some replica is certain to be current."""
+        voters = [one for one in self.machines if one.name in self.members]
+        replicas = [one.host.raft.view for one in voters if one.alive]
+        if len(replicas) < len(voters) or not all(isinstance(replica, Replica) for replica in replicas):
+            return False
+        newest = max(replicas, key=lambda replica: (replica.store.revision, replica.leads))
+        item = newest.store.live.get(key_of(STATES, machine, unit)) if newest.leads else None
+        state = StateRecord.load(item.value) if item is not None else None
+        if state is None or state.pid != pid or state.endpoint is None:
+            return False
+        return bool(state.announce or (state.endpoint.routes and not state.endpoint.withdrawal))
 
     def _check(self) -> None:
         if self.books.violations:

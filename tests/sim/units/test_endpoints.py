@@ -97,7 +97,7 @@ def test_an_agent_watches_one_service_on_another_machine(stage: Stage) -> None:
 
     stage.do("unit.stop", "api", "api2")
     stage.wait(lambda: not mirror.items and not stored(stage))
-    assert changes == [key, key]
+    assert changes == [key, key, key]  # written, withdrawn, deleted
     assert stage.fleet.do("unit.status", unit="api")["rows"][0]["endpoints"] == {}
 
 
@@ -126,7 +126,7 @@ def test_a_record_costs_no_write_of_its_own(stage: Stage, monkeypatch: pytest.Mo
     stage.do("unit.destroy", "api", "plain")
     stage.world.run(1)
     with_records = [steps for steps in writes if ENDPOINTS.decode() in steps]
-    assert len(with_records) == 4
+    assert len(with_records) == 6
     assert all("/_argosy/state/a1/api.service" in steps for steps in with_records)
 
 
