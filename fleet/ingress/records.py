@@ -34,6 +34,7 @@ class Tls(StrEnum):
 class IngressConfig(Record, frozen=True):
     """The settings of ``argosy ingress enable``."""
 
+    machine_metadata: tuple[str, ...] = ()  # KEY=VALUE of the machines that run HAProxy; empty: all do
     acme: str = ""  # the URL of the ACME directory
     acme_email: str = ""
     acme_authority: str = ""  # PEM certificates that the ACME server's own is checked against; empty: the system's
@@ -44,6 +45,12 @@ class RouteRecord(Record, frozen=True):
 
     service: str
     tls: Tls = Tls.DEFAULT
+    #: the services of instances of the same template, while a rollout changes its Service=
+    successors: tuple[str, ...] = ()
+
+    def admits(self, service: str) -> bool:
+        """Whether the instances of a service may get the requests."""
+        return service == self.service or service in self.successors
 
 
 class Confirmation(Record, frozen=True):

@@ -1,0 +1,229 @@
+"""The files and the runtime commands of HAProxy 2.6 and later.
+
+Users' host names and paths appear only in map files and in the list of certificates, and only in the alphabet that
+``routes.py`` accepts.  Backends and servers are named by digests.  All paths are relative to the proxy's directory.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import NamedTuple
+
+from kernel.host_port import join_host_port
+
+from .proxy import Layout, Server, short_digest
+from .routes import CHALLENGES, ROUTES_MAX, host_of
+
+CONFIG, HTTP_MAP, HTTPS_MAP, CERTIFICATE_LIST = "haproxy.cfg", "http.map", "https.map", "certificates.list"
+#: The self-signed certificate for host names that have no other.
+DEFAULT_CERTIFICATE = "default.pem"
+MASTER_SOCKET, WORKER_SOCKET = "master.sock", "worker.sock"
+#: The root directory of workers that have given up root's rights.
+JAIL = "jail"
+#: The backend of requests that match no route, and what the names of the routes' backends begin with.
+UNROUTED, ROUTE_PREFIX = "unrouted", "route:"
+#: The frontends that clients connect to.
+FRONTENDS = ("http", "https")
+#: Tells a worker that the next stop is a reload.
+ANNOUNCE_RELOAD = "set var proc.is_replaced bool(true)"
+#: Seconds for which a worker keeps its connections, such as WebSockets, after a reload.
+OLD_WORKER_S_MAX = 3600
+#: The reloads that an old worker outlives.
+OLD_WORKERS_MAX = 100
+HTTPS_PORT = 443
+_SUCCESSOR_SOCKET = "successor.sock"
+#: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
+_CHECKS = (
+    "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3 "
+    "on-marked-down shutdown-sessions"
+)
+#: The host name and path of a request, with a final slash so that only whole segments match.
+_LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
+
+
+class Address(NamedTuple):
+    """Where the proxy listens; an empty host stands for all addresses."""
+
+    host: str
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """What the configuration needs to know of this machine."""
+
+    http: Address
+    https: Address
+    user: str = ""  # that the workers run as; empty if HAProxy is not started by root
+    has_ipv6: bool = False
+
+
+@lru_cache(2 * ROUTES_MAX)
+def backend_name(route: str) -> str:
+    """The backend of a route; its name shows the host name in HAProxy's log."""
+    return f"{ROUTE_PREFIX}{re.sub(r'[^a-z0-9.-]', '_', host_of(route))}:{short_digest(route.encode())}"
+
+
+def server_name(server: Server) -> str:
+    """The name changes with the address, so that a server is only ever added or removed."""
+    return f"{server.instance}:{short_digest(join_host_port(server.host, server.port).encode())}"
+
+
+def instance_of(name: str) -> str:
+    """The instance in the name of a server."""
+    return name.partition(":")[0]
+
+
+def certificate_name(host: str, pem: bytes) -> str:
+    """The file of a host name's certificate; a renewed one has another."""
+    return f"certificate-{short_digest(host.encode() + pem)}.pem"
+
+
+def _definition(server: Server) -> str:
+    return f"{server_name(server)} {join_host_port(server.host, server.port)} {_CHECKS}"
+
+
+def add_server(backend: str, server: Server) -> str:
+    """The commands that add a server, which is used at once."""
+    name = f"{backend}/{server_name(server)}"
+    return f"add server {backend}/{_definition(server)}; enable health {name}; set server {name} state ready"
+
+
+def add_certificate(name: str, host: str, pem: bytes) -> list[str]:
+    """The commands that add a certificate, each for a connection of its own; an empty line ends a payload."""
+    payload = "\n".join(line for line in pem.decode("ascii", "ignore").splitlines() if line.strip())
+    return [
+        f"new ssl cert {name}",
+        f"set ssl cert {name} <<\n{payload}\n",
+        f"commit ssl cert {name}",
+        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{name} {host}\n",
+    ]
+
+
+def certificate_list(hosts: Mapping[str, str]) -> str:
+    """The list of certificates, given the host name of each file; the first serves all other names."""
+    return "".join([f"{DEFAULT_CERTIFICATE} !*\n", *(f"{name} {host}\n" for name, host in sorted(hosts.items()))])
+
+
+def maps(layout: Layout) -> dict[str, str]:
+    """The map files, which lead from the longest matching location to a backend."""
+    secure = {f"{route}/": backend_name(route) for route in layout.routes}
+    plain = {
+        f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in layout.routes.items()
+    }
+    if layout.thumbprint:
+        hosts = {host_of(route) for route, has_tls in layout.routes.items() if has_tls}
+        plain |= {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
+    return {
+        name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
+        for name, entries in ((HTTP_MAP, plain), (HTTPS_MAP, secure))
+    }
+
+
+def identity(machine: Machine, layout: Layout) -> str:
+    """A digest of all that only a reload can change; a worker shows it as its description."""
+    return short_digest(repr((_fixed_part(machine, layout, ""), sorted(layout.routes.items()))).encode())
+
+
+def configuration(machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]]) -> str:
+    """The main file; ``servers``: with IP addresses, by backend."""
+    lines = [_fixed_part(machine, layout, identity(machine, layout))]
+    for backend in sorted(map(backend_name, layout.routes)):
+        lines.append(f"backend {backend}")
+        lines += [f"  server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
+    return "\n".join([*lines, ""])
+
+
+def _binds(machine: Machine, address: Address, options: str = "") -> str:
+    if address.host:
+        places = [join_host_port(address.host, address.port)]
+    else:
+        places = [f"ipv4@:{address.port}", *([f"ipv6@:{address.port} v6only"] if machine.has_ipv6 else [])]
+    return "\n".join(f"  bind {place} {options}".rstrip() for place in places)
+
+
+def _frontend(scheme: str, binds: str, port: int, map_file: str) -> str:
+    return f"""\
+frontend {scheme}
+{binds}
+  option forwardfor
+  http-request del-header x-forwarded- -m beg
+  http-request del-header forwarded
+  http-request del-header x-real-ip
+  http-request add-header x-forwarded-proto {scheme}
+  http-request add-header x-forwarded-port {port}
+  http-request add-header x-forwarded-host %[req.hdr(host)]
+  http-request set-var(txn.path) path
+  use_backend successor if {{ stopping }} {{ var(proc.is_replaced) -m found }}
+  use_backend %[{_LOCATION},map_beg({map_file},{UNROUTED})]
+  default_backend {UNROUTED}
+"""
+
+
+def _fixed_part(machine: Machine, layout: Layout, description: str) -> str:
+    confinement = f"  user {machine.user}\n  group {machine.user}\n  chroot {JAIL}\n" if machine.user else ""
+    owner = f" user {machine.user}" if machine.user else ""
+    tls = _binds(machine, machine.https, f"ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1")
+    redirect_port = "" if machine.https.port == HTTPS_PORT else f":{machine.https.port}"
+    thumbprint = re.sub(r"[^A-Za-z0-9_-]", "", layout.thumbprint)
+    return f"""\
+# Written by Argosy; changes are overwritten.
+global
+  description {description}
+{confinement}\
+  # SO_REUSEPORT would share a port with another HAProxy without an error.
+  noreuseport
+  stats socket unix@{WORKER_SOCKET} mode 600 level admin
+  hard-stop-after {OLD_WORKER_S_MAX}s
+  mworker-max-reloads {OLD_WORKERS_MAX}
+  ssl-default-bind-options ssl-min-ver TLSv1.2
+  ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
+
+defaults
+  mode http
+  balance roundrobin
+  option idle-close-on-response
+  # Only a request whose connection was not established is tried on another instance.
+  retries 3
+  retry-on conn-failure
+  option redispatch 1
+  timeout connect 1500ms
+  timeout check 1500ms
+  timeout http-request 30s
+  timeout http-keep-alive 75s
+  timeout client 5m
+  timeout server 5m
+  timeout client-fin 30s
+  timeout tunnel 1h
+  http-error status 502 content-type text/plain string "502 Bad Gateway: the instance sent no valid response\\n"
+  http-error status 503 content-type text/plain string "503 Service Unavailable: this route has no healthy instance\\n"
+  http-error status 504 content-type text/plain string "504 Gateway Timeout: the instance did not respond in time\\n"
+
+{_frontend("http", _binds(machine, machine.http), machine.http.port, HTTP_MAP)}
+{_frontend("https", tls, machine.https.port, HTTPS_MAP)}
+# The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
+backend successor
+  server current unix@{"" if machine.user else JAIL}/{_SUCCESSOR_SOCKET}
+
+frontend predecessors
+  bind unix@{JAIL}/{_SUCCESSOR_SOCKET} mode 600{owner}
+  http-request set-var(txn.path) path
+  use_backend successor if {{ stopping }} {{ var(proc.is_replaced) -m found }}
+  use_backend %[{_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})] if {{ req.hdr(x-forwarded-proto) -m str https }}
+  use_backend %[{_LOCATION},map_beg({HTTP_MAP},{UNROUTED})]
+  default_backend {UNROUTED}
+
+backend {UNROUTED}
+  http-request return status 404 content-type text/plain string "404 Not Found: no route for this host name and path\\n"
+
+backend redirect
+  http-request redirect code 308 location https://%[req.hdr(host),field(1,:/)]{redirect_port}%[pathq]
+
+backend challenges
+  acl is_token path_reg ^{CHALLENGES}/[A-Za-z0-9_-]{{1,256}}$
+  http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{thumbprint}" if is_token
+  http-request return status 404 content-type text/plain string "404 Not Found: not a token of ACME\\n"
+"""

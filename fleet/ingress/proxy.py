@@ -1,0 +1,106 @@
+"""The port through which the ingress drives the proxy of its machine, and what passes through it."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from kernel.errors import ArgosyError
+
+#: Gets the result or an error, once, from any thread.  It fits ``Actor.outcome``.
+Done = Callable[[object, BaseException | None], None]
+
+
+class ProxyError(ArgosyError):
+    """The proxy cannot be started or reached; the message gives the cause, and a remedy if there is one."""
+
+
+def short_digest(data: bytes) -> str:
+    """A name for any data that is safe in HAProxy's files and commands."""
+    return hashlib.sha256(data).hexdigest()[:16]
+
+
+class Server(NamedTuple):
+    """An instance that gets the requests of a route."""
+
+    instance: str  # the :func:`short_digest` of its endpoint's key
+    host: str  # an IP address, or a host name that the proxy's port resolves
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """What cannot change while HAProxy runs."""
+
+    #: by the name of each route, whether it is served over HTTPS
+    routes: Mapping[str, bool]
+    #: of the ACME account; empty without one
+    thumbprint: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """All that the proxy must serve.  Parts that have not changed are passed as the same objects, to save work."""
+
+    #: None, like ``certificates``, until the certificates have been read: a running proxy keeps what it has
+    layout: Layout | None
+    servers: Mapping[str, frozenset[Server]]  # by route
+    certificates: Mapping[str, bytes] | None = field(repr=False)  # chain and key in PEM, by host name
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """The state of the proxy after it was brought in line with :class:`Wanted`."""
+
+    is_running: bool
+    #: instances that get no new requests on some route, and still have open ones there
+    busy: frozenset[str] = frozenset()
+    #: a reload was put off, because the last one was a moment ago
+    is_pending: bool = False
+    #: what an operator must repair; the proxy serves the rest
+    problem: str = ""
+    reloads: int = 0  # since the proxy started
+
+
+class RouteCounts(NamedTuple):
+    """The figures of one route since the last reload."""
+
+    responses: tuple[int, ...]  # with a status of 1xx to 5xx
+    servers_up: int
+
+
+@dataclass(frozen=True, slots=True)
+class Statistics:
+    """What the proxy has counted since the last reload."""
+
+    routes: Mapping[str, RouteCounts]
+    unrouted: int  # requests that matched no route
+    connections: int  # of clients, that are open
+
+
+class Proxy(Protocol):
+    """HAProxy on this machine.  The unit runs the process; this port owns its files and talks to it.
+
+    No method blocks; errors are :class:`ProxyError`.
+    """
+
+    @property
+    def directory(self) -> str:
+        """Where its files are."""
+
+    def is_set_up(self) -> bool:
+        """Whether it has files: :meth:`prepare` was called, perhaps by an earlier host process, and no :meth:`remove`."""
+
+    def prepare(self, wanted: Wanted | None, done: Done) -> None:
+        """Check that HAProxy can start, and write its files.  None keeps those that exist, and fails without them."""
+
+    def apply(self, wanted: Wanted, done: Done) -> None:
+        """Change the running proxy without losing a request; the result is :class:`Applied`."""
+
+    def statistics(self, routes: tuple[str, ...], done: Done) -> None:
+        """Read the :class:`Statistics` of these routes."""
+
+    def remove(self) -> None:
+        """Delete the files, and with them the keys."""

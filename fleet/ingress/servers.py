@@ -1,0 +1,43 @@
+"""Where the ingress sends the requests for an instance, according to its endpoint record."""
+
+from __future__ import annotations
+
+from ipaddress import IPv6Address, ip_address
+
+from ..records import EndpointRecord
+
+#: The port of a container that names none.
+HTTP_PORT = 80
+
+
+def target(endpoint: EndpointRecord, port: str) -> tuple[str, int] | None:
+    """The host and port for a route's ``port=``; None if other machines cannot reach that port.
+
+    A container on the private network is reached directly, which bypasses the engine's proxy and its NAT.
+    """
+    named = dict(endpoint.ports)
+    mappings = [mapping for mapping in endpoint.mappings if mapping.protocol == "tcp"]
+    if port.isdigit():
+        inner = int(port)
+    elif port or named:
+        outer = named.get(port or endpoint.ports[0].name, 0)
+        inner = next((mapping.inner for mapping in mappings if mapping.outer == outer), 0)
+        if outer and inner and endpoint.container_address:
+            return endpoint.container_address, inner
+        return (endpoint.address, outer) if outer else None
+    else:
+        inner = mappings[0].inner if mappings else HTTP_PORT
+    if endpoint.container_address:
+        return endpoint.container_address, inner
+    if mappings:
+        outer = next((mapping.outer for mapping in mappings if mapping.inner == inner and mapping.outer), 0)
+    else:
+        outer = inner if named else 0
+    return (endpoint.address, outer) if outer else None
+
+
+def is_local(address: str) -> bool:
+    """Whether an IP address means something else on each machine, so that another machine's unit cannot have it."""
+    parsed = ip_address(address)
+    parsed = (parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None) or parsed
+    return parsed.is_loopback or parsed.is_unspecified or parsed.is_link_local

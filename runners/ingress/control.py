@@ -1,0 +1,107 @@
+"""A blocking client of HAProxy's master socket and runtime API (its management guide, section 9)."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+from pathlib import Path
+from typing import NamedTuple
+
+from fleet.ingress.haproxy import MASTER_SOCKET, WORKER_SOCKET
+from fleet.ingress.proxy import ProxyError
+
+#: Seconds that HAProxy may be silent during a command.
+ANSWER_S = 5.0
+#: Kinds of rows of ``show stat``, which can be added up.
+FRONTENDS, BACKENDS, SERVERS = 1, 2, 4
+_MASTER = re.compile(r"^\d+\s+master\s+(\d+)\s+\[failed: (\d+)\]", re.MULTILINE)
+_WORKER = re.compile(r"^(\d+)\s+worker\s", re.MULTILINE)
+
+
+class NotRunning(ProxyError):
+    """Nothing listens on the socket."""
+
+
+class Processes(NamedTuple):
+    """The processes of one HAProxy."""
+
+    worker: int  # 0 while there is none
+    old_workers: tuple[int, ...]
+    reloads: int  # including those that failed
+    has_failed: bool  # the last reload
+
+
+class Control:
+    """The sockets in one directory.  Every method raises :class:`ProxyError`."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def _exchange(self, name: str, command: str) -> str:
+        answer = bytearray()
+        try:
+            folder = os.open(self._directory, os.O_PATH | os.O_CLOEXEC)
+            try:
+                with socket.socket(socket.AF_UNIX) as connection:
+                    connection.settimeout(ANSWER_S)
+                    connection.connect(f"/proc/self/fd/{folder}/{name}")  # the path of a socket has at most 107 bytes
+                    connection.sendall(f"{command}\n".encode())
+                    if name == MASTER_SOCKET:  # unlike a worker, it waits for further commands
+                        connection.shutdown(socket.SHUT_WR)
+                    while data := connection.recv(1 << 20):
+                        answer += data
+            finally:
+                os.close(folder)
+        except (FileNotFoundError, ConnectionRefusedError):
+            raise NotRunning("HAProxy is not running") from None
+        except OSError as error:
+            raise ProxyError(f"HAProxy does not answer: {error.strerror or error}") from None
+        return answer.decode("utf-8", "replace")
+
+    def ask(self, command: str, old_worker: int = 0) -> str:
+        """The answer of the current worker, or of an old one; that of an old one which has ended is an error text."""
+        if old_worker:
+            return self._exchange(MASTER_SOCKET, f"@!{old_worker} {command}")
+        return self._exchange(WORKER_SOCKET, command)
+
+    def run(self, command: str, *accepted: str) -> None:
+        """Run commands on the current worker; each line of the answer must contain one of ``accepted``."""
+        for line in self.ask(command).splitlines():
+            if line.strip() and not any(text in line for text in accepted):
+                raise ProxyError(f"HAProxy refuses '{' '.join(command.split()[:3])}': {line.strip()}")
+
+    def processes(self) -> Processes:
+        """Ask the master for its processes."""
+        answer = self._exchange(MASTER_SOCKET, "show proc")
+        master = _MASTER.search(answer)
+        if master is None:
+            raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
+        current, _, old = answer.partition("# old workers")
+        workers = [int(pid) for pid in _WORKER.findall(current)]
+        old_workers = tuple(int(pid) for pid in _WORKER.findall(old))
+        return Processes(workers[0] if workers else 0, old_workers, int(master[1]), master[2] != "0")
+
+    def begin_reload(self) -> None:
+        """Tell the master to start a worker with the current files."""
+        try:
+            self._exchange(MASTER_SOCKET, "reload")
+        except NotRunning:
+            raise
+        except ProxyError:
+            pass  # the master drops the connection when it executes itself again
+
+    def info(self, old_worker: int = 0) -> dict[str, str]:
+        """The fields of ``show info``."""
+        lines = self.ask("show info", old_worker).splitlines()
+        return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+
+    def table(self, kinds: int, columns: tuple[str, ...], backend: str = "-1", old_worker: int = 0) -> list[list[str]]:
+        """Some columns of ``show stat``; no rows if the worker or the backend does not exist."""
+        header, *lines = self.ask(f"show stat {backend} {kinds} -1", old_worker).splitlines() or [""]
+        if not header.startswith("# "):
+            return []
+        names = header[2:].split(",")
+        places = [names.index(column) for column in columns]
+        rows = (line.split(",", max(places) + 1) for line in lines if line)
+        return [[row[place] for place in places] for row in rows if len(row) > max(places)]

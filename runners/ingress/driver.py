@@ -1,0 +1,171 @@
+"""Keeps a running HAProxy and its files in line with what is wanted.  Everything here blocks.
+
+Servers and certificates change through the runtime API; routes, and whatever that API refuses, by a reload.  HAProxy
+itself is the only record of its state, so a new host process takes it over by asking.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+
+from fleet.ingress import haproxy
+from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
+from fleet.ingress.records import UNIT
+
+from . import requirements
+from .addresses import Addresses
+from .control import Control, NotRunning, Processes
+from .files import Files
+from .workers import CurrentWorker, OldWorkers, Servers
+
+logger = logging.getLogger("argosy.ingress")
+
+#: Seconds between two reloads, and after one that failed.
+RELOAD_GAP_S, FAILED_RELOAD_GAP_S = 0.5, 10.0
+#: Seconds that a reload may take, and between two looks at it.
+RELOAD_S_MAX, RELOAD_POLL_S = 60.0, 0.01
+#: Seconds without a change of servers after which the files are written; with many routes that takes a while.
+SAVE_AFTER_S = 1.0
+_RELOAD_FAILED = f"HAProxy refuses its new configuration and keeps the old routes; see 'argosy unit logs {UNIT}'"
+
+
+class Driver:
+    """HAProxy on one machine.  Methods raise :class:`ProxyError` and ``OSError``."""
+
+    def __init__(self, files: Files, machine: haproxy.Machine) -> None:
+        self._files = files
+        self._machine = machine
+        self._control = Control(files.directory)
+        self._addresses = Addresses()
+        self._worker: CurrentWorker | None = None
+        self._old_workers = OldWorkers(self._control)
+        self._layout: tuple[Layout, str] | None = None  # with its identity
+        self._pems: Mapping[str, bytes] | None = None  # those in the files
+        self._certificates: dict[str, str] = {}  # the host name of each of those files
+        self._refused: list[str] = []
+        self._servers: Servers = {}
+        self._save_at: float | None = None
+        self._needs_reload = False
+        self._reload_at = 0.0
+
+    def prepare(self, wanted: Wanted | None) -> None:
+        """See :meth:`fleet.ingress.proxy.Proxy.prepare`."""
+        requirements.check(self._machine)
+        self._worker = None
+        if wanted is not None and wanted.layout is not None and wanted.certificates is not None:
+            self._files.create()
+            self._pems = None
+            self._save_certificates(wanted.certificates)
+            self._save(wanted.layout, self._addresses.backends(wanted.servers))
+        elif not self._files.exist():
+            raise ProxyError("this machine has not read the routes and certificates yet, which takes a quorum")
+
+    def apply(self, wanted: Wanted) -> Applied:
+        """See :meth:`fleet.ingress.proxy.Proxy.apply`."""
+        try:
+            return self._apply(wanted)
+        except NotRunning:
+            self._worker = None
+            return Applied(is_running=False)
+        except ProxyError:
+            self._worker = None
+            raise
+
+    def _apply(self, wanted: Wanted) -> Applied:
+        servers = self._addresses.backends(wanted.servers)
+        processes = self._control.processes()
+        worker = self._current(processes)
+        is_due = time.monotonic() >= self._reload_at
+        try:
+            worker.set_servers(servers)
+        except ProxyError as error:
+            if wanted.layout is None or not is_due:
+                raise
+            self._fall_back(error)
+        if wanted.certificates is not None:
+            self._set_certificates(worker, wanted.certificates)
+        is_stale = False
+        if wanted.layout is not None:
+            is_stale = self._needs_reload or worker.identity != self._identity(wanted.layout)
+            if is_stale and is_due:
+                self._save(wanted.layout, servers)
+                processes, is_stale = self._reload(processes), False
+                worker = self._current(processes)
+                worker.set_servers(servers)
+            self._save_when_quiet(wanted.layout, servers)
+        busy = worker.collect() | self._old_workers.busy(processes.old_workers, servers)
+        is_pending = is_stale and not processes.has_failed
+        instances = frozenset(map(haproxy.instance_of, busy))
+        return Applied(True, instances, is_pending, self._problem(processes), processes.reloads)
+
+    def _current(self, processes: Processes) -> CurrentWorker:
+        if self._worker is None or self._worker.pid != processes.worker:
+            self._worker = CurrentWorker(self._control, processes.worker)
+        return self._worker
+
+    def _identity(self, layout: Layout) -> str:
+        if self._layout is None or self._layout[0] is not layout:
+            self._layout = layout, haproxy.identity(self._machine, layout)
+        return self._layout[1]
+
+    def _fall_back(self, error: ProxyError) -> None:
+        if isinstance(error, NotRunning):
+            raise error
+        logger.warning("%s; it is reloaded instead", error)
+        self._needs_reload = True
+
+    def _set_certificates(self, worker: CurrentWorker, pems: Mapping[str, bytes]) -> None:
+        self._save_certificates(pems)
+        if not self._needs_reload:
+            try:
+                worker.set_certificates(self._certificates, pems)
+            except ProxyError as error:  # for example, a chain that is larger than its buffer
+                self._fall_back(error)
+
+    def _problem(self, processes: Processes) -> str:
+        if processes.has_failed:
+            return _RELOAD_FAILED
+        if self._refused:
+            return f"OpenSSL refuses the certificate of {self._refused[0]}; replace it with 'argosy certificate add'"
+        return ""
+
+    def _reload(self, before: Processes) -> Processes:
+        self._control.ask(haproxy.ANNOUNCE_RELOAD)
+        self._control.begin_reload()
+        self._worker, deadline = None, time.monotonic() + RELOAD_S_MAX
+        while time.monotonic() < deadline and self._files.exist():
+            with suppress(ProxyError):
+                now = self._control.processes()
+                if now.reloads < before.reloads or (now.reloads > before.reloads and self._has_settled(before, now)):
+                    self._needs_reload = now.has_failed
+                    self._reload_at = time.monotonic() + (FAILED_RELOAD_GAP_S if now.has_failed else RELOAD_GAP_S)
+                    return now
+            time.sleep(RELOAD_POLL_S)
+        raise ProxyError(f"HAProxy has not finished a reload; see 'argosy unit logs {UNIT}'")
+
+    def _has_settled(self, before: Processes, now: Processes) -> bool:
+        """Whether the reload has failed, or the worker that it replaces has stopped accepting connections."""
+        return now.has_failed or self._control.info(before.worker).get("Stopping") != "0"
+
+    # -- files --------------------------------------------------------------------------------
+
+    def _save_certificates(self, pems: Mapping[str, bytes]) -> None:
+        if pems is not self._pems:
+            self._certificates, self._refused = self._files.write_certificates(pems)
+            self._pems = pems
+
+    def _save_when_quiet(self, layout: Layout, servers: Servers) -> None:
+        """A restart without the host's help, or without a quorum, begins with the files."""
+        if servers != self._servers:
+            self._servers, self._save_at = servers, time.monotonic() + SAVE_AFTER_S
+        elif self._save_at is not None and time.monotonic() >= self._save_at:
+            self._save(layout, servers)
+
+    def _save(self, layout: Layout, servers: Servers) -> None:
+        text = haproxy.configuration(self._machine, layout, {name: found.values() for name, found in servers.items()})
+        for name, content in {**haproxy.maps(layout), haproxy.CONFIG: text}.items():
+            self._files.write(name, content.encode())
+        self._servers, self._save_at = servers, None

@@ -1,0 +1,89 @@
+"""The directory with HAProxy's configuration and keys: private, and in memory where the machine allows it."""
+
+from __future__ import annotations
+
+import datetime
+import ssl
+from collections.abc import Mapping
+from pathlib import Path
+
+from fleet.ingress import haproxy
+from kernel.atomic_file import write_atomically
+
+from ..units.credentials import Credentials
+
+#: Its name among the directories with the secrets of units, whose names all have a suffix.
+NAME = "ingress"
+
+
+class Files:
+    """Writes the files of one machine's HAProxy.  Methods block, and raise ``OSError``."""
+
+    def __init__(self, credentials: Credentials) -> None:
+        self.directory = credentials.folder(NAME)
+        self._credentials = credentials
+        self._is_usable: dict[str, bool] = {}  # by the name of a certificate's file
+
+    def exist(self) -> bool:
+        """Whether HAProxy could start with them."""
+        return (self.directory / haproxy.CONFIG).exists()
+
+    def create(self) -> None:
+        """Make the directory, unless it is complete."""
+        if self.exist():
+            return
+        self._is_usable = {}
+        self._credentials.write(NAME, "", "", [])
+        self.directory.chmod(0o700)
+        (self.directory / haproxy.JAIL).mkdir()
+        (self.directory / haproxy.JAIL).chmod(0o711)
+        self.write(haproxy.DEFAULT_CERTIFICATE, _self_signed())
+
+    def remove(self) -> None:
+        """Delete the directory."""
+        self._credentials.drop(NAME)
+
+    def write(self, name: str, content: bytes) -> None:
+        """Replace one file."""
+        write_atomically(self.directory / name, content, mode=0o600)
+
+    def write_certificates(self, pems: Mapping[str, bytes]) -> tuple[dict[str, str], list[str]]:
+        """Keep exactly these certificates, by host name.
+
+        Returns the host name of each file, and the host names whose certificates OpenSSL refuses: one of those would
+        keep HAProxy from starting.
+        """
+        hosts = {haproxy.certificate_name(host, pem): host for host, pem in pems.items()}
+        self._is_usable = {name: verdict for name, verdict in self._is_usable.items() if name in hosts}
+        for name in hosts.keys() - self._is_usable.keys():
+            self.write(name, pems[hosts[name]])
+            self._is_usable[name] = _can_load(self.directory / name)
+        usable = {name: host for name, host in hosts.items() if self._is_usable[name]}
+        self.write(haproxy.CERTIFICATE_LIST, haproxy.certificate_list(usable).encode())
+        for path in self.directory.glob("certificate-*.pem"):
+            if path.name not in usable:
+                path.unlink()
+        return usable, sorted(host for name, host in hosts.items() if name not in usable)
+
+
+def _can_load(path: Path) -> bool:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, password=b"")
+    except ssl.SSLError:
+        return False
+    return True
+
+
+def _self_signed() -> bytes:
+    """A certificate that no client trusts, and its key."""
+    from cryptography import x509  # large, and needed only here
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Argosy ingress: no certificate for this name")])
+    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - day, now + 3650 * day)
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return builder.sign(key, hashes.SHA256()).public_bytes(pem) + private

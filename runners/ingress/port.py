@@ -1,0 +1,84 @@
+"""The real :class:`fleet.ingress.proxy.Proxy`: it runs the blocking driver on a thread, which exists only if needed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
+from pathlib import Path
+
+from fleet.ingress import haproxy
+from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Wanted
+
+from ..units.credentials import Credentials
+from . import requirements
+from .control import BACKENDS, FRONTENDS, Control
+from .driver import Driver
+from .files import Files
+
+_COLUMNS = ("pxname", "scur", "stot", "act", *(f"hrsp_{digit}xx" for digit in range(1, 6)))
+
+
+class HaproxyPort(Proxy):
+    """``base`` is the machine's directory."""
+
+    def __init__(self, base: Path, http: haproxy.Address, https: haproxy.Address) -> None:
+        self._files = Files(Credentials(base))
+        self._addresses = http, https
+        self._changes = ThreadPoolExecutor(1, "ingress")
+        self._readings = ThreadPoolExecutor(1, "ingress-statistics")  # they must not delay a change
+
+    @cached_property
+    def _driver(self) -> Driver:
+        return Driver(self._files, requirements.this_machine(*self._addresses))
+
+    @property
+    def directory(self) -> str:
+        return str(self._files.directory)
+
+    def is_set_up(self) -> bool:
+        return self._files.exist()
+
+    def prepare(self, wanted: Wanted | None, done: Done) -> None:
+        self._changes.submit(_run, lambda: self._driver.prepare(wanted), done)
+
+    def apply(self, wanted: Wanted, done: Done) -> None:
+        self._changes.submit(_run, lambda: self._driver.apply(wanted), done)
+
+    def statistics(self, routes: tuple[str, ...], done: Done) -> None:
+        self._readings.submit(_run, lambda: self._statistics(routes), done)
+
+    def remove(self) -> None:
+        self._changes.submit(self._remove)
+
+    def close(self) -> None:
+        """End the threads; HAProxy keeps running."""
+        for threads in (self._changes, self._readings):
+            threads.shutdown(wait=False, cancel_futures=True)
+
+    def _remove(self) -> None:
+        self._files.remove()
+        vars(self).pop("_driver", None)  # it has the keys, too
+
+    def _statistics(self, routes: tuple[str, ...]) -> Statistics:
+        table = Control(self._files.directory).table(FRONTENDS + BACKENDS, _COLUMNS)
+        rows = {name: [int(figure or 0) for figure in figures] for name, *figures in table}
+        if haproxy.UNROUTED not in rows:
+            raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
+        found = {route: rows[name] for route in routes if (name := haproxy.backend_name(route)) in rows}
+        return Statistics(
+            {route: RouteCounts(tuple(responses), up) for route, (_, _, up, *responses) in found.items()},
+            unrouted=rows[haproxy.UNROUTED][1],
+            connections=sum(rows[name][0] for name in haproxy.FRONTENDS),
+        )
+
+
+def _run(work: Callable[[], object], done: Done) -> None:
+    try:
+        result = work()
+    except OSError as error:
+        done(None, ProxyError(f"HAProxy's files cannot be written: {error}"))
+    except Exception as error:
+        done(None, error)
+    else:
+        done(result, None)

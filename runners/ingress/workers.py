@@ -1,0 +1,136 @@
+"""The servers and certificates of HAProxy's worker processes, read and changed through the runtime API."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+
+from fleet.ingress import haproxy
+from fleet.ingress.proxy import ProxyError, Server
+
+from .control import BACKENDS, SERVERS, Control
+
+#: Servers by their backend and name.
+Servers = Mapping[str, Mapping[str, Server]]
+#: Seconds between attempts to delete a server; HAProxy refuses that while it keeps idle connections to it.
+DELETE_AGAIN_S = 2.0
+_NONE: Mapping[str, Server] = {}
+
+
+def _open_requests(control: Control, backend: str = "-1", old_worker: int = 0) -> set[tuple[str, str]]:
+    """The backend and name of each server of a route that has requests."""
+    rows = control.table(SERVERS, ("pxname", "svname", "qcur", "scur"), backend, old_worker)
+    return {
+        (proxy, name)
+        for proxy, name, queued, current in rows
+        if proxy.startswith(haproxy.ROUTE_PREFIX) and (queued, current) != ("0", "0")
+    }
+
+
+class CurrentWorker:
+    """The worker that accepts connections.  After a :class:`ProxyError` its state must be read again."""
+
+    def __init__(self, control: Control, pid: int) -> None:
+        self.pid = pid
+        self._control = control
+        info = control.info()
+        if info.get("Pid") != str(pid):
+            raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
+        #: see :func:`fleet.ingress.haproxy.identity`
+        self.identity = info.get("description", "")
+        backends = (name for (name,) in control.table(BACKENDS, ("pxname",)))
+        self._used: dict[str, set[str]] = {name: set() for name in backends if name.startswith(haproxy.ROUTE_PREFIX)}
+        #: servers that get no new requests, and when to try next to delete each
+        self._leaving: dict[tuple[str, str], float] = {}
+        for backend, name, status in control.table(SERVERS, ("pxname", "svname", "status")):
+            if backend in self._used:
+                self._used[backend].add(name)
+                if not status.startswith("UP"):  # DOWN hides whether it is drained, so its state is set again
+                    self._used[backend].remove(name)
+                    self._leaving[backend, name] = 0.0
+        self._unsure = set(self._leaving)
+        self._applied: dict[str, Mapping[str, Server]] = {}
+        listed = control.ask(f"show ssl crt-list {haproxy.CERTIFICATE_LIST}").split()
+        self._certificates = {word for word in listed if word.startswith("certificate-")}
+
+    def set_servers(self, wanted: Servers) -> None:
+        """Add and drain servers; those of backends that this worker lacks have to wait for a reload."""
+        for backend, used in self._used.items():
+            servers = wanted.get(backend, _NONE)
+            if self._applied.get(backend) is not servers:
+                for name in servers.keys() - used:
+                    self._use(backend, name, servers[name])
+                for name in used - servers.keys():
+                    self._drain(backend, name)
+                self._applied[backend] = servers
+        for backend, name in self._unsure & self._leaving.keys():
+            self._drain(backend, name)
+        self._unsure = set()
+
+    def _use(self, backend: str, name: str, server: Server) -> None:
+        if self._leaving.pop((backend, name), None) is None:
+            self._control.run(haproxy.add_server(backend, server), "New server registered")
+        else:
+            self._control.run(f"enable health {backend}/{name}; set server {backend}/{name} state ready")
+        self._used[backend].add(name)
+
+    def _drain(self, backend: str, name: str) -> None:
+        """Not the state ``maint``: like a failed check, it ends the open requests."""
+        self._control.run(f"set server {backend}/{name} state drain")
+        self._used[backend].discard(name)
+        self._leaving[backend, name] = 0.0
+
+    def collect(self) -> set[str]:
+        """Delete the drained servers that have no requests; returns the names of those that have some."""
+        now = time.monotonic()
+        due = [server for server, when in self._leaving.items() if when <= now]
+        backends = {backend for backend, _ in due}
+        busy = {server for backend in backends for server in _open_requests(self._control, backend)}
+        for backend, name in set(due) - busy:
+            answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
+            if "Server deleted" in answer:
+                del self._leaving[backend, name]
+            else:
+                self._leaving[backend, name] = now + DELETE_AGAIN_S
+        return {name for _, name in busy.intersection(due)}
+
+    def set_certificates(self, hosts: Mapping[str, str], pems: Mapping[str, bytes]) -> None:
+        """Serve these files, each for its host name.  New ones come first, so that no name is ever without one."""
+        for name in hosts.keys() - self._certificates:
+            new, load, commit, add = haproxy.add_certificate(name, hosts[name], pems[hosts[name]])
+            self._control.run(new, "New empty certificate store")
+            self._control.run(load, "Transaction created")
+            self._control.run(commit, "Committing", "Success")
+            self._control.run(add, "Inserting", "Success")
+            self._certificates.add(name)
+        for name in self._certificates - hosts.keys():
+            self._control.run(f"del ssl crt-list {haproxy.CERTIFICATE_LIST} {name}; del ssl cert {name}", "deleted")
+            self._certificates.remove(name)
+
+
+class OldWorkers:
+    """Workers that a reload has replaced.  They send no new requests to instances, but finish those that they have."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._open: dict[int, set[tuple[str, str]]] = {}  # by process: the servers that had requests when last seen
+
+    def busy(self, pids: tuple[int, ...], wanted: Servers) -> set[str]:
+        """The names of the servers that are not wanted any more and still have requests of these workers."""
+        self._open = {pid: servers for pid, servers in self._open.items() if pid in pids}
+        busy: set[str] = set()
+        for pid in pids:
+            if pid not in self._open:
+                self._note(pid)
+            servers = self._open[pid]
+            unwanted = {(backend, name) for backend, name in servers if name not in wanted.get(backend, _NONE)}
+            backends = {backend for backend, _ in unwanted}
+            still = {server for backend in backends for server in _open_requests(self._control, backend, pid)}
+            servers -= unwanted - still
+            busy |= {name for _, name in unwanted & still}
+        return busy
+
+    def _note(self, pid: int) -> None:
+        if self._control.info(pid).get("Stopping") == "0":
+            raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
+        self._open[pid] = _open_requests(self._control, old_worker=pid)
