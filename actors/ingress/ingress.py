@@ -1,0 +1,185 @@
+"""The ingress actor: configures the HAProxy of its machine, and confirms that withdrawn instances have no requests.
+
+The unit ``argosy-ingress.service`` runs the process, so it outlives this actor.  The actor does nothing, and follows
+nothing, on a machine without that unit.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping
+from functools import partial
+
+from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
+from fleet.ingress.records import UNIT, Confirmation, confirmation_key
+from fleet.ingress.table import RouteTable, instance_id
+from fleet.records import EndpointRecord
+from kernel.actor import Ref, Timer, handles
+from kernel.host_port import is_loopback
+from metrics.sample import Sample
+
+from ..local.identity import Identity
+from ..store_client import StoreClient
+from .messages import KeepServing, PrepareProxy, ReleaseProxy
+from .presence import Presence
+from .sources import Sources
+
+logger = logging.getLogger("argosy.ingress")
+
+#: Seconds between two looks at the proxy: while something is awaited, and otherwise.
+BUSY_S, IDLE_S = 0.02, 2.0
+#: The pause between the looks for something that is awaited grows by this factor, up to this many seconds.
+BUSY_GROWTH, BUSY_S_MAX = 1.3, 0.25
+#: Seconds that a start waits for the store, and that HAProxy is then expected at any moment.
+READ_S, START_S = 2.0, 30.0
+#: Seconds after which a proxy that cannot be changed is a problem of the machine.
+PATIENCE_S = 10.0
+#: Seconds between two readings of HAProxy's counters.
+STATISTICS_S = 5.0
+
+
+class Ingress(StoreClient):
+    """Applies each change of the store to the proxy, one at a time; changes that arrive meanwhile are combined."""
+
+    def __init__(self, identity: Identity, proxy: Proxy, raft_ref: Ref) -> None:
+        super().__init__(raft_ref)
+        self._identity = identity
+        self._proxy = proxy
+        self._presence: Presence | None = None
+        self._sources: Sources | None = None  # None while this machine has no ingress
+        self._is_due = self._is_applying = False
+        self._next: Timer | None = None
+        self._pause_s = BUSY_S
+        self._expected_until = 0.0
+        self._failing_since: float | None = None
+        self._reloads = 0
+        self._statistics: Statistics | None = None
+
+    def on_start(self) -> None:
+        """Take over a proxy that is already there."""
+        if self._proxy.is_set_up():
+            self._activate()
+
+    def _activate(self) -> Sources:
+        if self._presence is None:
+            self._presence = Presence(self, self._identity.id)
+        if self._sources is None:
+            table = RouteTable(self._identity.id, is_loopback(self._identity.host))
+            self._sources = Sources(self, table, self._on_change)
+            self.start_task(self._count(self._sources))
+        return self._sources
+
+    # -- the unit -----------------------------------------------------------------------------
+
+    @handles(PrepareProxy)
+    async def _on_prepare(self, _: PrepareProxy) -> None:
+        sources, deadline = self._activate(), self.now() + READ_S
+        while ((wanted := sources.wanted()) is None or wanted.layout is None) and self.now() < deadline:
+            await self.sleep(BUSY_S)
+        if sources is not self._sources:
+            raise ProxyError("the unit has been stopped")
+        await self.outcome(partial(self._proxy.prepare, wanted))
+        self._expected_until = self.now() + START_S
+        self._on_change()
+
+    @handles(ReleaseProxy)
+    def _on_release(self, _: ReleaseProxy) -> None:
+        if self._sources is not None:
+            self._sources.stop()
+        self._sources = self._statistics = None
+        self._proxy.remove()
+        self._report("")
+        if self._presence is not None:
+            self._presence.set(False, {})
+
+    @handles(KeepServing)
+    async def _on_keep_serving(self, _: KeepServing) -> None:
+        if self._sources is not None and self._presence is not None:
+            await self._presence.flush()
+
+    # -- the proxy ----------------------------------------------------------------------------
+
+    def _on_change(self) -> None:
+        self._pause_s = BUSY_S
+        self._wake()
+
+    def _wake(self) -> None:
+        self._is_due = True
+        if not self._is_applying:
+            self._is_applying = True
+            self.start_task(self._apply_all())
+
+    async def _apply_all(self) -> None:
+        if self._next is not None:
+            self._next.cancel()
+        await self.sleep(0.0)  # the other changes of the same transaction
+        is_waiting = False
+        while self._is_due and self._sources is not None:
+            self._is_due = False
+            is_waiting = await self._apply(self._sources)
+        self._is_applying = False
+        if self._sources is not None:
+            self._next = self.after(self._pause_s if is_waiting else IDLE_S, self._wake)
+            self._pause_s = min(self._pause_s * BUSY_GROWTH, BUSY_S_MAX)
+
+    async def _apply(self, sources: Sources) -> bool:
+        """Apply the current state; returns whether something is awaited."""
+        wanted, withdrawn = sources.wanted(), dict(sources.table.withdrawn)
+        if wanted is None:
+            return False
+        try:
+            applied: Applied = await self.outcome(partial(self._proxy.apply, wanted))
+        except ProxyError as error:
+            self._note_failure(error)
+            return True
+        if sources is not self._sources or self._presence is None:
+            return False
+        self._failing_since, self._reloads = None, applied.reloads
+        self._report(applied.problem or sources.problem)
+        confirmations = self._confirmations(withdrawn, applied)
+        self._presence.set(applied.is_running, confirmations)
+        if not applied.is_running:
+            return self.now() < self._expected_until
+        return applied.is_pending or len(confirmations) < len(withdrawn)
+
+    def _confirmations(self, withdrawn: Mapping[bytes, EndpointRecord], applied: Applied) -> dict[bytes, bytes]:
+        return {
+            confirmation_key(record.machine, record.unit, self._identity.id): Confirmation(record.withdrawal).dump()
+            for key, record in withdrawn.items()
+            if instance_id(key) not in applied.busy
+        }
+
+    def _note_failure(self, error: ProxyError) -> None:
+        if self._failing_since is None:
+            self._failing_since = self.now()
+            logger.info("the ingress is not up to date: %s", error)
+        elif self.now() - self._failing_since > PATIENCE_S and self._sources is not None:
+            self._report(f"{error}; 'argosy unit restart {UNIT}' starts it again")
+
+    def _report(self, problem: str) -> None:
+        self.system.problems.report("ingress", f"ingress outdated: {problem}" if problem else "")
+
+    # -- metrics ------------------------------------------------------------------------------
+
+    async def _count(self, sources: Sources) -> None:
+        while sources is self._sources:
+            try:
+                self._statistics = await self.outcome(partial(self._proxy.statistics, tuple(sources.table.routes)))
+            except ProxyError:
+                self._statistics = None
+            await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)
+
+    def metrics(self) -> Iterator[Sample]:
+        """HAProxy's counters, on a machine with an ingress."""
+        if self._sources is None:
+            return
+        yield Sample("argosy_ingress_up", self._statistics is not None)
+        if self._statistics is None:
+            return
+        yield Sample("argosy_ingress_reloads", self._reloads)
+        yield Sample("argosy_ingress_connections", self._statistics.connections)
+        yield Sample("argosy_ingress_unrouted_requests", self._statistics.unrouted)
+        for route, counts in self._statistics.routes.items():
+            yield Sample("argosy_ingress_instances", counts.servers_up, (route,))
+            for digit, count in enumerate(counts.responses, 1):
+                yield Sample("argosy_ingress_requests", count, (route, f"{digit}xx"))

@@ -1,0 +1,23 @@
+"""The messages of the ingress actor."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+#: The path of the actor on its host.
+INGRESS = "ingress"
+
+
+@dataclass(frozen=True, slots=True)
+class PrepareProxy:
+    """HAProxy is about to start: write its files.  Fails with the reason why it cannot start yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseProxy:
+    """HAProxy has stopped, and is not restarted: delete its files, and stop following the store."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeepServing:
+    """The host process restarts: answer once this machine's records are bound to the lease that covers the restart."""

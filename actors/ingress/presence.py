@@ -1,0 +1,103 @@
+"""The records by which stopping units know of this machine's ingress: that it serves, and what it has confirmed."""
+
+from __future__ import annotations
+
+import logging
+
+from brain import commands
+from brain.kv import TXN_OPERATIONS_MAX
+from brain.store import Item
+from fleet.ingress.records import CONFIRMATIONS, SERVING
+from fleet.records import ALIVE, key_of
+from kernel.mailbox import Promise
+
+from ..local.store import StoreAccess, put
+from ..store_client import StoreClient
+
+logger = logging.getLogger("argosy.ingress")
+
+#: Seconds before a failed write is repeated.
+RETRY_S = 0.3
+#: The lease and value of a record that may exist.
+_UNKNOWN = (0, b"")
+
+
+class Presence:
+    """Keeps the records equal to the wanted ones, bound to whichever lease the machine holds."""
+
+    def __init__(self, owner: StoreClient, machine: str) -> None:
+        self._owner = owner
+        self._store = StoreAccess(owner, owner.raft_ref)
+        self._machine = machine
+        self._alive_key, self._serving_key = key_of(ALIVE, machine), key_of(SERVING, machine)
+        self._wanted: dict[bytes, bytes] | None = None  # None: what an earlier host process wrote stays
+        self._stored: dict[bytes, tuple[int, bytes]] | None = None  # lease and value; None until they are read
+        self._lease = 0
+        self._is_writing = False
+        self._waiting: list[Promise] = []
+        self._alive = owner.mirror(
+            self._alive_key, lambda items: self._on_alive(items.get(self._alive_key)), self._on_alive_change
+        )
+
+    def set(self, is_serving: bool, confirmations: dict[bytes, bytes]) -> None:
+        """Replace the wanted records."""
+        wanted = {self._serving_key: b"", **confirmations} if is_serving else {}
+        if wanted != self._wanted:
+            self._wanted = wanted
+            self._wake()
+
+    def stop(self) -> None:
+        """Stop following the lease; records that are not wanted are still deleted."""
+        self._owner.drop_mirror(self._alive)
+
+    async def flush(self) -> None:
+        """Wait until the records are bound to the machine's current lease."""
+        self._on_alive(await self._store.get(self._alive_key))
+        if self._is_writing:
+            self._waiting.append(written := Promise())
+            await written
+
+    def _on_alive_change(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        if key == self._alive_key:
+            self._on_alive(item)
+
+    def _on_alive(self, item: Item | None) -> None:
+        self._lease = item.lease if item is not None else 0
+        self._wake()
+
+    def _wake(self) -> None:
+        if not self._is_writing and self._wanted is not None:
+            self._is_writing = True
+            self._owner.start_task(self._write_all())
+
+    async def _write_all(self) -> None:
+        while True:
+            try:
+                if not await self._write_some():
+                    break
+            except Exception as error:  # there is no quorum, or the lease has just ended
+                logger.debug("the records of the ingress are not written yet: %s", error)
+                await self._owner.sleep(RETRY_S)
+        self._is_writing = False
+        waiting, self._waiting = self._waiting, []
+        for written in waiting:
+            written.reply(None)
+
+    async def _write_some(self) -> bool:
+        """Write one transaction; False if there is nothing to write."""
+        if self._stored is None:
+            own = [key for key in await self._store.keys(CONFIRMATIONS) if key.endswith(f"/{self._machine}".encode())]
+            self._stored = dict.fromkeys([self._serving_key, *own], _UNKNOWN)
+        stored, wanted, lease = self._stored, self._wanted or {}, self._lease
+        outdated = [key for key, value in wanted.items() if lease and stored.get(key) != (lease, value)]
+        keys = [*outdated, *sorted(stored.keys() - wanted.keys())][:TXN_OPERATIONS_MAX]
+        if not keys:
+            return False
+        stored.update(dict.fromkeys(keys, _UNKNOWN))
+        await self._store.write([put(key, wanted[key], lease) if key in wanted else commands.delete(key) for key in keys])
+        for key in keys:
+            if key in wanted:
+                stored[key] = lease, wanted[key]
+            else:
+                del stored[key]
+        return True

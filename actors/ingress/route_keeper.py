@@ -1,0 +1,124 @@
+"""The leader's actor that derives the records of routes from the stored units, while the ingress is enabled."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from brain import commands
+from brain.commands import Operation
+from brain.kv import TXN_OPERATIONS_MAX
+from brain.store import Item
+from fleet.ingress.claims import MARK, Claim, claims_of, record_of
+from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
+from fleet.records import UNITS, key_of, name_in
+from kernel.actor import Ref
+
+from ..leader.leader_actor import LeaderActor, NotWritten
+from ..leader.stored_units import unit_record
+from ..operator.pace import Pace
+from ..ports import Ports
+
+#: Seconds before a failed write is repeated.
+RETRY_S = 0.5
+
+
+def stored_claims(unit: str, item: Item | None) -> list[Claim]:
+    """The claims of a stored unit; during its rollout, a global unit has two files."""
+    if item is None or MARK.encode() not in item.value:
+        return []
+    record = unit_record(item.value)
+    contents = [record.content, *([record.next.content] if record.next is not None else [])]
+    return [claim for content in contents for claim in claims_of(unit, content)]
+
+
+class RouteKeeper(LeaderActor):
+    """Commands check the claims before they store a unit; this actor publishes the result for the machines."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES)
+
+    def __init__(self, ports: Ports, raft_ref: Ref) -> None:
+        super().__init__(ports, raft_ref)
+        self._is_working = False
+        self.on_lead()
+
+    def on_lead(self) -> None:
+        """Forget the claims."""
+        self._by_unit: dict[str, list[Claim]] = {}
+        self._by_route: dict[str, set[Claim]] = {}
+        self._created: dict[str, int] = {}  # the revision that created each unit with a claim
+        self._units: set[str] = set()  # that have changed
+        self._routes: set[str] = set()  # whose records may be wrong
+        self._is_stale = True  # everything must be compared
+
+    def on_mirror_ready(self) -> None:
+        """Compare everything."""
+        self._is_stale = True
+        self._wake()
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """Note the units whose routes may have changed."""
+        if key == CONFIG:
+            self.on_mirror_ready()
+        elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
+            self._units.add(name_in(UNITS, key))
+            self._wake()
+
+    def _wake(self) -> None:
+        if not self._is_working:
+            self._is_working = True
+            self.start_task(self._work())
+
+    async def _work(self) -> None:
+        await self.sleep(0.0)  # the other changes of the same transaction
+        pace = Pace(self)
+        while self.active:
+            self.follow(UNITS, CONFIG in self.items(CONFIG))
+            if not self.may_decide:
+                break
+            if self._is_stale:
+                self._note_all()
+            elif self._units:
+                await pace.spend(self._read(self._units.pop()))
+            elif self._routes:
+                await self._write([self._routes.pop() for _ in range(min(len(self._routes), TXN_OPERATIONS_MAX))])
+            else:
+                break
+        self._is_working = False
+
+    def _note_all(self) -> None:
+        self._is_stale, mark = False, MARK.encode()
+        self._units = {*self._by_unit, *(name_in(UNITS, k) for k, i in self.items(UNITS).items() if mark in i.value)}
+        self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
+
+    def _read(self, unit: str) -> int:
+        """Bring the claims of a unit up to date; returns the bytes of its record."""
+        item = self.items(UNITS).get(key_of(UNITS, unit))
+        old, new = set(self._by_unit.pop(unit, ())), stored_claims(unit, item)
+        self._created.pop(unit, None)
+        if item is not None and new:
+            self._by_unit[unit], self._created[unit] = new, item.create
+        for claim in old.symmetric_difference(new):
+            claims = self._by_route.setdefault(claim.route, set())
+            claims ^= {claim}
+            if not claims:
+                del self._by_route[claim.route]
+            self._routes.add(claim.route)
+        return len(item.value) if item is not None else 0
+
+    def _step(self, route: str) -> Operation | None:
+        key = key_of(ROUTES, route)
+        item = self.items(ROUTES).get(key)
+        if route not in self._by_route:
+            return commands.delete(key) if item is not None else None
+        current = RouteRecord.load(item.value) if item is not None else None
+        record = record_of(self._by_route[route], current, self._created)
+        return commands.put(key, record.dump()) if record != current else None
+
+    async def _write(self, routes: list[str]) -> None:
+        steps = [step for route in sorted(routes) if (step := self._step(route)) is not None]
+        try:
+            if steps:
+                await self.decide([], steps)
+        except NotWritten:
+            self._routes.update(routes)
+            await self.sleep(RETRY_S)

@@ -1,0 +1,87 @@
+"""Follows what a machine's proxy must serve: routes, endpoints and certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from brain.store import Item
+from fleet.ingress.proxy import Layout, Wanted
+from fleet.ingress.records import ROUTES, RouteRecord, Tls
+from fleet.ingress.routes import host_of
+from fleet.ingress.table import RouteTable
+from fleet.records import ENDPOINTS, EndpointRecord, name_in
+
+from ..store_client import StoreClient
+from .certificate_mirror import CertificateMirror
+
+#: What the stored form of an endpoint with routes contains; the others are not decoded.
+_HAS_ROUTES = b'"routes":{"'
+
+
+class Sources:
+    """One watch brings the endpoints of all services, so changes arrive in the order of the store."""
+
+    def __init__(self, owner: StoreClient, table: RouteTable, on_change: Callable[[], None]) -> None:
+        self.table = table
+        self._owner = owner
+        self._on_change = on_change
+        self._layout: Layout | None = None
+        self._pems: Mapping[str, bytes] | None = None
+        self._is_outdated = True  # the two above
+        self._routes = owner.mirror(ROUTES, self._on_routes, self._on_route)
+        self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
+        self._certificates = CertificateMirror(owner, self._outdate)
+
+    def stop(self) -> None:
+        """Stop following."""
+        self._owner.drop_mirror(self._routes)
+        self._owner.drop_mirror(self._endpoints)
+        self._certificates.stop()
+
+    @property
+    def problem(self) -> str:
+        """Why a certificate is missing; empty if none is."""
+        return min(self._certificates.problems.values(), default="")
+
+    def wanted(self) -> Wanted | None:
+        """None until the routes and endpoints have been read: an empty table must never replace a good one."""
+        if not (self._routes.ready and self._endpoints.ready):
+            return None
+        if self._is_outdated and self._certificates.ready:
+            routes = self.table.routes.items()
+            bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
+            pems = {host: bundle.pem for host, bundle in bundles.items()}
+            layout = Layout({name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint)
+            self._pems = self._pems if pems == self._pems else pems
+            self._layout = self._layout if layout == self._layout else layout
+            self._is_outdated = False
+        return Wanted(self._layout, self.table.servers(), self._pems)
+
+    def _outdate(self) -> None:
+        self._is_outdated = True
+        self._on_change()
+
+    def _on_routes(self, items: dict[bytes, Item]) -> None:
+        for name in list(self.table.routes):
+            self.table.set_route(name, None)
+        for key, item in items.items():
+            self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value))
+        self._outdate()
+
+    def _on_route(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value) if item is not None else None)
+        self._outdate()
+
+    def _on_endpoints(self, items: dict[bytes, Item]) -> None:
+        for key in {*self.table.endpoint_keys(), *items}:
+            self.table.set_endpoint(key, routed_endpoint(items.get(key)))
+        self._on_change()
+
+    def _on_endpoint(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        if self.table.set_endpoint(key, routed_endpoint(item)):
+            self._on_change()
+
+
+def routed_endpoint(item: Item | None) -> EndpointRecord | None:
+    """A stored endpoint record, if it has routes."""
+    return EndpointRecord.load(item.value) if item is not None and _HAS_ROUTES in item.value else None

@@ -1,0 +1,150 @@
+"""Checks the routes of unit files before they are stored, against those of all other units.
+
+Every transaction that adds a claim writes one key, and requires that it has not changed since the check.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store, prefix_end
+from fleet.ingress.claims import MARK, Claim, claims_of, conflict, declared, family
+from fleet.ingress.records import CONFIG, LAST_CLAIM
+from fleet.ingress.routes import host_of
+from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutRecord, key_of, load_versions, name_in
+from fleet.unitfile.spec import UnitSpec
+from kernel.errors import BadRequest
+
+from ...ingress.route_keeper import stored_claims
+from ...leader.stored_units import unit_record
+from ..call import Call
+from ..pace import Pace
+
+#: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
+CLAIM_TRIES = 200
+
+
+class Reservation(NamedTuple):
+    """Checked claims, which hold as long as no other transaction has claimed a route since this revision."""
+
+    revision: int
+
+    @property
+    def guard(self) -> Compare:
+        """The condition for the transaction that stores the files."""
+        return commands.modified_at(LAST_CLAIM, self.revision)
+
+    @property
+    def step(self) -> Operation:
+        """The write that must be part of that transaction."""
+        return commands.put(LAST_CLAIM, b"")
+
+
+class _Snapshot(NamedTuple):
+    revision: int  # of the last claim
+    units: dict[bytes, Item]  # those that may have routes
+    rollouts: list[tuple[str, Item, Item]]  # of those that may have had some: the unit, its rollout and its versions
+
+
+def _with(store: Store, prefix: bytes, text: str) -> dict[bytes, Item]:
+    mark = text.encode()
+    return {key: item for key, item in store.range(prefix, prefix_end(prefix)) if mark in item.value}
+
+
+def _snapshot(store: Store) -> _Snapshot:
+    last = store.live.get(LAST_CLAIM)
+    versions = {name_in(VERSIONS, key): item for key, item in _with(store, VERSIONS, MARK).items()}
+    rollouts = [
+        (unit, rollout, item)
+        for unit, item in versions.items()
+        if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
+    ]
+    return _Snapshot(last.mod if last is not None else 0, _with(store, UNITS, MARK), rollouts)
+
+
+async def _held(snapshot: _Snapshot, pace: Pace) -> list[Claim]:
+    """The claims of the stored units, and of both files of each rollout, which may end with either."""
+    held: list[Claim] = []
+    for key, item in snapshot.units.items():
+        held += stored_claims(name_in(UNITS, key), item)
+        await pace.spend(len(item.value))
+    for name, item, versions in snapshot.rollouts:
+        rollout = RolloutRecord.load(item.value)
+        if not rollout.phase.is_over:
+            units = sorted({name, *(target for target in rollout.targets if family(target) == name)})
+            files = [kept.content for kept in load_versions(versions.value) if kept.hash in (rollout.old, rollout.new)]
+            for unit, content in ((unit, content) for unit in units for content in files):
+                held += claims_of(unit, content)
+                await pace.spend(len(content))
+    return held
+
+
+async def reserve(
+    call: Call, files: Mapping[str, str], gone: Collection[str] = (), updated: Collection[str] = ()
+) -> Reservation | None:
+    """Check the claims of these files, by unit; None if they have none.  Raises :class:`BadRequest` for a taken route.
+
+    ``gone``: units whose stored files the same command deletes or replaces.  ``updated``: those that it rolls out.
+    """
+    pace, new = Pace(call.actor), list[Claim]()
+    for unit, content in files.items():
+        if MARK in content:
+            new += claims_of(unit, content)
+            await pace.spend(len(content))
+    if not new:
+        return None
+    snapshot = await call.read(_snapshot)
+    held = [claim for claim in await _held(snapshot, pace) if claim.unit not in gone]
+    if call.keeps_rights:
+        _refuse_foreign_hosts(call, held, new, files)
+    if reason := conflict(held, new, updated):
+        raise BadRequest(reason)
+    return Reservation(snapshot.revision)
+
+
+def _refuse_foreign_hosts(call: Call, held: list[Claim], new: list[Claim], files: Mapping[str, str]) -> None:
+    """An operator cannot change Route=, but chooses the names of instances, and with them what %i stands for."""
+    foreign = {host_of(claim.route): claim for claim in held if not call.may_operate(claim.unit)}
+    kept = {(claim.route, claim.unit) for claim in held}
+    for claim in new:
+        other = foreign.get(host_of(claim.route))
+        if other is None or (claim.route, claim.unit) in kept or claim.unit in call.fleet.stored_units():
+            continue
+        if (claim.route, claim.tls) not in declared(family(claim.unit), files[claim.unit]).routes:
+            call.forbid(
+                f"{claim.unit} is new, and its name gives it Route={claim.route}, on a host name of {other.unit}, "
+                "which is not one of your units: an administrator starts it first"
+            )
+
+
+async def refuse_foreign_services(call: Call, files: Mapping[str, str]) -> None:
+    """Keep an operator from joining the service of somebody else's units by the name of a new instance."""
+    if not call.keeps_rights:
+        return
+    pace, chosen = Pace(call.actor), dict[str, str]()
+    for unit, content in files.items():
+        if "%" in content and "@" in unit and not declared(family(unit), content).service:
+            chosen[declared(unit, content).service] = unit
+            await pace.spend(len(content))
+    chosen.pop("", None)
+    units = await call.read(lambda store: _with(store, UNITS, "")) if chosen else {}
+    for key, item in units.items():
+        other, content = name_in(UNITS, key), unit_record(item.value).content
+        if other.endswith(".service") and not call.may_operate(other):
+            if (service := declared(other, content).service) in chosen:
+                call.forbid(
+                    f"{chosen[service]} is new, and its name makes it a part of the service {service} of {other}, "
+                    "which is not one of your units: an administrator starts it first"
+                )
+            await pace.spend(len(content))
+
+
+async def about_ingress(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:
+    """A warning if units have routes that no ingress serves."""
+    unit = next((unit for unit, spec in specs.items() if spec.routes), None)
+    if unit is None or await call.read(lambda store: CONFIG in store.live):
+        return []
+    return [f"{unit}: Route= has no effect until you run 'argosy ingress enable'"]

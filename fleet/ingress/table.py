@@ -1,0 +1,80 @@
+"""The servers of each route, kept up to date from single changes of routes and endpoints."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ..records import EndpointRecord
+from .proxy import Server, short_digest
+from .records import RouteRecord
+from .servers import target
+
+
+def instance_id(endpoint_key: bytes) -> str:
+    """What the proxy calls an instance."""
+    return short_digest(endpoint_key)
+
+
+class RouteTable:
+    """A route leads to the instances that name it, if their service holds it.  A change costs work for its routes only."""
+
+    def __init__(self, machine: str, is_on_loopback: bool) -> None:
+        """``is_on_loopback``: whether this machine's units are announced on loopback, as in a local cluster."""
+        self.routes: dict[str, RouteRecord] = {}
+        #: the instances with routes that wait for their stop, by the keys of their endpoints
+        self.withdrawn: dict[bytes, EndpointRecord] = {}
+        self._machine = machine
+        self._is_on_loopback = is_on_loopback
+        self._endpoints: dict[bytes, EndpointRecord] = {}
+        self._offered: dict[str, dict[Server, str]] = {}  # by route: each server, with its service
+        self._servers: dict[str, frozenset[Server]] = {}
+        self._changed: set[str] = set()  # routes
+
+    def set_route(self, name: str, record: RouteRecord | None) -> None:
+        """Add, change or remove (None) a route."""
+        if record is None:
+            self.routes.pop(name, None)
+        else:
+            self.routes[name] = record
+        self._changed.add(name)
+
+    def set_endpoint(self, key: bytes, record: EndpointRecord | None) -> bool:
+        """Add, change or remove (None) an endpoint; returns whether the ingress is concerned."""
+        before = self._endpoints.pop(key, None)
+        self.withdrawn.pop(key, None)
+        for route, server in self._servers_of(key, before):
+            del self._offered[route][server]
+            if not self._offered[route]:
+                del self._offered[route]
+            self._changed.add(route)
+        if record is None or not record.routes:
+            return before is not None
+        self._endpoints[key] = record
+        if record.withdrawal:
+            self.withdrawn[key] = record
+        for route, server in self._servers_of(key, record):
+            self._offered.setdefault(route, {})[server] = record.service
+            self._changed.add(route)
+        return True
+
+    def endpoint_keys(self) -> list[bytes]:
+        """The keys of the endpoints that have routes."""
+        return list(self._endpoints)
+
+    def _servers_of(self, key: bytes, record: EndpointRecord | None) -> list[tuple[str, Server]]:
+        if record is None or record.withdrawal:
+            return []
+        is_remote = record.machine != self._machine and not self._is_on_loopback
+        targets = ((route, target(record, port)) for route, port in record.routes.items())
+        return [(route, Server(instance_id(key), *found, is_remote)) for route, found in targets if found is not None]
+
+    def servers(self) -> Mapping[str, frozenset[Server]]:
+        """A snapshot; the servers of a route that has not changed are the same object as in the last one."""
+        for route in self._changed:
+            if (record := self.routes.get(route)) is None:
+                self._servers.pop(route, None)
+            else:
+                offered = self._offered.get(route, {}).items()
+                self._servers[route] = frozenset(server for server, service in offered if record.admits(service))
+        self._changed = set()
+        return dict(self._servers)
