@@ -28,6 +28,8 @@ class Server(NamedTuple):
     instance: str  # the :func:`short_digest` of its endpoint's key
     host: str  # an IP address, or a host name that the proxy's port resolves
     port: int
+    #: on another machine: an address such as 127.0.0.1, which would lead to this one, is ignored
+    is_remote: bool = False
 
 
 @dataclass(frozen=True, slots=True)

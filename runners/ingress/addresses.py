@@ -11,6 +11,7 @@ from ipaddress import ip_address
 
 from fleet.ingress import haproxy
 from fleet.ingress.proxy import Server
+from fleet.ingress.servers import is_local
 
 from .workers import Servers
 
@@ -46,7 +47,7 @@ class Addresses:
             server if _is_address(server.host) else server._replace(host=self._used.get(server.host, ""))
             for server in servers
         )
-        return {haproxy.server_name(server): server for server in resolved if server.host}
+        return {haproxy.server_name(server): server for server in resolved if _is_usable(server)}
 
     def _look_up(self, names: set[str]) -> None:
         now, first = time.monotonic(), []
@@ -70,6 +71,10 @@ class Addresses:
             return
         if self._known.get(name) not in found:
             self._known[name] = min(found, key=lambda address: (":" in address, address))
+
+
+def _is_usable(server: Server) -> bool:
+    return bool(server.host) and not (server.is_remote and is_local(server.host))
 
 
 def _is_address(host: str) -> bool:
