@@ -10,6 +10,7 @@ import hmac
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 
 from brain.store import Store
 from fleet.records import ACCESS, Access, Role
@@ -29,6 +30,18 @@ JOIN_TOKEN = "join token"  # noqa: S105 - not a secret
 
 #: Looks up the access that was granted to a name.
 Find = Callable[[str], Access | None]
+
+
+class Forbidden(ArgosyError):
+    """The caller's role does not allow a command; the text says which one does."""
+
+    code = "forbidden"
+
+
+def matches(patterns: tuple[str, ...], unit: str) -> bool:
+    """Whether one of the patterns matches a unit's name, with or without the suffix."""
+    stem = unit.rpartition(".")[0]
+    return any(fnmatchcase(unit, pattern) or fnmatchcase(stem, pattern) for pattern in patterns)
 
 
 class UnknownCaller(ArgosyError):

@@ -9,16 +9,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from fnmatch import fnmatchcase
 
 from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
-from kernel.errors import ArgosyError
 
 from ..leader.stored_units import StoredUnits
+from .access import Forbidden as Forbidden
+from .access import matches as matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
 from .commands.edits import UNITS_MAX, instance, refuse_many_units
@@ -42,18 +42,6 @@ _CONTAINER_KEYS = frozenset(
 
 #: Characters that are a line break or white space to only some readers of unit files, and control characters.
 _AMBIGUOUS = re.compile(r"[^\S \t]|[\x00-\x08\x0a-\x1f\x7f-\x9f\ufeff]")
-
-
-class Forbidden(ArgosyError):
-    """The caller's role does not allow a command; the text says which one does."""
-
-    code = "forbidden"
-
-
-def matches(patterns: tuple[str, ...], unit: str) -> bool:
-    """Whether one of the patterns matches a unit's name, with or without the suffix."""
-    stem = unit.rpartition(".")[0]
-    return any(fnmatchcase(unit, pattern) or fnmatchcase(stem, pattern) for pattern in patterns)
 
 
 def check(

@@ -24,6 +24,7 @@ from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace, batches
+from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
@@ -144,7 +145,8 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
             break
     if problems:
         raise syntax.UnitFileError(problems)
-    return checked._replace(warnings=limits.shortened(checked.warnings, MESSAGES_MAX))
+    warnings = await about_ingress(call, checked.services) + checked.warnings
+    return checked._replace(warnings=limits.shortened(warnings, MESSAGES_MAX))
 
 
 async def new_meanings(call: Call, files: CheckedFiles) -> list[str]:
@@ -210,9 +212,12 @@ async def change_units(
     ``change(known, units)`` gets the units as they are stored now.  It is called again for those that are not changed
     yet if somebody else has changed one of them.  ``in_parts``: it may get units that have no relations a few at a
     time, so that this host serves others meanwhile; nothing is written before it has accepted all of them.
+    The routes of new files are claimed in the same transactions.
     """
-    left, newest = list(units), 0
-    for _ in range(EDIT_TRIES):
+    left, newest, tries = list(units), 0, 0
+    reservation: Reservation | None = None
+    while tries < (EDIT_TRIES if reservation is None else CLAIM_TRIES):
+        tries += 1
         await parse_related(call, call.fleet.stored_units(), left)
         known = await _stored_now(call)
         edits: list[tuple[str, Compare, Operation]] = []
@@ -220,10 +225,15 @@ async def change_units(
         for part in list(batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES)) if is_divisible else [left]:
             edits += [(unit, known.guard(unit), step) for unit, step in change(known, part).items()]
             await call.actor.sleep(0)
+        reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
         for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
-            revision = await call.transaction([guard for _, guard, _ in batch], [step for _, _, step in batch])
+            guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]
+            if reservation is not None:
+                guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+            revision = await call.transaction(guards, steps)
             if not revision:
                 break
+            reservation = reservation and Reservation(revision)
             changed = {unit for unit, _, _ in batch}
             newest, left = revision, [unit for unit in left if unit not in changed]
         else:

@@ -44,6 +44,7 @@ from .edits import (
     refuse_many_units,
     refuse_other_names,
 )
+from .route_claims import reserve
 from .scaling import surplus
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
@@ -149,6 +150,7 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
         rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
+    await _check_routes(call, rows, files, units)
     await _predict(call.fleet, [row for row in rows if row.unit not in timed], checked, units, pace)
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
@@ -159,6 +161,16 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     return ApplyPlan(
         rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings
     )
+
+
+async def _check_routes(call: Call, rows: list[PlanRow], files: dict[str, str], units: StoredUnits) -> None:
+    """Refuse a plan that would give a route to two services."""
+    gone = {row.unit for row in rows if row.change == "destroy"}
+    created = (row.unit for row in rows if row.change == "create")
+    new = {unit: files.get(unit) or files[names.parse(unit).template] for unit in created}
+    changed = (row.unit for row in rows if row.change == "update")
+    updated = {name: files[unit] for unit in changed for name in (unit, *units.instances(unit)) if name not in gone}
+    await reserve(call, new | updated, gone, updated.keys())
 
 
 def _seen(stored: StoredVersions, unit: str) -> UnitSnapshot:

@@ -21,6 +21,7 @@ from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_other_names
+from .route_claims import reserve
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 
@@ -73,6 +74,9 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
             check_change(unit, stored.wanted(unit), files[unit])
         return begin(stored, unit, files[unit], how, call.wall())
 
+    known = call.fleet.stored_units()
+    targets = {name: files[unit] for unit in files for name in (unit, *known.instances(unit))}
+    await reserve(call, targets, updated=targets.keys())  # no rollout begins if a later one would be refused
     return Updated([await transact(call, partial(change, unit=unit)) for unit in sorted(files)], warnings)
 
 
@@ -92,7 +96,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
         if call.keeps_rights:
             check_change(unit, stored.wanted(unit), version.content)
         begun = begin(stored, unit, version.content, None, call.wall())
-        return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps)
+        return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps, begun.files)
 
     return await transact(call, change)
 

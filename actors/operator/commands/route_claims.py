@@ -19,7 +19,8 @@ from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
 from ...ingress.route_keeper import stored_claims
-from ...leader.stored_units import unit_record
+from ...leader.stored_units import StoredUnits, unit_record
+from ..access import Forbidden
 from ..call import Call
 from ..pace import Pace
 
@@ -108,19 +109,18 @@ async def reserve(
 def _refuse_foreign_hosts(call: Call, held: list[Claim], new: list[Claim], files: Mapping[str, str]) -> None:
     """An operator cannot change Route=, but chooses the names of instances, and with them what %i stands for."""
     foreign = {host_of(claim.route): claim for claim in held if not call.may_operate(claim.unit)}
-    kept = {(claim.route, claim.unit) for claim in held}
     for claim in new:
         other = foreign.get(host_of(claim.route))
-        if other is None or (claim.route, claim.unit) in kept or claim.unit in call.fleet.stored_units():
+        if other is None or claim.unit in call.fleet.stored_units():
             continue
         if (claim.route, claim.tls) not in declared(family(claim.unit), files[claim.unit]).routes:
-            call.forbid(
+            raise Forbidden(
                 f"{claim.unit} is new, and its name gives it Route={claim.route}, on a host name of {other.unit}, "
                 "which is not one of your units: an administrator starts it first"
             )
 
 
-async def refuse_foreign_services(call: Call, files: Mapping[str, str]) -> None:
+async def _refuse_foreign_services(call: Call, files: Mapping[str, str]) -> None:
     """Keep an operator from joining the service of somebody else's units by the name of a new instance."""
     if not call.keeps_rights:
         return
@@ -130,16 +130,29 @@ async def refuse_foreign_services(call: Call, files: Mapping[str, str]) -> None:
             chosen[declared(unit, content).service] = unit
             await pace.spend(len(content))
     chosen.pop("", None)
-    units = await call.read(lambda store: _with(store, UNITS, "")) if chosen else {}
+    units = await call.read(lambda store: dict(store.range(UNITS, prefix_end(UNITS)))) if chosen else {}
     for key, item in units.items():
         other, content = name_in(UNITS, key), unit_record(item.value).content
         if other.endswith(".service") and not call.may_operate(other):
             if (service := declared(other, content).service) in chosen:
-                call.forbid(
+                raise Forbidden(
                     f"{chosen[service]} is new, and its name makes it a part of the service {service} of {other}, "
                     "which is not one of your units: an administrator starts it first"
                 )
             await pace.spend(len(content))
+
+
+async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:
+    """Check the edits that create units or replace their files, as :func:`reserve` does."""
+    files, gone = dict[str, str](), set[str]()
+    for unit, step in edits.items():
+        value = commands.PutView(step).value if commands.name_of(step) == commands.PUT else None
+        if value is None:
+            gone.add(unit)
+        elif unit not in known or known[unit].record.hash != unit_record(value).hash:
+            files[unit] = unit_record(value).content
+    await _refuse_foreign_services(call, {unit: content for unit, content in files.items() if unit not in known})
+    return await reserve(call, files, gone | files.keys())
 
 
 async def about_ingress(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:

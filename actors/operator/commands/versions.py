@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import count
 from typing import Generic, TypeVar
 
 from msgspec import Struct
@@ -33,6 +34,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ...leader.stored_units import StoredUnits
 from ..call import Call
 from .edits import EDIT_TRIES
+from .route_claims import CLAIM_TRIES, reserve
 
 #: The most versions of a unit that are retained, and their bytes; the newest two are always retained.
 VERSIONS_KEPT, VERSIONS_BYTES_MAX = 10, 256 * 1024
@@ -102,6 +104,8 @@ class PlannedChange(Generic[T]):
     answer: T
     guards: list[Compare]
     steps: list[Operation]
+    #: the new file of each unit that gets one, now or by a rollout
+    files: dict[str, str] = field(default_factory=dict)
 
 
 def _read(store: Store) -> StoredVersions:
@@ -120,10 +124,15 @@ async def read_stored(call: Call) -> StoredVersions:
 
 async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
     """Change units, versions and rollouts together; ``change`` is called again if somebody else changed them."""
-    for _ in range(EDIT_TRIES):
+    for tries in count(1):
         found = change(await read_stored(call))
-        if not found.steps or await call.transaction(found.guards, found.steps):
+        guards, steps = found.guards, found.steps
+        if reservation := await reserve(call, found.files, updated=found.files.keys()):
+            guards, steps = [*guards, reservation.guard], [*steps, reservation.step]
+        if not steps or await call.transaction(guards, steps):
             return found.answer
+        if tries >= (EDIT_TRIES if reservation is None else CLAIM_TRIES):
+            break
     raise Failed("too many concurrent changes to the same units; nothing was changed")
 
 
@@ -157,7 +166,7 @@ def begin(
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
     steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]
-    return PlannedChange(Begun(unit, "rollout"), guards, steps)
+    return PlannedChange(Begun(unit, "rollout"), guards, steps, dict.fromkeys([unit, *targets], content))
 
 
 def _replace_files(
@@ -181,7 +190,8 @@ def _replace_files(
         ended = replace(active, phase=RolloutPhase.FAILED, reason="a newer file came", ended=round(now, 3))
         steps.append(commands.put(key_of(ROLLOUTS, unit), ended.dump()))
         steps += [commands.delete(key_of(UNITS, name)) for name in sorted(_surge_left(stored, unit, active))]
-    return PlannedChange(Begun(unit, "replaced"), [*map(stored.units.guard, units), *guards], [*steps, kept])
+    guards = [*map(stored.units.guard, units), *guards]
+    return PlannedChange(Begun(unit, "replaced"), guards, [*steps, kept], dict.fromkeys(units, content))
 
 
 def _surge_left(stored: StoredVersions, unit: str, active: RolloutRecord | None) -> set[str]:
