@@ -1,0 +1,1 @@
+"""The ingress and its certificates, with real HAProxy."""

@@ -1,0 +1,52 @@
+"""A web server for the tests of the ingress; as a program it serves ``$PORT``, and exits at once on SIGTERM.
+
+It answers with its name, the path and the headers in JSON.  ``/hold`` sends the head at once, and the body after the
+request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+
+class Backend(ThreadingHTTPServer):
+    """Listens on loopback."""
+
+    request_queue_size = 128
+
+    def __init__(self, name: str, port: int = 0) -> None:
+        super().__init__(("127.0.0.1", port), _Handler)
+        self.name = name
+
+    def handle_error(self, *_: object) -> None:
+        """HAProxy resets idle connections."""
+
+
+class _Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: Backend
+
+    def do_GET(self) -> None:
+        if self.headers["Upgrade"]:
+            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+            while data := self.connection.recv(1024):
+                self.wfile.write(data)
+            self.close_connection = True
+            return
+        headers = {name.lower(): self.headers.get_all(name) for name in self.headers}
+        body = json.dumps({"name": self.server.name, "path": self.path, "headers": headers}).encode()
+        head = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode()
+        if self.path.endswith("/hold"):
+            self.wfile.write(head)
+            head = b""
+        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        self.wfile.write(head + body)
+
+    do_POST = do_GET
+
+
+if __name__ == "__main__":
+    Backend(os.environ["ARGOSY_UNIT"], int(os.environ["PORT"])).serve_forever()

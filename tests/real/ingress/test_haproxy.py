@@ -1,0 +1,287 @@
+"""The generated configuration and the runtime commands, on real HAProxy without a cluster."""
+
+from __future__ import annotations
+
+import datetime
+import os
+import socket
+import ssl
+import subprocess
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+
+from fleet.ingress.haproxy import Address, Machine
+from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
+from fleet.ingress.records import UNIT
+from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
+from fleet.unitfile import parser
+from fleet.unitfile.execution import SEARCH_PATH
+from runners.ingress import requirements
+from runners.ingress.control import Control
+from runners.ingress.port import HaproxyPort
+from runners.machine.interfaces import unused_port
+from runners.units.credentials import Credentials
+
+from ...waiting import PATIENCE_S, wait_until
+from .backend import Backend
+from .clients import Client, Traffic, finish, get, hold, needs_haproxy, tls_socket, websocket
+
+pytestmark = needs_haproxy
+
+
+class Ingress:
+    """HAProxy as its unit runs it, and the port that drives it."""
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.http, self.https = unused_port(), unused_port()
+        self.routes: dict[str, bool] = {}
+        self.servers: dict[str, frozenset[Server]] = {}
+        self.certificates: dict[str, bytes] = {}
+        self.thumbprint = ""
+        self._folder, self._stack = folder, stack
+        self._backends: dict[str, Backend] = {}
+        self.restart_host()
+        stack.callback(Credentials(folder).clear)
+        self._call(self.port.prepare, self._wanted())
+        environment = {"PATH": SEARCH_PATH, DIRECTORY_VARIABLE: self.port.directory}
+        argv = parser.load(UNIT, unit_file(()))[0].exec_start[0].expand(environment)
+        stack.callback(stack.enter_context(subprocess.Popen(argv, env=environment, cwd="/")).terminate)
+        self.apply()
+
+    def restart_host(self) -> None:
+        """Replace the port with one that knows nothing."""
+        self.port = HaproxyPort(self._folder, Address("127.0.0.1", self.http), Address("127.0.0.1", self.https))
+        self._stack.callback(self.port.close)
+
+    def backend(self, name: str) -> Backend:
+        """A running instance."""
+        if name not in self._backends:
+            self._backends[name] = backend = self._stack.enter_context(Backend(name))
+            threading.Thread(target=backend.serve_forever, args=(0.05,), daemon=True).start()
+            self._stack.callback(backend.shutdown)
+        return self._backends[name]
+
+    def route(self, name: str, *instances: str, tls: bool = False) -> Applied:
+        """Set a route and its instances."""
+        self.routes[name] = tls
+        self.servers[name] = frozenset(Server(one, "127.0.0.1", self.backend(one).server_port) for one in instances)
+        return self.apply()
+
+    def apply(self) -> Applied:
+        """Apply the wanted state, and wait for the reload if one is needed."""
+
+        def settled() -> Applied | None:
+            try:
+                applied: Applied = self._call(self.port.apply, self._wanted())
+            except ProxyError as error:
+                raise OSError(str(error)) from None
+            return applied if applied.is_running and not applied.is_pending else None
+
+        return wait_until("HAProxy to be up to date", settled)
+
+    def statistics(self) -> Statistics:
+        """The counters."""
+        counted: Statistics = self._call(self.port.statistics, tuple(self.routes))
+        return counted
+
+    def _wanted(self) -> Wanted:
+        return Wanted(Layout(dict(self.routes), self.thumbprint), dict(self.servers), dict(self.certificates))
+
+    @staticmethod
+    def _call(method: Any, argument: object) -> Any:
+        answer: Future[Any] = Future()
+        method(argument, lambda value, error: answer.set_exception(error) if error else answer.set_result(value))
+        return answer.result(PATIENCE_S)
+
+
+@pytest.fixture(scope="module")
+def ingress(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ingress]:
+    """Shared: each test has its own host names and instances."""
+    with ExitStack() as stack:
+        yield Ingress(tmp_path_factory.mktemp("haproxy"), stack)
+
+
+def bundle(host: str, more_names: int = 0, is_weak: bool = False) -> bytes:
+    """A self-signed certificate and its key."""
+    key = rsa.generate_private_key(65537, 1024) if is_weak else ec.generate_private_key(ec.SECP256R1())  # noqa: S505
+    name, now = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, host)]), datetime.datetime.now(datetime.UTC)
+    hour, pem = datetime.timedelta(hours=1), serialization.Encoding.PEM
+    names = [x509.DNSName(one) for one in (host, *(f"{number}.{host}" for number in range(more_names)))]
+    builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - hour, now + hour)
+    certificate = builder.add_extension(x509.SubjectAlternativeName(names), False).sign(key, hashes.SHA256())
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return certificate.public_bytes(pem) + b"\n" + private
+
+
+def trust(pem: bytes) -> str:
+    return pem.decode().partition("-----BEGIN PRIVATE")[0]
+
+
+def test_the_longest_route_wins_by_whole_segments(ingress: Ingress) -> None:
+    ingress.route("shop.test", "front")
+    ingress.route("shop.test/api/v2", "new")
+    ingress.route("shop.test/api", "api")
+    expected = {
+        "shop.test": "front",
+        "SHOP.test.:8080/apiary": "front",
+        "shop.test/API": "front",
+        "shop.test/api": "api",
+        "shop.test/api?x=/v2": "api",
+        "shop.test/api/v22": "api",
+        "shop.test/api/v2/": "new",
+    }
+    assert {location: get(ingress.http, location).seen["name"] for location in expected} == expected
+    assert get(ingress.http, "shop.test/api/v2/a?b=c").seen["path"] == "/api/v2/a?b=c"
+    assert get(ingress.http, "shop.test", Host="shop.test/api").seen["name"] == "front"
+    assert [get(ingress.http, host).status for host in ("shop.test.evil.test", "shop.tes", "a.shop.test")] == [404] * 3
+
+
+def test_errors_say_what_is_missing_and_are_counted(ingress: Ingress) -> None:
+    ingress.route("empty.test")
+    before = ingress.statistics().unrouted
+    assert get(ingress.http, "empty.test")[:2] == (503, "503 Service Unavailable: this route has no healthy instance\n")
+    for port, tls in ((ingress.http, False), (ingress.https, True)):
+        assert get(port, "none.test", tls)[:2] == (404, "404 Not Found: no route for this host name and path\n")
+    ingress.route("empty.test", "late")
+    assert get(ingress.http, "empty.test").status == 200
+    wait_until("the counts", lambda: ingress.statistics().routes["empty.test"] == ((0, 1, 0, 0, 1), 1))
+    assert ingress.statistics().unrouted == before + 2
+
+
+def test_a_client_cannot_forge_its_address(ingress: Ingress) -> None:
+    ingress.route("headers.test", "headers")
+    names = "X_Forwarded_For X_Forwarded_Proto X_Forwarded_Host X_Forwarded_Prefix X_Real_IP Forwarded".split()
+    for port, scheme in ((ingress.http, "http"), (ingress.https, "https")):
+        seen = get(port, "headers.test", scheme == "https", **dict.fromkeys(names, "forged")).seen["headers"]
+        assert {name: values for name, values in seen.items() if "forwarded" in name or "real" in name} == {
+            "x-forwarded-for": ["127.0.0.1"],
+            "x-forwarded-proto": [scheme],
+            "x-forwarded-port": [str(port)],
+            "x-forwarded-host": ["headers.test"],
+        }
+
+
+def test_http_redirects_to_https_but_answers_challenges(ingress: Ingress) -> None:
+    ingress.thumbprint = "thumb-print_0"
+    ingress.route("plain.test", "plain")
+    ingress.route("secure.test/app", tls=True)
+    reply = get(ingress.http, "secure.test:80/app/a?b=c")
+    assert (reply.status, reply.location) == (308, f"https://secure.test:{ingress.https}/app/a?b=c")
+    challenges = ".well-known/acme-challenge"
+    assert get(ingress.http, f"secure.test/{challenges}/To-ken_1")[:2] == (200, "To-ken_1.thumb-print_0")
+    assert {get(ingress.http, f"secure.test/{challenges}/{bad}").status for bad in ("", "<b>", "a/b", "a.b")} == {404}
+    assert get(ingress.http, f"plain.test/{challenges}/token").seen["name"] == "plain"
+
+
+def test_certificates_change_without_a_reload(ingress: Ingress) -> None:
+    reloads = ingress.route("tls.test", "tls", tls=True).reloads
+    with Traffic("tls.test", ingress.https, tls=True) as traffic:
+        for _ in range(3):
+            ingress.certificates["tls.test"] = pem = bundle("tls.test")
+            assert ingress.apply().reloads == reloads
+            with tls_socket(ingress.https, "tls.test", trust(pem), ("h2", "http/1.1")) as connection:
+                assert connection.selected_alpn_protocol() == "h2"
+    assert not traffic.failures
+    del ingress.certificates["tls.test"]
+    assert ingress.apply().reloads == reloads
+    with pytest.raises(ssl.SSLCertVerificationError):
+        tls_socket(ingress.https, "tls.test", trust(pem))
+    assert not list(Path(ingress.port.directory).glob("certificate-*"))
+
+
+def test_a_certificate_that_the_runtime_api_cannot_take_comes_by_a_reload(ingress: Ingress) -> None:
+    ingress.route("large.test", "large", tls=True)
+    ingress.certificates["large.test"] = pem = bundle("large.test", more_names=1000)
+    ingress.apply()
+    assert get(ingress.https, "large.test", True, trust(pem)).status == 200
+    del ingress.certificates["large.test"]
+
+
+def test_a_certificate_that_openssl_refuses_is_named_and_harms_no_other_route(ingress: Ingress) -> None:
+    ingress.certificates["weak.test"] = bundle("weak.test", is_weak=True)
+    assert "the certificate of weak.test" in ingress.route("beside.test", "beside").problem
+    assert get(ingress.http, "beside.test").status == 200
+    del ingress.certificates["weak.test"]
+    assert not ingress.apply().problem
+
+
+def test_an_instance_is_busy_until_its_last_request_has_ended(ingress: Ingress) -> None:
+    reloads = ingress.route("drain.test", "old").reloads
+    held = hold(ingress.http, "drain.test")
+    assert ingress.route("drain.test", "next").busy == {"old"}
+    assert {get(ingress.http, "drain.test").seen["name"] for _ in range(4)} == {"next"}
+    ingress.restart_host()
+    assert ingress.apply() == Applied(True, frozenset({"old"}), reloads=reloads)
+    assert finish(held) == "old"
+    wait_until("the instance to be idle", lambda: not ingress.apply().busy)
+    assert ingress.route("drain.test", "old").reloads == reloads
+    assert get(ingress.http, "drain.test").seen["name"] == "old"
+
+
+def test_a_replaced_worker_finishes_its_requests_and_sends_no_new_ones_to_a_withdrawn_instance(ingress: Ingress) -> None:
+    ingress.route("handover.test", "before")
+    held = hold(ingress.http, "handover.test")
+    with Client(ingress.http, "handover.test") as idle:
+        assert idle.send().seen["name"] == "before"
+        ingress.route("reload.handover.test")
+        assert ingress.route("handover.test", "after").busy == {"before"}
+        seen = idle.send("/", b"order").seen
+    assert (seen["name"], seen["headers"]["x-forwarded-for"]) == ("after", ["127.0.0.1"])
+    assert finish(held) == "before"
+    wait_until("the instance to be idle", lambda: not ingress.apply().busy)
+
+
+def test_reloads_lose_no_request_and_no_websocket(ingress: Ingress) -> None:
+    ingress.route("steady.test", "one", "two")
+    with websocket(ingress.http, "steady.test") as tunnel, Traffic("steady.test", ingress.http) as traffic:
+        for number in range(3):
+            ingress.route(f"{number}.steady.test")
+            traffic.await_more()
+        tunnel.sendall(b"ping")
+        assert tunnel.recv(4) == b"ping"
+    assert not traffic.failures
+    assert set(traffic.answers) == {"one", "two"}
+
+
+def test_a_dead_instance_is_avoided_without_any_help(ingress: Ingress) -> None:
+    ingress.route("failover.test", "dead", "alive")
+    ingress.backend("dead").shutdown()
+    ingress.backend("dead").server_close()
+    assert {get(ingress.http, "failover.test").seen["name"] for _ in range(6)} == {"alive"}
+    wait_until("the checks to fail", lambda: ingress.statistics().routes["failover.test"].servers_up == 1)
+
+
+def test_names_of_machines_are_resolved_but_no_other_machine_is_on_loopback(ingress: Ingress) -> None:
+    port = ingress.backend("named").server_port
+    ingress.routes["named.test"] = False
+    ingress.servers["named.test"] = frozenset({Server("named", "localhost", port)})
+    wait_until("the lookup", lambda: ingress.apply() and get(ingress.http, "named.test").status == 200)
+    ingress.servers["named.test"] = frozenset(Server("named", host, port, True) for host in ("localhost", "127.0.0.1"))
+    ingress.apply()
+    assert get(ingress.http, "named.test").status == 503
+
+
+def test_workers_have_no_rights_and_keys_are_private(ingress: Ingress) -> None:
+    directory = Path(ingress.port.directory)
+    assert directory.stat().st_mode & 0o777 == 0o700
+    worker = Path(f"/proc/{Control(directory).processes().worker}")
+    assert "Uid:\t0\t" not in (worker / "status").read_text()
+    assert os.geteuid() != 0 or (worker / "root").resolve() == directory / "jail"
+
+
+def test_a_missing_program_and_a_taken_port_are_named(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0), reuse_port=True) as taken:
+        machine = Machine(Address("127.0.0.1", unused_port()), Address(*taken.getsockname()))
+        with pytest.raises(ProxyError, match="not installed; run 'apt-get install haproxy'"):
+            requirements.check(machine, str(tmp_path))
+        with pytest.raises(ProxyError, match=rf"port {machine.https.port} is in use by process {os.getpid()} .*-https"):
+            requirements.check(machine)
