@@ -27,8 +27,9 @@ JAIL = "jail"
 UNROUTED, ROUTE_PREFIX = "unrouted", "route:"
 #: The frontends that clients connect to.
 FRONTENDS = ("http", "https")
-#: Tells a worker that the next stop is a reload.
-ANNOUNCE_RELOAD = "set var proc.is_replaced bool(true)"
+#: An empty ACL file, and the command that tells a worker through it that its next stop is a reload.
+_FLAGS = "flags.acl"
+ANNOUNCE_RELOAD = f"add acl {_FLAGS} replaced"
 #: Seconds for which a worker keeps its connections, such as WebSockets, after a reload.
 OLD_WORKER_S_MAX = 3600
 #: The reloads that an old worker outlives.
@@ -119,7 +120,7 @@ def maps(layout: Layout) -> dict[str, str]:
         plain |= {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
     return {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
-        for name, entries in ((HTTP_MAP, plain), (HTTPS_MAP, secure))
+        for name, entries in ((HTTP_MAP, plain), (HTTPS_MAP, secure), (_FLAGS, {}))
     }
 
 
@@ -157,7 +158,7 @@ frontend {scheme}
   http-request add-header x-forwarded-port {port}
   http-request add-header x-forwarded-host %[req.hdr(host)]
   http-request set-var(txn.path) path
-  use_backend successor if {{ stopping }} {{ var(proc.is_replaced) -m found }}
+  use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
   use_backend %[{_LOCATION},map_beg({map_file},{UNROUTED})]
   default_backend {UNROUTED}
 """
@@ -211,7 +212,7 @@ backend successor
 frontend predecessors
   bind unix@{JAIL}/{_SUCCESSOR_SOCKET} mode 600{owner}
   http-request set-var(txn.path) path
-  use_backend successor if {{ stopping }} {{ var(proc.is_replaced) -m found }}
+  use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
   use_backend %[{_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})] if {{ req.hdr(x-forwarded-proto) -m str https }}
   use_backend %[{_LOCATION},map_beg({HTTP_MAP},{UNROUTED})]
   default_backend {UNROUTED}

@@ -133,7 +133,7 @@ class Driver:
         return ""
 
     def _reload(self, before: Processes) -> Processes:
-        self._control.ask(haproxy.ANNOUNCE_RELOAD)
+        self._control.run(haproxy.ANNOUNCE_RELOAD)
         self._control.begin_reload()
         self._worker, deadline = None, time.monotonic() + RELOAD_S_MAX
         while time.monotonic() < deadline and self._files.exist():

@@ -6,6 +6,8 @@ request's one byte of body has arrived.  A request for an upgrade is accepted, a
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import json
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -31,7 +33,10 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         if self.headers["Upgrade"]:
-            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+            key = f"{self.headers['Sec-WebSocket-Key']}258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455, 1.3
+            accept = base64.b64encode(hashlib.sha1(key.encode(), usedforsecurity=False).digest()).decode()
+            upgrade = f"Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: {accept}"
+            self.wfile.write(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\n\r\n".encode())
             while data := self.connection.recv(1024):
                 self.wfile.write(data)
             self.close_connection = True
