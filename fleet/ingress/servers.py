@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import IPv6Address, ip_address
+
+from kernel.host_port import PORT_MAX
 
 from ..records import EndpointRecord
 
@@ -16,8 +19,8 @@ def target(endpoint: EndpointRecord, port: str) -> tuple[str, int] | None:
     A container on the private network is reached directly, which bypasses the engine's proxy and its NAT.
     """
     named = dict(endpoint.ports)
-    mappings = [mapping for mapping in endpoint.mappings if mapping.protocol == "tcp"]
-    if port.isdigit():
+    mappings = [mapping for mapping in endpoint.mappings if mapping.protocol == "tcp" and mapping.inner]
+    if re.fullmatch(r"[0-9]{1,5}", port) and 0 < int(port) <= PORT_MAX:
         inner = int(port)
     elif port or named:
         outer = named.get(port or endpoint.ports[0].name, 0)

@@ -74,7 +74,7 @@ class Addresses:
 
 
 def _is_usable(server: Server) -> bool:
-    return bool(server.host) and not (server.is_remote and is_local(server.host))
+    return _is_address(server.host) and not (server.is_remote and is_local(server.host))
 
 
 def _is_address(host: str) -> bool:
