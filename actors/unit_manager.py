@@ -63,7 +63,7 @@ class UnitManager(Actor):
         self._is_starting = False  # a start is waiting for permission, or for its conditions to be evaluated
         self._is_start_asked = False  # somebody on the machine waits for a start
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
-        context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets)
+        context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets, self.system)
         self._executor = Executor(context, Callbacks(self._settle, self._begin_restart, self._retry_after_fence))
         self._status = self._executor.status
         self._withdrawal = Withdrawal(context, self._status, self._on_withdrawn)

@@ -54,6 +54,7 @@ from transport.handshake import AGENT
 
 from ..leader.inventory import orders
 from ..store_client import to_json
+from . import ingress_rights
 from .errors import NotAllowed
 
 #: Ranges that every agent may read: leases of machines, endpoints, releases, and the reboot lock.
@@ -84,7 +85,7 @@ def check_range(agent: str, key: Any, end: Any) -> None:
     keys, prefixes = _own(agent)
     if end is None and (key.startswith(prefixes) or key in keys or key == key_of(AGENTS, agent) or secret_named(key)):
         return
-    for prefix in (*_SHARED, *keys, *prefixes, key_of(PLACES, agent) + b"/"):
+    for prefix in (*_SHARED, *ingress_rights.READABLE, *keys, *prefixes, key_of(PLACES, agent) + b"/"):
         if key.startswith(prefix) and (end is None or key < end <= prefix_end(prefix)):
             return
     raise NotAllowed(f"machine {agent} may not read {key.decode('utf-8', 'replace')}")
@@ -136,6 +137,8 @@ def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
     """Whether the file of a unit that is placed on a machine names a secret, or an image of a login's registry."""
+    if ingress_rights.uses_secret(store, agent, name):
+        return True
     prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
     if any(
@@ -276,6 +279,8 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
         raise NotAllowed(f"machine {agent} may attach keys only to its own lease")
     if is_put and key.startswith(ENDPOINTS):
         return bool(lease) and _may_put_endpoint(store, agent, key)
+    if is_put and ingress_rights.is_own(agent, key):
+        return bool(lease) and ingress_rights.may_put(store, agent, key)
     if key.startswith(OWN_PREFIX):
         return True  # check_command has accepted the key
     if is_put:
@@ -329,7 +334,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
         raise NotAllowed("an agent's transaction may only put and delete")
     key = commands.key_of(write)
     may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
-    if not may_be_announcement and not is_own(agent, key) and not is_own_endpoint(agent, key):
+    is_of_ingress = ingress_rights.is_own(agent, key)
+    if not (may_be_announcement or is_own(agent, key) or is_own_endpoint(agent, key) or is_of_ingress):
         raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
     kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)
     if name == commands.PUT:
@@ -340,6 +346,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
             _check_record(name_of_agent, kind, put)
         elif key.startswith(ENDPOINTS) and not _is_endpoint(put):
             raise NotAllowed(f"{key!r}: not an endpoint record of this unit and machine")
+        elif is_of_ingress and not ingress_rights.is_valid(put):
+            raise NotAllowed(f"{key!r}: not a record of this machine's ingress")
     elif write != commands.delete(key):
         raise NotAllowed("an agent may delete only single keys")
     elif kind is not None and not key.startswith(STATES):

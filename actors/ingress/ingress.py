@@ -72,7 +72,7 @@ class Ingress(StoreClient):
     # -- the unit -----------------------------------------------------------------------------
 
     @handles(PrepareProxy)
-    async def _on_prepare(self, _: PrepareProxy) -> None:
+    async def _on_prepare(self, _: PrepareProxy) -> str:
         sources, deadline = self._activate(), self.now() + READ_S
         while ((wanted := sources.wanted()) is None or wanted.layout is None) and self.now() < deadline:
             await self.sleep(BUSY_S)
@@ -81,6 +81,7 @@ class Ingress(StoreClient):
         await self.outcome(partial(self._proxy.prepare, wanted))
         self._expected_until = self.now() + START_S
         self._on_change()
+        return self._proxy.directory
 
     @handles(ReleaseProxy)
     def _on_release(self, _: ReleaseProxy) -> None:

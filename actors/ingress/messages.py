@@ -10,7 +10,7 @@ INGRESS = "ingress"
 
 @dataclass(frozen=True, slots=True)
 class PrepareProxy:
-    """HAProxy is about to start: write its files.  Fails with the reason why it cannot start yet."""
+    """HAProxy is about to start: write its files.  Answer: their directory, or the reason why it cannot start yet."""
 
 
 @dataclass(frozen=True, slots=True)

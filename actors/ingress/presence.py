@@ -94,7 +94,9 @@ class Presence:
         if not keys:
             return False
         stored.update(dict.fromkeys(keys, _UNKNOWN))
-        await self._store.write([put(key, wanted[key], lease) if key in wanted else commands.delete(key) for key in keys])
+        await self._store.write(
+            [put(key, wanted[key], lease) if key in wanted else commands.delete(key) for key in keys]
+        )
         for key in keys:
             if key in wanted:
                 stored[key] = lease, wanted[key]

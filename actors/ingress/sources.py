@@ -51,7 +51,9 @@ class Sources:
             routes = self.table.routes.items()
             bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
             pems = {host: bundle.pem for host, bundle in bundles.items()}
-            layout = Layout({name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint)
+            layout = Layout(
+                {name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint
+            )
             self._pems = self._pems if pems == self._pems else pems
             self._layout = self._layout if layout == self._layout else layout
             self._is_outdated = False

@@ -17,13 +17,14 @@ from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.spec import UnitSpec
 
 from ..leader.stored_units import StoredUnits
-from .access import Forbidden as Forbidden
-from .access import matches as matches
+from .access import Forbidden, matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
 from .commands.edits import UNITS_MAX, instance, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
+
+__all__ = ["Forbidden", "check", "check_change", "matches"]
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kernel.actor import Ref
+from kernel.system import System
 from kernel.turns import Turns
 
 from ..ports import Ports
@@ -24,3 +25,4 @@ class UnitContext:
     ports: Ports
     workload: Workload
     secrets: UnitSecrets
+    system: System  # of the host's actors

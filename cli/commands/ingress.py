@@ -109,5 +109,7 @@ def ingress_list(session: ClientSession) -> Answer:
     problems += [f"{row['route']}: {problem}" for row in routes for problem in row["problems"]]
     serving = [row["machine"] for row in machines if row["state"] == "serving"]
     shown = ", ".join(serving) if len(serving) <= PROBLEMS_SHOWN else f"{len(serving)} machines"
-    hint = f"HAProxy serves on {shown or 'no machine'}" if answer["enabled"] else "'argosy ingress enable' serves routes"
+    hint = (
+        f"HAProxy serves on {shown or 'no machine'}" if answer["enabled"] else "'argosy ingress enable' serves routes"
+    )
     return Answer(routes, Table(routes, _ROUTE_COLUMNS), warnings=problems[:PROBLEMS_SHOWN], hint=hint)

@@ -112,9 +112,7 @@ def certificate_list(hosts: Mapping[str, str]) -> str:
 def maps(layout: Layout) -> dict[str, str]:
     """The map files, which lead from the longest matching location to a backend."""
     secure = {f"{route}/": backend_name(route) for route in layout.routes}
-    plain = {
-        f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in layout.routes.items()
-    }
+    plain = {f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in layout.routes.items()}
     if layout.thumbprint:
         hosts = {host_of(route) for route, has_tls in layout.routes.items() if has_tls}
         plain |= {f"{host}{CHALLENGES}/": "challenges" for host in hosts}

@@ -93,7 +93,7 @@ class Proxy(Protocol):
         """Where its files are."""
 
     def is_set_up(self) -> bool:
-        """Whether it has files: :meth:`prepare` was called, perhaps by an earlier host process, and no :meth:`remove`."""
+        """Whether it has files, perhaps from an earlier host process."""
 
     def prepare(self, wanted: Wanted | None, done: Done) -> None:
         """Check that HAProxy can start, and write its files.  None keeps those that exist, and fails without them."""

@@ -7,6 +7,8 @@ from urllib.parse import urlsplit
 
 from .records import IngressConfig
 
+#: The first version that can run the ingress.
+HAS_INGRESS = "0.3.0"
 #: The most pairs of metadata, the characters of a URL or an address, and those of the authorities of an ACME server.
 METADATA_MAX, TEXT_CHARS_MAX, AUTHORITY_CHARS_MAX = 32, 500, 64 * 1024
 _PAIR = re.compile(r"[A-Za-z0-9_.-]{1,64}=[A-Za-z0-9_.:/@+-]{1,200}")
@@ -27,7 +29,9 @@ def check_settings(config: IngressConfig) -> None:
         raise ValueError(f"--acme-email: {config.acme_email[:80]!r} is not an email address")
     authority = config.acme_authority
     if authority and (len(authority) > AUTHORITY_CHARS_MAX or not _CERTIFICATE.search(authority)):
-        raise ValueError(f"--acme-authority: not a file of at most {AUTHORITY_CHARS_MAX} bytes with certificates in PEM")
+        raise ValueError(
+            f"--acme-authority: not a file of at most {AUTHORITY_CHARS_MAX} bytes with certificates in PEM"
+        )
     if "PRIVATE KEY" in authority:
         raise ValueError("--acme-authority: the file contains a private key; give only the certificates")
 

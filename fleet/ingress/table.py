@@ -16,7 +16,7 @@ def instance_id(endpoint_key: bytes) -> str:
 
 
 class RouteTable:
-    """A route leads to the instances that name it, if their service holds it.  A change costs work for its routes only."""
+    """A route leads to the instances that name it, if their service holds it."""
 
     def __init__(self, machine: str, is_on_loopback: bool) -> None:
         """``is_on_loopback``: whether this machine's units are announced on loopback, as in a local cluster."""

@@ -9,7 +9,7 @@ from ..container import section, service
 from ..container.section import ContainerSpec
 from ..scheduling import placement
 from ..volumes import usage
-from . import syntax
+from . import routes, syntax
 from .draft import Draft
 from .spec import ExecCommand, HealthCheck, UnitSpec
 
@@ -28,7 +28,7 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     spec.related = {key: list(dict.fromkeys(others)) for key, others in spec.related.items()}
     cleared = draft.cleared_conditions
     spec.conditions = [one for at, one in enumerate(spec.conditions) if at >= cleared.get(one.is_assert, 0)]
-    problems: Problems = []
+    problems = routes.finish(spec)
     if spec.container is not None:
         problems += _finish_container(draft, spec.container, given, is_readable)
     elif not spec.exec_start and is_readable and not (spec.remain_after_exit and spec.exec_stop):

@@ -52,7 +52,9 @@ class Addresses:
     def _look_up(self, names: set[str]) -> None:
         now, first = time.monotonic(), []
         if any(now - when >= REFRESH_S for when in self._asked.values()):
-            names = names | {server.host for found, _ in self._converted.values() for server in found} & set(self._asked)
+            names = names | {server.host for found, _ in self._converted.values() for server in found} & set(
+                self._asked
+            )
             self._asked = {name: when for name, when in self._asked.items() if name in names}
         for name in names:
             if name not in self._asked or now - self._asked[name] >= REFRESH_S:

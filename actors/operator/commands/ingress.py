@@ -11,11 +11,10 @@ from fleet.ingress.claims import Claim, record_of
 from fleet.ingress.records import CONFIG, ROUTES, SERVING, UNIT, IngressConfig, RouteRecord, Tls
 from fleet.ingress.routes import host_of
 from fleet.ingress.servers import target
-from fleet.ingress.settings import check_settings
+from fleet.ingress.settings import HAS_INGRESS, check_settings
 from fleet.ingress.unit import unit_file
 from fleet.records import ENDPOINTS, UNITS, Desired, EndpointRecord, key_of, name_in
 from fleet.unitfile import parser, readings
-from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import join_host_port
 
@@ -93,7 +92,10 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     config, deadline = await _store(call, args), call.actor.now() + args.within
     last, since = list[ProxyRow](), call.actor.now()
     while True:
-        rows, now = _proxies(call.fleet, config, await call.read(lambda store: _items(store, SERVING))), call.actor.now()
+        rows, now = (
+            _proxies(call.fleet, config, await call.read(lambda store: _items(store, SERVING))),
+            call.actor.now(),
+        )
         if rows != last:
             last, since = rows, now
         states = {row.state for row in rows}
@@ -223,7 +225,11 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
         row.ingresses = ingresses if published is not None else []
         row.state = _state(row, config)
         row.problems += sorted(
-            {f"{c.unit} does not get it: it belongs to {record.service}" for c in claims[route] if not record.admits(c.service)}
+            {
+                f"{c.unit} does not get it: it belongs to {record.service}"
+                for c in claims[route]
+                if not record.admits(c.service)
+            }
         )
         rows.append(row)
     return Listing(config is not None, proxies, rows)
@@ -240,11 +246,13 @@ def _row(
             instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
             if found is None:
                 problems.append(
-                    f"{endpoint.unit} cannot be reached: add PublishPort=, or run 'argosy network enable' and restart it"
+                    f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
                 )
     tls = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
     host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
-    return RouteRow(route, host, route.removeprefix(host) or "/", record.service, tls, "", used, instances, [], problems)
+    return RouteRow(
+        route, host, route.removeprefix(host) or "/", record.service, tls, "", used, instances, [], problems
+    )
 
 
 def _state(row: RouteRow, config: IngressConfig | None) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from fleet.ingress.records import UNIT
 from fleet.ingress.unit import DIRECTORY_VARIABLE
 from fleet.recovery import Notes
@@ -17,6 +19,8 @@ PREPARE_S = 60.0
 class IngressHook(Hook):
     """Holds the start until the ingress actor has written the files, and has them deleted after the last run."""
 
+    _directory = ""
+
     def applies_to(self, spec: UnitSpec) -> bool:
         return self.context.unit == UNIT
 
@@ -24,11 +28,11 @@ class IngressHook(Hook):
         ingress = self.context.system.find(INGRESS)
         if ingress is None:
             raise ValueError("this machine cannot run an ingress")
-        await waiter.retry(lambda: self.context.turns.ask(ingress, PrepareProxy(), PREPARE_S), "HAProxy cannot start")
+        ask = partial(self.context.turns.ask, ingress, PrepareProxy(), PREPARE_S)
+        self._directory = await waiter.retry(ask, "HAProxy cannot start")
 
     def overrides(self, spec: UnitSpec, notes: Notes) -> dict[str, str]:
-        proxy = self.context.ports.proxy
-        return {DIRECTORY_VARIABLE: proxy.directory} if proxy is not None else {}
+        return {DIRECTORY_VARIABLE: self._directory}
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         ingress = self.context.system.find(INGRESS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from .directories import DirectoriesHook
 from .hook import Hook
+from .ingress import IngressHook
 from .ports import PortsHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
 from .token import TokenHook
@@ -15,4 +16,5 @@ HOOKS: tuple[type[Hook], ...] = (
     DirectoriesHook,
     ProcessSecretsHook,  # writes the token too
     ContainerSecretsHook,
+    IngressHook,
 )

@@ -112,7 +112,7 @@ def ingress(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ingress]:
 
 def bundle(host: str, more_names: int = 0, is_weak: bool = False) -> bytes:
     """A self-signed certificate and its key."""
-    key = rsa.generate_private_key(65537, 1024) if is_weak else ec.generate_private_key(ec.SECP256R1())  # noqa: S505
+    key = rsa.generate_private_key(65537, 1024) if is_weak else ec.generate_private_key(ec.SECP256R1())
     name, now = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, host)]), datetime.datetime.now(datetime.UTC)
     hour, pem = datetime.timedelta(hours=1), serialization.Encoding.PEM
     names = [x509.DNSName(one) for one in (host, *(f"{number}.{host}" for number in range(more_names)))]
@@ -227,7 +227,9 @@ def test_an_instance_is_busy_until_its_last_request_has_ended(ingress: Ingress) 
     assert get(ingress.http, "drain.test").seen["name"] == "old"
 
 
-def test_a_replaced_worker_finishes_its_requests_and_sends_no_new_ones_to_a_withdrawn_instance(ingress: Ingress) -> None:
+def test_a_replaced_worker_finishes_its_requests_and_sends_no_new_ones_to_a_withdrawn_instance(
+    ingress: Ingress,
+) -> None:
     ingress.route("handover.test", "before")
     held = hold(ingress.http, "handover.test")
     with Client(ingress.http, "handover.test") as idle:
