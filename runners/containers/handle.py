@@ -64,7 +64,7 @@ class ContainerHandle(Handle):
         self._on_event = on_event
         self._ready = False  # Hello was reported; until then there is nothing to command
         self._folder = context.folder(unit)
-        self._record = ContainerRecord.read(self._folder)
+        self._record = ContainerRecord.read(self._folder).in_boot(context.boot_id)
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
         self._start: ContainerStart | None = None

@@ -109,6 +109,12 @@ class ContainerRecord(msgspec.Struct):
         except (OSError, ValueError):
             return cls()
 
+    def in_boot(self, boot_id: str) -> ContainerRecord:
+        """The record without a run that a reboot has cut short: its unit starts anew, whatever its Restart= says."""
+        running = self.running
+        was_cut_short = running is not None and bool(running.start) and running.boot_id != boot_id
+        return ContainerRecord() if was_cut_short else self
+
     def save(self, folder: Path) -> None:
         """Replace the file; a full disk or a folder that was removed does not stop the unit."""
         try:

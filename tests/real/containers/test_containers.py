@@ -10,6 +10,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
@@ -34,6 +35,7 @@ from fleet.workloads import (
     Started,
 )
 from runners import container_guard
+from runners.container_guard import RECORD_FILE
 from runners.containers import port as containers
 from runners.containers.engine_calls import EngineCalls
 from runners.containers.port import Containers
@@ -419,6 +421,20 @@ def test_a_container_exits_while_the_host_is_down(make_host: Callable[..., Host]
     assert (hello.ends["main"].code, hello.ends["main"].step) == (5, "start.0")
     assert hello.pending == (hello.ends["main"],)
     assert again.log() == ["first", "last"]
+    assert not all_containers(engine)
+
+
+def test_a_run_that_a_reboot_has_cut_short_is_forgotten(make_host: Callable[..., Host], engine: EngineHere) -> None:
+    """Its end would count as a failure of the unit, which then stays down with Restart=no."""
+    old = make_host()
+    old.unit().start(WAITING)
+    old.end()
+    with closing(engine.client()) as client:
+        client.stop(all_containers(engine)[0]["Id"], timeout=0)
+    record = old.containers.folder("web.service") / RECORD_FILE
+    record.write_text(record.read_text().replace(Path("/proc/sys/kernel/random/boot_id").read_text().strip(), "other"))
+    (hello,) = make_host().unit().seen(Hello)
+    assert hello.empty and not hello.ends and not hello.notes
     assert not all_containers(engine)
 
 
