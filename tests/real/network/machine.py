@@ -69,6 +69,16 @@ class Machine:
         """Whether it has power."""
         return self._holder is not None
 
+    @property
+    def process(self) -> Path:
+        """The directory of its first process in ``/proc``, through which its files and its network are reached."""
+        return Path(f"/proc/{self._init}")
+
+    def process_of(self, container: str) -> Path:
+        """The same for a container."""
+        with closing(self.engine()) as client:
+            return self.process / "root/proc" / str(client.inspect_container(container)["State"]["Pid"])
+
     def power_on(self) -> None:
         """Start the machine, without any service."""
         for name in ("etc", "work"):
@@ -146,7 +156,7 @@ class Machine:
         (self.disk / "containerd.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
         runtime = (f"--config={self.disk}/containerd.toml", f"--root={self.disk}/containerd")
         self.spawn(*clean, "containerd", *runtime, log="engine")
-        wait_until("containerd", Path(f"/proc/{self._init}/root/run/containerd/containerd.sock").exists)
+        wait_until("containerd", (self.process / "root/run/containerd/containerd.sock").exists)
         options = {
             "config-file": self.disk / "daemon.json",
             "data-root": self.disk / "docker",
@@ -164,7 +174,7 @@ class Machine:
 
     def engine(self) -> docker.APIClient:
         """A client of its engine, which the caller closes."""
-        return docker.APIClient(f"unix:///proc/{self._init}/root/run/docker.sock", version="auto", timeout=PATIENCE_S)
+        return docker.APIClient(f"unix://{self.process}/root/run/docker.sock", version="auto", timeout=PATIENCE_S)
 
     def _engine_answers(self) -> bool:
         try:

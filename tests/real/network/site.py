@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import ssl
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -158,6 +159,20 @@ class Site(Apart):
         with closing(machine.engine()) as client:
             (network,) = client.inspect_container(container)["NetworkSettings"]["Networks"].values()
         return str(network["IPAddress"])
+
+    def process_of(self, unit: str) -> Path:
+        """The directory in ``/proc`` of a unit's container, for :mod:`.clients`."""
+        machine, container = self.container(unit)
+        return machine.process_of(container)
+
+    def pinned_to(self, number: int) -> str:
+        """The lines of a unit file that place it on a machine."""
+        (row,) = (row for row in self.json("machine", "list") if row["name"] == self[number].name)
+        return f"[X-Fleet]\nMachineID={row['id']}\n"
+
+    def trust(self) -> ssl.SSLContext:
+        """The settings of a client that trusts only the cluster's authority for routes."""
+        return ssl.create_default_context(cadata=self.ok("certificate", "authority"))
 
     def host_logs(self) -> str:
         """The end of every host's log, for a failed assertion."""
