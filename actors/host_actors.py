@@ -32,6 +32,7 @@ from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
 from .lock_manager import LockManager
 from .machine import Identity, Machine
+from .network.attachments import ATTACHMENTS, Attachments
 from .operator.call import Authority
 from .operator.control import Control
 from .operator.table import COMMANDS
@@ -166,6 +167,9 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     """Start the actors that run units and install updates, on a machine with a vote or without."""
     system, raft = actors.system, actors.raft
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
+    if ports.network is not None and ports.bridge is not None and ports.containers is not None:
+        parts = ports.network, ports.bridge, ports.containers
+        system.spawn(Attachments, identity.id, *parts, raft, name=ATTACHMENTS, limit=LIMIT)
     actors.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
     actors.updater = system.spawn(Updater, identity, ports, raft, actors.router, name="updater", limit=LIMIT)
     if ports.volumes is not None:

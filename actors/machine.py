@@ -17,6 +17,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from brain.store import Item
+from fleet.network.attachments import readiness
+from fleet.network.port import NetworkState
 from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
@@ -125,6 +127,7 @@ class Machine(StoreClient):
         """Follow the placements; continue the lease or get one."""
         self.mirror(self._places, self._on_places, self._on_place)
         self.system.subscribe(ProblemsChanged, self.actor_ref)
+        self.system.subscribe(NetworkState, self.actor_ref)
         self.start_task(self._lease.begin())
         if self._ports.containers is not None:
             self.start_task(self._follow_engine(self._ports.containers))
@@ -164,10 +167,11 @@ class Machine(StoreClient):
     def _record(self) -> MachineRecord:
         containers, problems = self._ports.containers, self.system.problems
         record = self._identity.record(self._engine_version, containers is not None and bool(containers.existing()))
-        return replace(record, problems=problems.texts, cannot_write=problems.cannot_write)
+        network = readiness(self._ports.network.state if self._ports.network else None, self._identity.host)
+        return replace(record, problems=problems.texts, cannot_write=problems.cannot_write, network=network)
 
-    @handles(RecordChanged, ProblemsChanged)
-    def _on_record_changed(self, _: RecordChanged | ProblemsChanged) -> None:
+    @handles(RecordChanged, ProblemsChanged, NetworkState)
+    def _on_record_changed(self, _: RecordChanged | ProblemsChanged | NetworkState) -> None:
         self._writer.changed()
 
     async def _follow_engine(self, containers: Containers) -> None:

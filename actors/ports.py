@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fleet.ingress.issuer import Issuer
+from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.workloads import Containers, Processes
@@ -34,5 +35,7 @@ class Ports:
     network: MachineNetwork | None = None
     #: None on a machine without a resolver
     names: Names | None = None
+    #: used only together with ``network``
+    bridge: Bridge | None = None
     #: None where only the store runs
     issuer: Issuer | None = None

@@ -16,7 +16,7 @@ import click
 
 from cli import etcd
 from cli.main import SECTIONS, cli
-from fleet.container import companion_keys
+from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.unitfile import keys, native, timer
 from host import config
@@ -31,6 +31,8 @@ DESCRIBED_IN = {
     "Container": ("[Container]",),
     "Volume": ("Volume files",),
     "Image": ("Image files",),
+    "Network": ("Network files",),
+    "Pod": ("Pods",),
     "Timer": ("Timers",),
     "Install": ("Files and names",),
     "X-Fleet": ("[X-Fleet]",),
@@ -160,7 +162,7 @@ def by_reason(reasons: Mapping[str, str]) -> list[tuple[str, str]]:
 
 def descriptions(section: str, names: Iterable[str]) -> Iterator[tuple[str, str]]:
     """For each key, a link to the part of the manual that describes it; raises if there is none."""
-    page = "containers.md" if section in ("Container", *companion_keys.KEYS) else "units.md"
+    page = "containers.md" if section in ("Container", "Pod", *companion_keys.KEYS) else "units.md"
     _, *parts = re.split(r"^#+ (.*)$", (DOCS / page).read_text(), flags=re.M)
     texts = dict(zip(parts[::2], parts[1::2], strict=True))
     for name in sorted(names):
@@ -183,6 +185,7 @@ def unit_keys() -> Iterator[str]:
         **keys.KEYS,
         "Container": {*container_keys.KEYS, *container_keys.TRANSLATED} - container_keys.REFUSED.keys(),
         **companion_keys.KEYS,
+        "Pod": pods.KEYS,
         "Timer": timer.KEYS["Timer"],
     }
     for section in sorted(supported, key=list(DESCRIBED_IN).index):
@@ -201,6 +204,7 @@ def unit_keys() -> Iterator[str]:
     yield "## Accepted without effect"
     ignored = {"service or container": {**keys.IGNORED, "Container": container_keys.IGNORED}, "timer": timer.IGNORED}
     ignored |= {section.lower(): {section: reasons} for section, reasons in companion_keys.IGNORED.items()}
+    ignored["pod"] = {"Pod": pods.IGNORED}
     rows = [
         (kind, f"[{section}]", *row)
         for kind, sections in ignored.items()
@@ -209,7 +213,7 @@ def unit_keys() -> Iterator[str]:
     ]
     yield table(("unit", "section", "keys", "why"), rows)
     yield "## Refused keys of Quadlet"
-    refused = {"Container": container_keys.REFUSED, **companion_keys.REFUSED}
+    refused = {"Container": container_keys.REFUSED, **companion_keys.REFUSED, "Pod": pods.REFUSED}
     refusals = [(f"[{section}]", *row) for section, reasons in refused.items() for row in by_reason(reasons)]
     yield table(("section", "keys", "why"), refusals)
 

@@ -446,6 +446,7 @@ class MachineRecord(Record, frozen=True):
     architecture: str = ""  # as systemd names it
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs its units: ``systemd`` or ``built-in``; empty: not known
+    network: str = ""  # whether containers can join the private network; see ``fleet/network/attachments.py``
     engine: bool = True  # it can have containers, or has some
     engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
     system: str = ""  # the hash of the running system image; empty on a machine without one

@@ -63,6 +63,7 @@ class HostPorts:
             net=net,
             processes=self._processes,
             containers=self._containers,
+            bridge=self._containers.bridge,
             slots=self._slots,
             keyring=keyring,
             volumes=self._volumes,

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network
 from typing import Any, NamedTuple
 
 import msgspec
@@ -20,6 +21,9 @@ from brain.commands import Command, Compare, CompareView, LockView, Operation, P
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid
+from fleet.network import attachments
+from fleet.network.attachments import names_in_member_key
+from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -104,6 +108,11 @@ def is_own_endpoint(agent: str, key: bytes) -> bool:
     return names_in_endpoint_key(key).machine == agent
 
 
+def is_own_member(agent: str, key: bytes) -> bool:
+    """Whether a key is that of the member record of a container on this machine."""
+    return key.startswith(MEMBERS) and key.isascii() and names_in_member_key(key).machine == agent
+
+
 def secret_named(key: bytes) -> str:
     """The secret whose key this is; empty for any other key."""
     return key[len(SECRETS) :].decode("utf-8", "replace") if key.startswith(SECRETS) else ""
@@ -124,6 +133,7 @@ class _Claims(NamedTuple):
     announcement: bytes = b""  # the key
     secrets: frozenset[str] = frozenset()  # and logins
     service: str = ""
+    networks: frozenset[str] = frozenset()
 
 
 @lru_cache(CLAIMS_MAX)
@@ -132,7 +142,8 @@ def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _
         spec = parser.load_shared(unit, json.loads(placement)["content"], machine)
     except ValueError:
         return _Claims()
-    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service)
+    networks = frozenset(network.name for network in spec.container.private_networks) if spec.container else frozenset()
+    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service, networks)
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
@@ -192,6 +203,18 @@ def _may_put_endpoint(store: Store, agent: str, key: bytes) -> bool:
     if _SERVICE_KEY.search(placed.value) is None:  # reading a file for the first time takes long
         return service == names.parse(unit).prefix
     return service == _claims(unit, placed.value, _machine(store, agent)).service
+
+
+def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
+    """Whether a unit that is placed on a machine names the network in a key, and the address is that machine's."""
+    network, _, unit = names_in_member_key(put.key)
+    placed, subnet = store.live.get(key_of(PLACES, agent, unit)), store.live.get(key_of(SUBNETS, agent))
+    if placed is None or subnet is None or put.value is None:
+        return False
+    is_own_address = IPv4Address(MemberRecord.load(put.value).address) in IPv4Network(
+        SubnetRecord.load(subnet.value).subnet
+    )
+    return is_own_address and network in _claims(unit, placed.value, _machine(store, agent)).networks
 
 
 def permitted(store: Store, agent: str, command: Command, granted: int) -> Command:
@@ -281,6 +304,8 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
         return bool(lease) and _may_put_endpoint(store, agent, key)
     if is_put and ingress_rights.is_own(agent, key):
         return bool(lease) and ingress_rights.may_put(store, agent, key)
+    if is_put and key.startswith(MEMBERS):
+        return _may_put_member(store, agent, PutView(write))
     if key.startswith(OWN_PREFIX):
         return True  # check_command has accepted the key
     if is_put:
@@ -335,7 +360,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
     key = commands.key_of(write)
     may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
     is_of_ingress = ingress_rights.is_own(agent, key)
-    if not (may_be_announcement or is_own(agent, key) or is_own_endpoint(agent, key) or is_of_ingress):
+    is_of_unit = is_own_endpoint(agent, key) or is_own_member(agent, key)
+    if not (may_be_announcement or is_own(agent, key) or is_of_unit or is_of_ingress):
         raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
     kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)
     if name == commands.PUT:
@@ -348,6 +374,8 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
             raise NotAllowed(f"{key!r}: not an endpoint record of this unit and machine")
         elif is_of_ingress and not ingress_rights.is_valid(put):
             raise NotAllowed(f"{key!r}: not a record of this machine's ingress")
+        elif key.startswith(MEMBERS) and not _is_member(put):
+            raise NotAllowed(f"{key!r}: not a member record")
     elif write != commands.delete(key):
         raise NotAllowed("an agent may delete only single keys")
     elif kind is not None and not key.startswith(STATES):
@@ -409,6 +437,14 @@ def _is_endpoint(put: PutView) -> bool:
         return False
     assert isinstance(record, EndpointRecord)
     return record.key == put.key and is_valid(record)
+
+
+def _is_member(put: PutView) -> bool:
+    try:
+        record = _record(MemberRecord, put.value)
+    except (ValueError, TypeError, RecursionError):
+        return False
+    return isinstance(record, MemberRecord) and attachments.is_valid(record) and put.value == record.dump()
 
 
 def _check_lock(name: str, lock: LockView) -> None:

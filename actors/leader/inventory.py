@@ -117,6 +117,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         about.cannot_write,
         order.drain.since if order.drain is not None else 0.0,
         order.drain.deadline if order.drain is not None else 0.0,
+        about.network,
     )
 
 

@@ -21,7 +21,7 @@ from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS]).encode())
+_RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
 

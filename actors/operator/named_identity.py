@@ -1,4 +1,4 @@
-"""Finds templates in which the name of an instance chooses as whom a unit runs, as with ``User=%i``."""
+"""Finds templates in which the name of an instance chooses its user, as with ``User=%i``, or its network."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from fleet.unitfile.dialect import dialect_of, unmarked
 
 from ..leader.stored_units import StoredUnits
 
-_IDENTITY_KEYS = frozenset(("User", "Group", "SupplementaryGroups", "GroupAdd"))
+_IDENTITY_KEYS = frozenset(
+    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias")
+)
+#: A file whose network or pod is named after the instance.
+_OF_INSTANCE = re.compile(r"@\.(network|pod)\b")
 #: A specifier whose value has the instance in it.
 _INSTANCE = re.compile(r"(?<!%)(?:%%)*%[iInNfd]")
 #: Keys through which a unit starts, and so creates, others.
@@ -18,7 +22,7 @@ _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess")
 
 
 def named_identity(unit: str, known: StoredUnits) -> str:
-    """The setting by which an instance's name chooses a user or group, also of a unit that it starts; empty if none."""
+    """The setting by which an instance's name chooses a user, group or network, also of a unit that it starts."""
     instance = names.parse(unit).instance
     pending, seen = [unit], set[str]()
     while pending:
@@ -38,8 +42,13 @@ def named_identity(unit: str, known: StoredUnits) -> str:
 
 @lru_cache(256)
 def _identity_setting(text: str) -> str:
-    settings = syntax.read("", unmarked(text), dialect_of(text)).settings if "%" in text else []
-    found = (s for s in settings if s.key in _IDENTITY_KEYS and _INSTANCE.search(s.value))
+    settings = syntax.read("", unmarked(text), dialect_of(text)).settings if "%" in text or "@." in text else []
+    found = (
+        s
+        for s in settings
+        if (s.key in _IDENTITY_KEYS and _INSTANCE.search(s.value))
+        or (s.key in ("Network", "Pod", "PodmanArgs") and _OF_INSTANCE.search(s.value))
+    )
     return next((f"{setting.key}={setting.value}" for setting in found), "")
 
 

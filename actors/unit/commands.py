@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from fleet.container.arguments import ContainerRun
 from fleet.service import Service
 from fleet.service_types import Run
 from fleet.unitfile import execution
@@ -46,6 +47,8 @@ class Commands:
         driver = driver_of(service.spec)
         warnings: list[str] = []
         command = driver.command(service, action, self._context(self._environment(service.spec, warnings), warnings))
+        for hook in self._hooks:
+            command = hook.complete(service.spec, command) if isinstance(command, ContainerRun) else command
         for warning in warnings if action.step == FIRST_START else ():
             logger.warning("%s: %s", self._unit, warning)
         self._workload.handle.run(action.step, command)

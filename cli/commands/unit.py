@@ -145,11 +145,11 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
     @answers
     @pass_session
     def change(session: ClientSession, units: tuple[str, ...], no_block: bool) -> Answer:
-        from ..units.files import read_file
+        from ..units.files import read_files
 
         named = resolve(units)
         for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-            session.call(unit_verbs.SUBMIT(files=[read_file(file)], replace=False))
+            session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))
         known = [one.name for one in named]
         answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
         return Answer(answer, Table(answer, show.UNIT_COLUMNS))

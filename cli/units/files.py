@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -18,15 +19,11 @@ from ..session import USAGE, die, warn
 from .folders import DropInFolders, dropin_files, skipped_note, unit_files
 
 
-def read_file(path: str) -> UnitFile:
-    """One unit file; see :func:`read_files`."""
-    return read_files([path])[0]
-
-
 def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFile]:
     """Unit files with their drop-ins, as hosts take them; prints notes, and exits if one cannot be read.
 
-    ``with_folders``: a folder stands for the unit files in it.
+    ``with_folders``: a folder stands for the unit files in it.  A container brings its pod, and a pod that is given
+    without any of its containers brings those beside it.
     """
     reader, found, parts = FileReader(), [], []
     try:
@@ -37,6 +34,7 @@ def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFil
                 parts.append(path)
             else:
                 found.append(reader.read(path))
+        found += reader.read_rest_of_pods()
         for path in parts:
             if not reader.has_added(Path(path)):
                 raise _error(path, "it is stored as a part of the containers that name it; give their files too")
@@ -54,11 +52,12 @@ class FileReader:
     def __init__(self) -> None:
         self._notes: dict[str, None] = {}
         self._folders = DropInFolders()
-        self._added: set[Path] = set()  # .volume and .image files
+        self._added: set[Path] = set()  # files that have become a part of a container
+        self._read: set[Path] = set()  # unit files
         self._files = self._size = 0
 
     def has_added(self, file: Path) -> bool:
-        """Whether a ``.volume`` or ``.image`` file has become a part of a container."""
+        """Whether a file such as ``data.volume`` has become a part of a container."""
         return file.absolute() in self._added
 
     def take_notes(self) -> list[str]:
@@ -76,14 +75,28 @@ class FileReader:
             raise _error(folder, f"there are no unit files ({', '.join(f'*{end}' for end in names.FILE_SUFFIXES)})")
         return found
 
+    def read_rest_of_pods(self) -> list[UnitFile]:
+        """The pods of the containers that were read, and the containers of pods of which none was read."""
+        found = []
+        for pod in sorted(file for file in self._read - self._added if file.suffix == ".pod"):
+            named = re.compile(rf"""^\s*Pod\s*=\s*"?{re.escape(pod.name)}"?\s*$""", re.MULTILINE)
+            beside = (file for file in unit_files(pod.parent)[0] if file.suffix == ".container")
+            found += [self.read(str(file)) for file in beside if named.search(_text(file))]
+        return found + [self.read(str(pod)) for pod in sorted(self._added - self._read) if pod.suffix == ".pod"]
+
     def read(self, path: str) -> UnitFile:
         """A unit file, with the drop-ins from all folders beside it that apply to it.
 
-        A ``.volume`` or ``.image`` file is no unit: it is returned as a part of a container, to be checked.
+        A file such as ``data.volume`` is no unit: it is returned as a part of a container, to be checked.
         """
         file, content = Path(path), _text(path)
         if path.endswith(companions.SUFFIXES):
             return UnitFile("any.container", companions.user_of(file.name), _shown(path), [self._companion(file)])
+        self._read.add(file.absolute())
+        if file.suffix == ".pod":  # Quadlet takes one without any key
+            content += "\n\n[Pod]\nServiceName=\n" * (
+                not any(s.section == "Pod" for s in syntax.read("", content).settings)
+            )
         try:
             file_name = names.of_file(file.name)
             name = names.parse(file_name)
@@ -93,7 +106,7 @@ class FileReader:
             self._note(f"{path}: its name does not end in that of a kind of unit, so the unit is {name.full}")
         suffix = Path(file_name).suffix if file_name.endswith(names.FILE_SUFFIXES) else name.suffix
         aliases = _aliases(content, name)
-        shared = self._dropins(file, dropins.folders(name, suffix, aliases), len(content))
+        shared = self._dropins(file, _folders(file, name, suffix, aliases), len(content))
         shared += self._companions(file, content, shared)
         size = len(content) + _size(shared)
         of_instances: dict[str, list[DropIn]] = {}
@@ -129,13 +142,20 @@ class FileReader:
 
     def _companions(self, file: Path, content: str, parts: list[DropIn]) -> list[DropIn]:
         """What a container takes from its directory, in the form of drop-ins; the parser reports missing files."""
-        if not any("[Container]" in text for text in (content, *(part.content for part in parts))):
+        headers = [f"[{section}]" for section in companions.SECTIONS]
+        if not any(header in text for text in (content, *(part.content for part in parts)) for header in headers):
             return []
-        settings = syntax.read("", UnitFile(file.name, content, _shown(file), parts).merged()[0]).settings
-        wanted, needs_directory = companions.needs([] if limits.of_file("", settings) else settings)
-        if len(wanted) > companions.FILES_MAX:
-            raise _error(file, f"companions_max: it names more than {companions.FILES_MAX} .volume and .image files")
-        found = [self._companion(file.parent / name) for name in wanted if os.path.isfile(file.parent / name)]
+        found: list[DropIn] = []
+        while True:  # a pod's file names volumes
+            settings = syntax.read("", UnitFile(file.name, content, _shown(file), parts + found).merged()[0]).settings
+            wanted, needs_directory = companions.needs([] if limits.of_file("", settings) else settings)
+            if len(wanted) + len(found) > companions.FILES_MAX:
+                raise _error(file, f"companions_max: it names more than {companions.FILES_MAX} files beside it")
+            have = {part.path for part in found}
+            more = [name for name in wanted if name not in have and os.path.isfile(file.parent / name)]
+            found += [self._companion(file.parent / name) for name in more]
+            if not any(name.endswith(".pod") for name in more):
+                break
         if needs_directory:
             directory = _shown(os.path.abspath(file.parent))
             found.append(DropIn("directory", companions.directory_part(directory)))
@@ -143,7 +163,7 @@ class FileReader:
         return found
 
     def _companion(self, file: Path) -> DropIn:
-        """A ``.volume`` or ``.image`` file with its own drop-ins."""
+        """A file that a container names, with its own drop-ins."""
         text = _text(file)
         try:
             name = names.parse(f"{file.stem}.service")
@@ -158,6 +178,12 @@ class FileReader:
     def _note(self, text: str) -> None:
         if text:
             self._notes[text] = None
+
+
+def _folders(file: Path, name: names.UnitName, suffix: str, aliases: list[names.UnitName]) -> list[list[str]]:
+    """The folders of a unit's drop-ins; Quadlet's are named after the file, which for a pod is not its unit's name."""
+    groups = dropins.folders(name, suffix, aliases)
+    return dropins.folders(names.parse(f"{file.stem}.service"), suffix)[:1] + groups[1:] if suffix == ".pod" else groups
 
 
 def _aliases(content: str, name: names.UnitName) -> list[names.UnitName]:

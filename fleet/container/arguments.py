@@ -141,6 +141,7 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
         "GroupAdd": spec.group_add,
         "OomScoreAdj": spec.oom_score_adjust,
         "Annotations": spec.annotations,
+        "IpcMode": "shareable" if spec.is_pod else "",
         "UsernsMode": "host" if spec.shares_users else "",
     }
     out.update({key: value for key, value in optional.items() if value})
@@ -211,6 +212,32 @@ class Preparation:
 
 
 @dataclass(frozen=True, slots=True)
+class EngineNetwork:
+    """A network of the engine, and a container's names in it."""
+
+    name: str
+    aliases: tuple[str, ...] = ()
+    #: it stands in for the network of a ``.network`` file, so the cluster creates it under a name of its own
+    stands_in: bool = False
+    is_internal: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Networking:
+    """What the machine does to connect a container; see ``connection.py``."""
+
+    #: on the private network
+    address: str = ""
+    container_range: str = ""
+    resolv_conf: str = ""
+    joined: tuple[EngineNetwork, ...] = ()
+    is_pod: bool = False
+    #: the unit whose namespaces it shares, and what the other containers in them call it
+    pod: str = ""
+    name_in_pod: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerRun:
     """Everything that is needed to run a unit's container."""
 
@@ -219,6 +246,7 @@ class ContainerRun:
     name: str = ""  # empty: derived from the unit's name
     secrets: tuple[tuple[secrets.Secret, bytes], ...] = ()  # as files
     preparation: Preparation = Preparation()
+    networking: Networking = Networking()
 
 
 def run_arguments(
@@ -244,4 +272,5 @@ def run_arguments(
         tuple(v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options),
         tuple(spec.chowned),
     )
-    return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation)
+    networking = Networking(is_pod=spec.is_pod)
+    return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation, networking)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from ..unitfile.spec import UnitSpec
-from . import keys, section, service
+from . import keys, networks, pods, section, service
 from .section import ContainerSpec
 from .variables import Replacer
 
@@ -14,6 +14,7 @@ COMMANDS = ("Exec", "ReloadCmd")
 #: What the cluster must know of a container before it starts, by the key that sets it.
 KNOWN_EARLY: dict[str, Callable[[ContainerSpec], object]] = {
     "Network": lambda spec: spec.networks,
+    "NetworkAlias": lambda spec: spec.aliases,
     "Secret": lambda spec: spec.secrets,
     "HealthOnFailure": lambda spec: spec.health_on_failure,
     "ReloadSignal": lambda spec: spec.reload_signal,
@@ -24,6 +25,17 @@ NEEDED_EARLY = "is needed before the start, so its variables must be set by Envi
 _LABELS = ("tag", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size")
 _FILES = ("max-size", "max-file", "compress")
 _LOG_OPTIONS = {"json-file": (*_LABELS, *_FILES), "local": (*_LABELS, *_FILES), "journald": _LABELS, "none": ()}
+
+
+def default_name(spec: UnitSpec, is_pod: bool) -> str:
+    """What Quadlet calls a container or a pod whose file gives it no name."""
+    prefix = spec.name.prefix.removesuffix("-pod") if is_pod else spec.name.prefix
+    return f"systemd-{prefix}_{spec.name.instance}" if spec.name.instance else f"systemd-{prefix}"
+
+
+def problems(inner: ContainerSpec) -> list[tuple[str, str]]:
+    """Check the rules between keys; returns pairs of a key and its error message."""
+    return section.finish(inner) + networks.problems(inner)
 
 
 def complete(inner: ContainerSpec, spec: UnitSpec) -> list[tuple[str, str]]:
@@ -45,18 +57,22 @@ def at_start(known: ContainerSpec, spec: UnitSpec, environment: Mapping[str, str
     if not known.late_keys:
         return known
     inner = ContainerSpec(platform=known.platform, volume_files=known.volume_files, has_own_environment=True)
+    inner.private_networks, inner.pod = known.private_networks, known.pod
     replacer = Replacer(environment)
     for key, word in known.options:
         try:
             keys.KEYS[key](inner, word if key in COMMANDS else replacer.replace(word))
         except ValueError as error:
             raise ValueError(f"{key}={word}: {error}") from None
+    if known.is_pod:
+        pods.hold(inner, default_name(spec, is_pod=True))
+    inner.dns = inner.dns or known.dns  # of its networks
     complete(inner, spec)
     inner.stop_timeout = known.stop_timeout
-    problems = section.finish(inner)
-    problems += [(key, NEEDED_EARLY) for key, setting in KNOWN_EARLY.items() if setting(inner) != setting(known)]
+    found = problems(inner)
+    found += [(key, NEEDED_EARLY) for key, setting in KNOWN_EARLY.items() if setting(inner) != setting(known)]
     if section.named_volumes(inner) != section.named_volumes(known):
-        problems.append(("Volume", f"the name of a volume {NEEDED_EARLY}"))
-    if problems:
-        raise ValueError("; ".join(f"{key}: {text}" for key, text in problems))
+        found.append(("Volume", f"the name of a volume {NEEDED_EARLY}"))
+    if found:
+        raise ValueError("; ".join(f"{key}: {text}" for key, text in found))
     return inner

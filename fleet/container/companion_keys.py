@@ -1,4 +1,4 @@
-"""The keys of ``.volume`` and ``.image`` files (podman-systemd.unit(5))."""
+"""The keys of ``.volume``, ``.image`` and ``.network`` files (podman-systemd.unit(5))."""
 
 from __future__ import annotations
 
@@ -8,17 +8,19 @@ from dataclasses import dataclass
 
 from ..unitfile import syntax
 from ..unitfile.syntax import Setting
-from . import companions, keys, values, words
-from .section import VolumeSpec
+from . import companions, keys, networks, values, words
+from .section import PrivateNetwork, VolumeSpec
 from .words import Findings, Word
 
 _NO_SERVICE = "the file becomes a part of its containers, not a service"
 _FOR_PODMAN = "it is for Podman, and containers run in the Docker Engine"
+_ADDRESSES = "each machine gives its containers addresses of the cluster's private network"
 _COMMON = dict.fromkeys(("ContainersConfModule", "GlobalArgs", "PodmanArgs"), _FOR_PODMAN)
 #: By section: the keys that have an effect, those that have none, and those that are refused, with the reasons.
 KEYS = {
     "Volume": ("VolumeName", "Driver", "Device", "Type", "Options", "Copy", "Label", "User", "Group", "UID", "GID"),
     "Image": ("Image", "Policy", "Retry", "RetryDelay", "OS", "Arch", "Variant"),
+    "Network": ("NetworkName", "Internal", "DisableDNS", "DNS", "Driver", "IPAMDriver", "IPv6", "Options"),
 }
 IGNORED = {
     "Volume": {"ServiceName": _NO_SERVICE},
@@ -30,6 +32,13 @@ IGNORED = {
         "CertDir": "the engine reads certificates from /etc/docker/certs.d",
         "TLSVerify": "the engine verifies every registry that is not among its insecure-registries",
     },
+    "Network": {
+        "ServiceName": _NO_SERVICE,
+        **dict.fromkeys(("Subnet", "Gateway", "IPRange"), _ADDRESSES),
+        "InterfaceName": "all networks of a machine share the bridge argosy0",
+        "Label": "the network is no object of the engine",
+        "NetworkDeleteOnStop": "a network exists for as long as it has members",
+    },
 }
 REFUSED = {
     "Volume": {**_COMMON, "Image": "the Docker Engine makes no volumes of images"},
@@ -38,6 +47,7 @@ REFUSED = {
         "Creds": "every reader of the unit would see the password; use 'argosy registry login'",
         "DecryptionKey": "the Docker Engine does not decrypt images",
     },
+    "Network": _COMMON,
 }
 #: Sections that describe the service which Quadlet would make of the file.
 _OF_SERVICE = ("Unit", "Service", "Install", "Quadlet")
@@ -98,10 +108,53 @@ def image_file(name: str, settings: list[Setting], user: Setting, findings: Find
     return ImageFile(given["Image"].text, platform, defaults)
 
 
+def network_file(
+    name: str, settings: list[Setting], expand: Expand, findings: Findings
+) -> tuple[PrivateNetwork, list[str]]:
+    """Read a ``.network`` file; returns the network and its name servers.  Raises ``ValueError``."""
+    network = PrivateNetwork(expand(_default_name(name)))
+    servers: list[str] = []
+    for word in _words(name, settings, findings):
+        try:
+            if word.key == "DNS":
+                servers += map(values.address, expand(word.text).replace(",", " ").split())
+            elif warning := _take_network(network, word.key, expand(word.text)):
+                findings.warn(word.setting, warning)
+        except ValueError as error:
+            findings.refuse(word.setting, str(error))
+    if not networks.NAME.fullmatch(network.name) or network.name == networks.DEFAULT:
+        raise ValueError(f"{name}: {network.name[:80]!r} cannot be the name of a network; set another NetworkName=")
+    return network, servers
+
+
+def _take_network(network: PrivateNetwork, key: str, value: str) -> str | None:
+    if key == "NetworkName":
+        network.name = value
+    elif key == "Internal":
+        network.is_internal = values.boolean(value)
+    elif key == "DisableDNS":
+        network.has_names = not values.boolean(value)
+    elif key == "IPv6" and values.boolean(value):
+        return "accepted, and without effect: the private network has only IPv4"
+    elif key == "Options" and value.partition("=")[0] != "isolate":
+        return "accepted, and without effect: the cluster's private network has the same options for all networks"
+    elif key == "Options" and value.partition("=")[2] in ("false", "0"):
+        return "accepted, and without effect: networks are always isolated from each other"
+    elif (key == "Driver" and value != "bridge") or (key == "IPAMDriver" and value != "host-local"):
+        remedy = "create such a network in the engine of each machine, and name it in Network="
+        raise ValueError(f"{value} is not supported: {_ADDRESSES}; {remedy}")
+    return None
+
+
+def _default_name(file: str) -> str:
+    """What Quadlet calls the volume or the network of a file, with specifiers."""
+    stem = file.rpartition(".")[0]
+    return f"systemd-{stem[:-1]}-%i" if stem.endswith("@") else f"systemd-{stem}"
+
+
 def volume_file(name: str, settings: list[Setting], expand: Expand, findings: Findings) -> VolumeSpec:
     """Read a ``.volume`` file; raises ``ValueError``."""
-    stem = name.removesuffix(".volume")
-    volume = VolumeSpec(expand(f"systemd-{stem[:-1]}-%i" if stem.endswith("@") else f"systemd-{stem}"))
+    volume = VolumeSpec(expand(_default_name(name)))
     given: dict[str, Word] = {}
     for word in _words(name, settings, findings):
         try:

@@ -1,7 +1,8 @@
-"""What a container's file takes from its directory: ``.volume`` and ``.image`` files, and relative paths.
+"""What a container's file takes from its directory: Quadlet's other files, and relative paths.
 
 The client adds them to the unit's text, as it adds drop-ins, so the cluster stores nothing else.  The section [Volume]
 of ``data.volume`` becomes [Volume data.volume], and the directory becomes ``X-Directory=`` in [Quadlet].
+A ``.pod`` file is a unit as well; its containers take only their volumes from it.
 """
 
 from __future__ import annotations
@@ -18,23 +19,31 @@ from . import mounts, podman_args, words
 from .words import Findings, Word
 
 #: The suffixes of the files, each with the name of its section.
-KINDS = {".volume": "Volume", ".image": "Image"}
-SUFFIXES = tuple(KINDS)
+KINDS = {".volume": "Volume", ".image": "Image", ".network": "Network", ".pod": "Pod"}
+#: Those that are no units.
+SUFFIXES = (".volume", ".image", ".network")
+#: The sections that make a unit a container.
+SECTIONS = ("Container", "Pod")
 #: The maximum number of such files for one container.
 FILES_MAX = 50
 DIRECTORY_KEY = "X-Directory"
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(volume|image)")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(volume|image|network|pod)")
 _HEADER = re.compile(r"^[ \t]*\[([^\]\n]*)\][ \t\r]*$", re.MULTILINE)
 
 
 def file_of(section: str) -> str:
     """The name of the file that a section was taken from; empty if it is the container's own."""
     name = section.partition(" ")[2]
-    return name if _NAME.fullmatch(name) else ""
+    return name if is_file(name) else ""
+
+
+def is_file(name: str) -> bool:
+    """Whether this can be the name of a file beside a container's."""
+    return _NAME.fullmatch(name) is not None
 
 
 def embedded(name: str, text: str) -> str:
-    """The text of a ``.volume`` or ``.image`` file as a part of a container's, line for line.
+    """The text of such a file as a part of a container's, line for line.
 
     A last assignment, which changes nothing, shows that the file exists even if it has no other.
     """
@@ -55,8 +64,17 @@ def directory_of(settings: Iterable[Setting]) -> str:
 
 def user_of(name: str) -> str:
     """The text of the simplest container that uses this file."""
-    line = f"Image={name}" if name.endswith(".image") else f"Image=any\nVolume={name}:/any"
-    return f"[Container]\n{line}\n"
+    if name.endswith(".image"):
+        return f"[Container]\nImage={name}\n"
+    line = f"Network={name}" if name.endswith(".network") else f"Volume={name}:/any"
+    return f"[Container]\nImage=any\n{line}\n"
+
+
+def volumes_of_pod(name: str, settings: Iterable[Setting]) -> list[Word]:
+    """The words of ``Volume=`` in a ``.pod`` file; what is wrong with the file is reported for its own unit."""
+    own = (setting for setting in settings if setting.section == f"Pod {name}")
+    given = podman_args.translated(words.of_section(own, Findings()), Findings())
+    return [word for word in given if word.key == "Volume"]
 
 
 def needs(settings: list[Setting]) -> tuple[list[str], bool]:
@@ -72,8 +90,11 @@ def needs(settings: list[Setting]) -> tuple[list[str], bool]:
         paths.append(path)
         return path
 
-    given = words.of_section((s for s in settings if s.section == "Container"), Findings())
-    for word in podman_args.translated(given, Findings()):
+    given = words.of_section((s for s in settings if s.section in SECTIONS), Findings())
+    of_pod = [volume for word in given if word.key == "Pod" for volume in volumes_of_pod(word.text, settings)]
+    for word in podman_args.translated(given + of_pod, Findings()):
+        if word.key == "Pod" or (word.key == "Network" and network_file(word)):
+            note_file(word.text.partition(":")[0])
         try:
             resolved(word, note_file, note_path)
         except ValueError:
@@ -81,6 +102,12 @@ def needs(settings: list[Setting]) -> tuple[list[str], bool]:
     contained = {file_of(setting.section) for setting in settings}
     missing = [name for name in files if _NAME.fullmatch(name) and name not in contained]
     return missing, bool(paths) and not directory_of(settings)
+
+
+def network_file(word: Word) -> str:
+    """The file that a word of ``Network=`` names; empty if it names none."""
+    name = word.text.partition(":")[0]
+    return name if name.endswith(".network") and is_file(name) else ""
 
 
 def resolved(word: Word, of_file: Callable[[str], str], of_path: Callable[[str], str]) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import secrets, syntax
-from . import mounts, values
+from . import mounts, networks, values
 from .section import ContainerSpec
 from .values import absolute, boolean, finite, matching
 
@@ -28,7 +28,6 @@ IGNORED = {
     "HealthLogDestination": "the engine keeps the results of the health checks",
     "HealthMaxLogCount": "the engine keeps the results of the last health checks",
     "HealthMaxLogSize": "the engine limits what it keeps of a health check",
-    "StartWithPod": "there are no pods",
 }
 _MAPS = "the Docker Engine maps user ids for all containers or for none"
 _STARTUP = "the Docker Engine has no check of its own for the start; HealthStartPeriod= gives it time"
@@ -43,10 +42,8 @@ REFUSED = {
     "HealthStartupRetries": _STARTUP,
     "HealthStartupSuccess": _STARTUP,
     "HealthStartupTimeout": _STARTUP,
-    "IP": "a unit moves between machines and cannot own an address; PublishPort= is accepted",
-    "IP6": "a unit moves between machines and cannot own an address; PublishPort= is accepted",
-    "NetworkAlias": "names in the networks of one engine end at its machine; Announce= is accepted",
-    "Pod": "the Docker Engine has no pods; MachineOf= places units together",
+    "IP": networks.NO_ADDRESS,
+    "IP6": networks.NO_ADDRESS,
     "RemapGid": _REMAP,
     "RemapUid": _REMAP,
     "RemapUidSize": _REMAP,
@@ -56,8 +53,7 @@ REFUSED = {
     "SubUIDMap": _MAPS,
     "UIDMap": _MAPS,
 }
-#: Podman's networks and log drivers that the engine replaces with its own default.
-_PODMANS_NETWORKS = ("pasta", "slirp4netns", "private", "podman")
+#: Podman's log drivers that the engine replaces with its own default.
 _PODMANS_LOG_DRIVERS = ("k8s-file", "passthrough", "passthrough-tty")
 _LOG_DRIVERS = ("json-file", "local", "journald", "none")
 
@@ -182,14 +178,6 @@ def _secret(value: str) -> list[secrets.Secret]:
     return [secrets.parse(re.sub(r",[UG]ID=", lambda name: name[0].lower(), ",".join(options).removeprefix("source=")))]
 
 
-def _network(spec: ContainerSpec, value: str) -> str | None:
-    if value in _PODMANS_NETWORKS:
-        spec.networks.append("bridge")
-        return f"{value} is Podman's; the container is on the engine's bridge"
-    spec.networks += values.network(value)
-    return None
-
-
 def _ulimit(spec: ContainerSpec, value: str) -> str | None:
     if value == "host":
         return "host has no effect: the container has the limits of the engine"
@@ -299,7 +287,9 @@ KEYS: dict[str, Parser] = {
     "ReadOnly": _parsed("read_only", boolean),
     "ReadOnlyTmpfs": _parsed("read_only_tmpfs", boolean),
     "ShmSize": _parsed("shm_size", values.size),
-    "Network": _network,
+    "Network": networks.take_engine_network,
+    "NetworkAlias": _listed("aliases", _one(networks.alias)),
+    "StartWithPod": _parsed("starts_with_pod", boolean),
     "PublishPort": _ports("publish", values.publish),
     "ExposeHostPort": _ports("expose", values.expose),
     "AddHost": _each("hosts", values.add_host),
@@ -344,4 +334,4 @@ KEYS: dict[str, Parser] = {
     **{key: _refused(reason) for key, reason in REFUSED.items()},
 }
 #: Keys that have no handler, because ``reading.py`` turns them into other keys or into a name of the unit.
-TRANSLATED = ("PodmanArgs", "ServiceName")
+TRANSLATED = ("Pod", "PodmanArgs", "ServiceName")

@@ -20,7 +20,7 @@ from .keys import Parser
 from .section import ContainerSpec
 from .words import Findings
 
-_IGNORED = (*keys.IGNORED, "HttpProxy")
+_IGNORED = (*keys.IGNORED, "HttpProxy", "StartWithPod")
 _SIZE = r"(?i:\d+\s*[kmgt]?b?)"
 _MOUNT_OPTION = (
     rf"(source|src)(=.+)?|(tmpfs-)?size={_SIZE}|"
@@ -45,6 +45,8 @@ def read(draft: Draft[UnitSpec], settings: list[Setting]) -> Findings:
             break
     if spec.hostname and spec.networks == ["host"]:
         findings.refuse(next(s for s in own if s.key == "HostName"), "has no meaning with Network=host")
+    if len(spec.networks) > 1:
+        findings.refuse(next(s for s in own if s.key == "Network"), f"one network, not {', '.join(spec.networks)}")
     _take_limits(spec, draft.spec)
     return findings
 

@@ -36,6 +36,7 @@ _WITH_VALUE = {
         "Memory": "--memory -m",
         "Mount": "--mount",
         "Network": "--network --net",
+        "NetworkAlias": "--network-alias",
         "PidsLimit": "--pids-limit",
         "PublishPort": "--publish -p",
         "Pull": "--pull",

@@ -11,12 +11,26 @@ from ..unitfile import variables as command_variables
 from ..unitfile.draft import Draft
 from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
-from . import assembly, companion_keys, companions, keys, mounts, podman_args, section, service, variables, words
+from . import (
+    assembly,
+    companion_keys,
+    companions,
+    keys,
+    mounts,
+    networks,
+    podman_args,
+    pods,
+    section,
+    service,
+    variables,
+    words,
+)
 from .section import ContainerSpec
 from .values import VOLUME_NAME
 from .words import Findings, Word
 
 _KNOWN = frozenset((*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED))
+_KNOWN_OF_POD = frozenset((*pods.KEYS, *pods.IGNORED, *pods.REFUSED))
 #: Paths whose files are no data: devices, sockets and the like.
 _TRANSIENT = re.compile(r"/(dev|proc|sys|run|var/run|tmp)(/.*)?|/etc/localtime")
 _OUTSIDE = "they are for ${NAME} in [Container], whose own key sets variables inside"
@@ -25,7 +39,7 @@ _OUTSIDE = "they are for ${NAME} in [Container], whose own key sets variables in
 def is_own(setting: Setting) -> bool:
     """Whether an assignment is for :func:`read`, not for the handlers of services."""
     is_directory = (setting.section, setting.key) == ("Quadlet", companions.DIRECTORY_KEY)
-    return setting.section == "Container" or is_directory or bool(companions.file_of(setting.section))
+    return setting.section in companions.SECTIONS or is_directory or bool(companions.file_of(setting.section))
 
 
 def read(draft: Draft[UnitSpec], settings: list[Setting]) -> Findings:
@@ -45,6 +59,8 @@ class _Reader:
         self._draft = draft
         self._spec = draft.spec
         self._settings = settings
+        self._is_pod = any(setting.section == "Pod" for setting in settings)
+        self._ignored = pods.IGNORED if self._is_pod else keys.IGNORED
         self._directory = companions.directory_of(settings)
         self._replacer = variables.Replacer(variables.of_file(draft.spec))
         self._is_set_later = variables.set_later(draft.spec)
@@ -55,6 +71,7 @@ class _Reader:
                 self._files.setdefault(name, []).append(setting)
         self._volumes: dict[str, str] = {}  # the name of the volume of each file
         self._defaults: list[Word] = []  # from an .image file
+        self._servers: list[str] = []  # from .network files
         self._options: list[tuple[str, str]] = []
         self._assignments: dict[str, Setting] = {}  # the last one of each key that counts
         self._used: set[str] = set()  # variables
@@ -64,28 +81,42 @@ class _Reader:
         """Read all words, and apply the rules between them."""
         given = words.of_section(self._known_settings(), self.findings)
         for word in podman_args.translated(given, self.findings):
-            self._take(word)
+            if not self._is_pod:
+                self._take(word)
+            elif word.key == "PodName":
+                self._take(replace(word, key="ContainerName"))
+            elif word.key not in (*_KNOWN_OF_POD, "ContainerName"):
+                self.findings.refuse(word.setting, f"a pod has no such option; set {word.key}= in its containers")
+            elif word.key != "Volume":  # its containers mount them
+                self._take(word)
         for word in self._defaults:
             if word.key not in self._assignments:
                 self._take(word)
         self._finish()
 
     def _known_settings(self) -> Iterable[Setting]:
+        own, known = ("Pod", _KNOWN_OF_POD) if self._is_pod else ("Container", _KNOWN)
         for setting in self._settings:
-            if setting.section != "Container":
+            if setting.section not in companions.SECTIONS or len(self.findings.problems) >= syntax.PROBLEMS_MAX:
                 continue
-            if setting.key in _KNOWN:
+            if setting.section != own:
+                self.findings.refuse(setting, "a file has [Container] or [Pod], not both")
+            elif setting.key in known:
                 yield setting
-            elif len(self.findings.problems) < syntax.PROBLEMS_MAX:
-                self.findings.refuse(setting, f"unknown key in [Container]{syntax.nearest(setting.key, {*_KNOWN})}")
+            else:
+                self.findings.refuse(setting, f"unknown key in [{own}]{syntax.nearest(setting.key, {*known})}")
 
     def _take(self, word: Word) -> None:
         if len(self.findings.problems) >= syntax.PROBLEMS_MAX:
             return
         self._assignments[word.key] = word.setting
         try:
-            if word.key in keys.IGNORED:
-                self.findings.warn(word.setting, f"accepted, and without effect: {keys.IGNORED[word.key]}")
+            if word.key in self._ignored:
+                self.findings.warn(word.setting, f"accepted, and without effect: {self._ignored[word.key]}")
+            elif word.key == "Pod":
+                self._take_pod(word)
+            elif word.key == "Network" and companions.network_file(word):
+                self._take_network(word)
             elif word.key == "ServiceName":
                 self._take_service_name(word)
             else:
@@ -111,16 +142,42 @@ class _Reader:
 
     def _of_file(self, name: str, user: Word) -> str:
         """The image or the volume that a file describes."""
-        if name not in self._files:
-            raise ValueError(f"{name} is missing: the file must be beside this one when it is submitted")
+        settings = self._file(name, user)
         if name.endswith(".image"):
-            image = companion_keys.image_file(name, self._files[name], user.setting, self.findings)
+            image = companion_keys.image_file(name, settings, user.setting, self.findings)
             self.inner.platform, self._defaults = image.platform, image.defaults
             return image.image
         if name not in self._volumes:
-            volume = companion_keys.volume_file(name, self._files[name], self._expand_early, self.findings)
+            volume = companion_keys.volume_file(name, settings, self._expand_early, self.findings)
             self.inner.volume_files[volume.name], self._volumes[name] = volume, volume.name
         return self._volumes[name]
+
+    def _file(self, name: str, user: Word) -> list[Setting]:
+        """The assignments of a file.  A volume and a network need none, so their files may be missing."""
+        if name in self._files:
+            return self._files[name]
+        if not companions.is_file(name) or not name.endswith((".volume", ".network")):
+            raise ValueError(f"{name} is missing: the file must be beside this one when it is submitted")
+        self.findings.warn(
+            user.setting, f"{name} is not beside this file, so it counts as empty: no setting of it applies"
+        )
+        return []
+
+    def _take_network(self, word: Word) -> None:
+        name, _, options = word.text.partition(":")
+        network, servers = companion_keys.network_file(name, self._file(name, word), self._expand_early, self.findings)
+        self._servers += servers
+        if warning := networks.join(self.inner, network, self._expand_early(options)):
+            self.findings.warn(word.setting, warning)
+
+    def _take_pod(self, word: Word) -> None:
+        if not word.text.endswith(".pod"):
+            raise ValueError(f"{word.text!r} is not the name of a .pod file")
+        settings = self._file(word.text, word)
+        self.inner.pod = names.parse(self._draft.expand(word.text.replace("@.", "@%i."))).full
+        pods.bind(self._spec, self.inner.pod)
+        for volume in companions.volumes_of_pod(word.text, settings):
+            self._take(volume)
 
     def _expand_early(self, text: str) -> str:
         text = self._draft.expand(text)
@@ -181,7 +238,14 @@ class _Reader:
 
     def _finish(self) -> None:
         inner, spec = self.inner, self._spec
-        for key, warning in assembly.complete(inner, spec):
+        default_name = assembly.default_name(spec, self._is_pod)
+        warnings = networks.complete(inner, default_name)
+        if self._is_pod:
+            pods.hold(inner, default_name)
+        elif inner.pod:
+            self._check_member()
+        inner.dns = inner.dns or list(dict.fromkeys(self._servers))
+        for key, warning in warnings + assembly.complete(inner, spec):
             self.findings.warn(self._assignments[key], warning)
         inner.stop_timeout = service.stop_timeout(inner, spec, self._settings, "StopTimeout" in self._assignments)
         inner.options = self._options if inner.late_keys else []
@@ -190,6 +254,15 @@ class _Reader:
         self._warn_about_unset_variables()
         self._warn_about_variables()
         self._warn_about_data()
+
+    def _check_member(self) -> None:
+        """Refuse what a container in a pod cannot decide for itself."""
+        for key in pods.OF_POD:
+            if key in self._assignments:
+                self.findings.refuse(self._assignments[key], f"the containers of a pod share this; set {key}= in [Pod]")
+        if self._spec.is_global or self._spec.machine_id:
+            reason = "a container runs where its pod does, so it has no Global=; MachineID= belongs in the pod's file"
+            self.findings.refuse(self._assignments["Pod"], reason)
 
     def _needs_own_environment(self) -> bool:
         inner, spec = self.inner, self._spec

@@ -50,6 +50,7 @@ class PrivateNetwork:
     aliases: list[str] = field(default_factory=list)
     #: it has no route to the outside
     is_internal: bool = False
+    has_names: bool = True  # False: DisableDNS=
 
 
 @dataclass(slots=True)
@@ -102,7 +103,10 @@ class ContainerSpec:
     # network
     networks: list[str] = field(default_factory=list)  # of the engine
     private_networks: list[PrivateNetwork] = field(default_factory=list)
-    pod: str = ""  # the name of its pod
+    aliases: list[str] = field(default_factory=list)  # NetworkAlias=
+    pod: str = ""  # the unit of the pod that it is in
+    starts_with_pod: bool = True
+    is_pod: bool = False  # it is the container that holds a pod's namespaces
     publish: list[Publish] = field(default_factory=list)
     expose: list[str] = field(default_factory=list)
     hosts: list[str] = field(default_factory=list)
@@ -173,8 +177,6 @@ def finish(spec: ContainerSpec) -> list[tuple[str, str]]:
         out.append(("Group", "needs a User="))
     if spec.group and ":" in spec.user:
         out.append(("Group", f"User={spec.user} names a group already"))
-    if len(spec.networks) > 1:
-        out.append(("Network", f"one network, not {', '.join(spec.networks)}"))
     network = spec.networks[0] if spec.networks else "bridge"
     if spec.publish and network in ("host", "none"):
         out.append(("PublishPort", f"has no meaning with Network={network}"))

@@ -173,9 +173,9 @@ def network(value: str) -> list[str]:
     """The name of a network."""
     name = value.partition(":")[0]
     if name.endswith(".network"):
-        raise ValueError(f"{name!r}: .network files are not supported; use the name of a network of the engine")
+        raise ValueError(f"{name!r}: the name of a .network file must be written out, without variables")
     if name.endswith(".container") or value.startswith("container:"):
-        raise ValueError(f"{value!r}: a container cannot join the network of another; use MachineOf= and a network")
+        raise ValueError(f"{value!r}: a container cannot join the network of another; put both into a .pod")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", value):
         raise ValueError(f"{value!r} is not host, bridge, none or the name of a network of the engine, without options")
     return [value]

@@ -42,6 +42,10 @@ class SubnetRecord(Record, frozen=True):
 
 
 class MemberRecord(Record, frozen=True):
-    """A container in the network of a ``.network`` file, from before its first packet until it has stopped."""
+    """A container in the network of a ``.network`` file, from before its first packet until it has stopped.
+
+    The record has no lease: a container may outlive that of its machine.
+    """
 
     address: str
+    aliases: tuple[str, ...] = ()  # its names in this network, in lower case

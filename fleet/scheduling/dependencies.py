@@ -227,7 +227,9 @@ def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[
         spec = find(unit)
         if spec is None:
             continue
-        for other in (other for key in _PULLS for other in spec.related.get(key, ())):
+        is_pod = spec.container is not None and spec.container.is_pod
+        members = _started_with(unit, specs) if is_pod else []
+        for other in (*(other for key in _PULLS for other in spec.related.get(key, ())), *members):
             if other not in seen and find(other) is not None:
                 seen.add(other)
                 queue.append(other)
@@ -240,6 +242,16 @@ def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[
         against += opponents.get(unit, ())
         out.stop += [other for other in dict.fromkeys(against) if other in specs and other not in seen]
     return out
+
+
+def _started_with(pod: str, specs: Mapping[str, UnitSpec]) -> list[str]:
+    """The containers that a pod wants, as in Quadlet: all but those with StartWithPod=no."""
+    return [
+        unit
+        for unit, spec in sorted(specs.items())
+        if (inner := spec.container) is not None and inner.pod == pod and inner.starts_with_pod
+        if not spec.name.is_template
+    ]
 
 
 def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:

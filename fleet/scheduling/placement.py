@@ -12,8 +12,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from msgspec.structs import replace
 from sortedcontainers import SortedList
 
+from ..network import attachments
 from ..records import PlannedMove
 from ..sizes import format_size
 from ..unitfile.native import needs_systemd
@@ -82,6 +84,8 @@ class Candidate:
     #: when its drain began, and when that stops the units that are left, in seconds since 1970
     drain_since: float = 0.0
     drain_deadline: float = 0.0
+    #: see :data:`fleet.network.attachments.READY`
+    network: str = attachments.READY
 
     @property
     def facts(self) -> dict[str, str]:
@@ -108,6 +112,8 @@ class Placements:
     now: float = 0.0
     #: computed on first use
     _links: Links | None = None
+    #: the units in each pod; computed on first use
+    _pods: Members | None = None
     #: (number of units, id) of each machine; computed on first use
     _by_load: SortedList[tuple[int, str]] | None = None
     #: by machine, units whose rules affect others there (Conflicts=, Replaces=); computed on first use
@@ -167,6 +173,9 @@ class Placements:
             self._links.remove(before)
         if self._links is not None and spec is not None:
             self._links.add(spec)
+        for known, is_member in ((before, False), (spec, True)):
+            if self._pods is not None and known is not None and known.container is not None and known.container.pod:
+                keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
             if machine in self._binding:
                 self._binding[machine].discard(unit)
@@ -185,10 +194,22 @@ class Placements:
     def linked(self, spec: UnitSpec) -> set[str]:
         """Live machines on which a unit should create its volumes, so that other units find all of theirs together."""
         if not spec.volumes:
-            return set()
+            return {machine for member in self.in_pod(spec) for machine in self.linked(member)}
         if self._links is None:
             self._links = Links(self.units.values())
         return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
+
+    def in_pod(self, spec: UnitSpec) -> list[UnitSpec]:
+        """The containers of a pod; none for any other unit."""
+        if spec.container is None or not spec.container.is_pod:
+            return []
+        if self._pods is None:
+            self._pods = {}
+            for unit, other in self.units.items():
+                if other.container is not None and other.container.pod:
+                    keep(self._pods, other.container.pod, unit, True)
+        members = (self.units[unit] for unit in sorted(self._pods.get(spec.name.full, ())))
+        return [member for member in members if not member.name.is_template]
 
     def binding(self, machine: str) -> set[str]:
         """Units on a machine whose rules affect which others may run there."""
@@ -235,7 +256,33 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
         return "its engine for containers does not answer"
     why = _rules_refusal(spec, machine, state)
-    return why if why or is_here else room_refusal(spec, machine, state) or _expected_refusal(spec, machine, state)
+    if why or is_here:
+        return why
+    return (
+        attachments.refusal(spec, machine.network)
+        or room_refusal(spec, machine, state)
+        or _expected_refusal(spec, machine, state)
+        or _pod_refusal(spec, machine, state)
+    )
+
+
+def _pod_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """A pod goes only where all its containers can follow."""
+    members = state.in_pod(spec)
+    if not members:
+        return ""
+    here = state.on.get(machine.id, set()) | {spec.name.full, *(member.name.full for member in members)}
+    later = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
+    later.volumes = state.volumes
+    for member in members:
+        unit = member.name.full
+        later.remove(unit, machine.id)
+        peers = [peer for peer in member.machine_of if peer in state.where]  # the others may follow the pod
+        rules = replace(member, machine_of=[peer for peer in peers if peer != spec.name.full])
+        if why := _rules_refusal(rules, machine, later) or room_refusal(member, machine, later):
+            return f"{unit}, which is in this pod: {why}"
+        later.place(unit, machine.id)
+    return ""
 
 
 def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

@@ -65,6 +65,7 @@ _FORMS = {
     re.compile(keys): re.compile(form)
     for keys, form in {
         "Type": "dbus",
+        "(X-Condition)?MachineOf|Unit": r"\.pod\b",
         "Memory(Max|Limit|High|SwapMax)?|ShmSize": f"{_SIZE}|[%‰‱]",
         "Limit(FSIZE|DATA|STACK|CORE|RSS|AS|MEMLOCK|MSGQUEUE)": _SIZE,
         "TasksMax": r"[%‰‱]|\d{10}",

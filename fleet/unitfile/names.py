@@ -17,17 +17,16 @@ PATTERN_CHARS_MAX, RANGES_MAX = 4_096, 8
 #: The size of the cache of parsed names: a command and the scheduler parse each name a dozen times.
 PARSED_MAX = 4_096
 SUFFIXES = (".service", ".timer")
-FILE_SUFFIXES = (*SUFFIXES, ".container")
-#: Unit types of systemd and Podman that are not supported.
+FILE_SUFFIXES = (*SUFFIXES, ".container", ".pod")
+#: Unit types of systemd and Podman that are not supported; a pod is a service, as Quadlet makes it one.
 _FOREIGN = "socket path device mount automount swap slice scope target pod volume network kube build image"
 FOREIGN = tuple(f".{kind}" for kind in _FOREIGN.split())
 #: Why Quadlet's other files are no units.
 _OF_QUADLET = {
     ".volume": "a .volume file is a part of the containers that name it in Volume=",
     ".image": "an .image file is a part of the containers that name it in Image=",
-    ".network": ".network files are not supported; create the network in the engine, and name it in Network=",
+    ".network": "a .network file is a part of the containers that name it in Network=",
     ".build": ".build files are not supported; push the image to a registry, and name it in Image=",
-    ".pod": "the Docker Engine has no pods; MachineOf= places containers together",
     ".kube": "the Docker Engine does not run Kubernetes YAML; write a .container file for each container",
     ".artifact": "the Docker Engine does not mount OCI artifacts; put the files into an image or a volume",
 }
@@ -64,8 +63,8 @@ class UnitName(Struct, frozen=True, gc=False):
 
 def parse(name: str) -> UnitName:
     """Check and split a name; ``.service`` is added when there is no suffix, and is what a
-    file ``NAME.container`` yields.  A directory is dropped: the arguments of commands go through
-    :func:`parse_name` instead."""
+    file ``NAME.container`` yields, as ``NAME.pod`` yields ``NAME-pod.service``.  A directory is dropped: the
+    arguments of commands go through :func:`parse_name` instead."""
     return _parse(name.rpartition("/")[2])  # the directory has no limit, so it must stay out of the cache
 
 
@@ -101,9 +100,12 @@ def has_slash_in_instance(text: str) -> bool:
 @lru_cache(PARSED_MAX)
 def _parse(name: str) -> UnitName:
     name = name.removesuffix(".container") + ".service" if name.endswith(".container") else name
+    if name.endswith(".pod"):
+        prefix, at, instance = name.removesuffix(".pod").partition("@")
+        name = f"{prefix and f'{prefix}-pod'}{at}{instance}.service"
     if not name.endswith(SUFFIXES):
         if name.endswith(FOREIGN):
-            other = "units of this kind are not supported; a file ends in .service, .timer or .container"
+            other = "units of this kind are not supported; a file ends in .service, .timer, .container or .pod"
             raise NameError_(f"unit {name!r}: {_OF_QUADLET.get(name[name.rindex('.') :], other)}")
         name += ".service"
     if len(name) > NAME_CHARS_MAX:

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+from ..container import companions, reading
 from ..container import legacy as legacy_container
-from ..container import reading
 from ..container import section as container
 from . import command_lines, dropins, instances, limits, names, native, resets, rules, secrets, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
@@ -65,7 +65,9 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
     Instances of a template whose file has no specifiers share everything but their names.
     """
     name = names.parse(unit)
-    if name.template and not any(part in text for part in ("%", "Alias", "@.volume", instances.SECTION)):
+    if name.template and not any(
+        part in text for part in ("%", "Alias", "@.volume", ".network", ".pod", "[Pod]", instances.SECTION)
+    ):
         try:
             return _of_instances(name.template, text).renamed(name)
         except UnitFileError:
@@ -251,7 +253,8 @@ class _Reader:
         self.problems += parsed.problems
         self.warnings += [f"{self._position(line)}: {warning}" for line, warning in parsed.warnings]
         settings = parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys)
-        self._is_container = not self._is_timer and any(setting.section == "Container" for setting in settings)
+        sections = ("Container",) if self.draft.is_legacy else companions.SECTIONS
+        self._is_container = not self._is_timer and any(setting.section in sections for setting in settings)
         for setting in settings:
             if len(self.problems) >= syntax.PROBLEMS_MAX:
                 break
@@ -305,7 +308,7 @@ class _Reader:
         """Read [Container], which depends on the variables, ports and limits of the other sections."""
         findings = (legacy_container.read if self.draft.is_legacy else reading.read)(self.draft, settings)
         for setting in settings:
-            if setting.section == "Container":
+            if setting.section in companions.SECTIONS:
                 self._lines.setdefault(setting.key, setting.line)
         for setting, text in findings.problems:
             self._complain(setting, text)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from ..container import section, service
+from ..container import assembly, service
 from ..container.section import ContainerSpec
 from ..scheduling import placement
 from ..volumes import usage
@@ -103,7 +103,7 @@ def _finish_container(
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
-        problems += section.finish(inner)
+        problems += assembly.problems(inner)
     ports = {"PORT", *(name for name, _ in spec.ports)}
     problems += [
         ("PublishPort", f"names {name}, but the unit has no such Port=")

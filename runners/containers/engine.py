@@ -277,6 +277,12 @@ class Engine:
             self.call(CHANGE_S_MAX, lambda client: client.create_volume(name))
         return str(self._query(lambda client: client.inspect_volume(name))["Mountpoint"])
 
+    def network_files(self, container: str) -> tuple[str, str]:
+        """The paths on this machine of a running container's /etc/hosts, and of an /etc/resolv.conf that it mounts."""
+        found = self._query(lambda client: client.inspect_container(container))
+        mounted = {mount["Destination"]: mount.get("Source", "") for mount in found["Mounts"]}
+        return found["HostsPath"], mounted.get("/etc/resolv.conf", "")
+
     def user_and_mounts(self, container: str) -> tuple[str, dict[str, str]]:
         """The user of a container, which may be its image's, and the path on this machine of each mount point."""
         found = self._query(lambda client: client.inspect_container(container))

@@ -21,8 +21,10 @@ from fleet.workloads import Event
 from ..container_guard import RECORD_FILE
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
+from .bridge import MachineBridge
 from .engine import ContainerState, Engine, EngineUnavailable, Refused
 from .engine_calls import EngineCalls
+from .engine_networks import StandIns
 from .fence import ContainerFence
 from .handle import ContainerHandle
 from .image_pull import ImagePull
@@ -56,6 +58,8 @@ class Containers(workloads.Containers):
         self.engine = Engine(base_url)
         self._loop = loop
         self._calls = EngineCalls(self.engine, loop)
+        self.bridge = MachineBridge(self._calls, base)
+        self._stand_ins = StandIns(self.engine, cluster)
         self._context = ContainerContext(
             self._calls,
             ContainerFence(base, base_url, machine),
@@ -64,10 +68,12 @@ class Containers(workloads.Containers):
             {CLUSTER: cluster, MACHINE: machine},
             prefix,
             Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
+            self.bridge,
         )
         self._handles: dict[str, ContainerHandle] = {}
         self._sweep_grace_s = sweep_grace_s
         self._unknown: dict[str, float] = {}  # containers that no unit owns, and since when
+        self._had_any = False  # units, at the previous sweep or since
         self._fetches: dict[tuple[str, str], asyncio.Task[str]] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
@@ -77,6 +83,7 @@ class Containers(workloads.Containers):
 
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> ContainerHandle:
         handle = self._handles[unit] = ContainerHandle(self._context, unit, fenced, on_event)
+        self._had_any = True
         if fenced and ("guard" not in self._tasks or self._tasks["guard"].done()):
             self._tasks["guard"] = self._loop.create_task(self._keep_guard())
         return handle
@@ -147,11 +154,14 @@ class Containers(workloads.Containers):
                 for name in await self.sweep(known, dry_run=False):
                     logger.warning("container %s belonged to no unit of this machine: it was removed", name)
                 self._context.secrets.sweep({*self.existing(), *self._open_handles()})
-            except (EngineUnavailable, OSError):
+                await self._calls.call("", self._stand_ins.sweep)
+            except (EngineUnavailable, Refused, OSError):
                 pass  # the next sweep tries again
 
-        if self.existing() or self._open_handles() or self._unknown:  # else this machine never had a container
+        has_any = bool(self.existing() or self._open_handles())
+        if has_any or self._had_any or self._unknown or self._stand_ins.unused:  # else there is nothing to remove
             self._tasks["sweep"] = self._loop.create_task(run())
+        self._had_any = has_any
 
     async def sweep(self, known: set[str], dry_run: bool) -> list[str]:
         """Remove this machine's containers that belong to no known unit; returns their names.

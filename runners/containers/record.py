@@ -16,6 +16,7 @@ from kernel.atomic_file import write_atomically
 from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
+from .bridge import MachineBridge
 from .engine import ADDRESS, INVOCATION, STEP, ContainerState
 from .engine_calls import EngineCalls
 from .engine_log import LogStart
@@ -24,6 +25,8 @@ from .secrets import ContainerSecrets
 
 CLUSTER, MACHINE, UNIT = "argosy.cluster", "argosy.machine", "argosy.unit"
 GENERATION, FENCED = "argosy.generation", "argosy.fenced"
+#: The unit of the pod that a container is in.
+POD = "argosy.pod"
 #: The end of a container that somebody else removed.
 REMOVED = Exit(signal=signal.SIGKILL)
 
@@ -39,6 +42,7 @@ class ContainerContext:
     labels: dict[str, str]
     prefix: str  # of names
     boot_id: str
+    bridge: MachineBridge
 
     def folder(self, unit: str) -> Path:
         """Where the record and the log of a unit are."""

@@ -14,6 +14,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .image_pull import Cancelled, ImagePull
+from .networking import Connector
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
 
@@ -55,6 +56,7 @@ class ContainerStart:
         self._report = report
         self._image = ImagePull(context.calls, unit)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
+        self._connector = Connector(context, unit, wanted.networking)
 
     def cancel(self, number: int) -> None:
         """Cancel the start, as if the container had ended by this signal."""
@@ -83,15 +85,13 @@ class ContainerStart:
             if self._preparer.sets_owners:
                 set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, set_owners)
-            await self._call(self._check_fence)
+            await self._connector.join(existing.id)
+            async with self._context.bridge.admitting(self._wanted.networking):
+                await self._call(self._check_fence)
+                self.sent.add(existing.id)
+                await self._call(lambda: self._engine.start(existing.id))
         except (Cancelled, LeaseOver, OSError, Refused):
-            await self._call(lambda: self._engine.remove(existing.id, False))
-            raise
-        self.sent.add(existing.id)
-        try:
-            await self._call(lambda: self._engine.start(existing.id))
-        except Refused:
-            await self._call(lambda: self._engine.remove(existing.id, True))
+            await self._call(lambda: self._engine.remove(existing.id, existing.id in self.sent))
             raise
         return await self._inspect(existing.id)
 
@@ -110,8 +110,9 @@ class ContainerStart:
             if existing is not None:
                 return existing
             if not body:
+                await self._connector.prepare(self._raise_if_cancelled)
                 await self._pull()
-                body = await self._call(self._body)
+                body = await self._connector.complete(await self._call(self._body), self._raise_if_cancelled)
             try:
                 create = partial(self._engine.create, body, name, self._wanted.source.platform)
                 return await self._inspect(await self._call(create))

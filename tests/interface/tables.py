@@ -7,7 +7,7 @@ import tomllib
 from collections.abc import Iterator
 from pkgutil import resolve_name
 
-from fleet.container import companion_keys
+from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.unitfile import keys, native, timer
 from host import config
@@ -50,6 +50,8 @@ def unit_keys() -> Iterator[str]:
         "container": ({"Container": [*container_keys.KEYS, *container_keys.TRANSLATED, *container_keys.IGNORED]},),
         "volume": ({"Volume": [*companion_keys.KEYS["Volume"], *companion_keys.IGNORED["Volume"]]},),
         "image": ({"Image": [*companion_keys.KEYS["Image"], *companion_keys.IGNORED["Image"]]},),
+        "network": ({"Network": [*companion_keys.KEYS["Network"], *companion_keys.IGNORED["Network"]]},),
+        "pod": ({"Pod": [*pods.KEYS, *pods.IGNORED]},),
     }
     for suffix, of_suffix in tables.items():
         for table in of_suffix:

@@ -9,8 +9,10 @@ from collections.abc import Callable
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import asdict, replace
 
-from brain import commands
+from brain import commands, kv
 from brain.store import Item, prefix_end
+from fleet.network.attachments import names_in_member_key
+from fleet.network.records import MEMBERS
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
@@ -175,6 +177,10 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     await call.change(commands.lease_grant(lease, REMOVED_S * 1000))
     gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
     await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
+    members = await call.read(lambda store: [key for key, _ in store.range(MEMBERS, prefix_end(MEMBERS))])
+    left = [commands.delete(key) for key in members if names_in_member_key(key).machine == machine]
+    for at in range(0, len(left), kv.TXN_OPERATIONS_MAX):
+        await call.transaction([], left[at : at + kv.TXN_OPERATIONS_MAX])
     return True
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import ClassVar, Protocol, TypeVar
 
+from fleet.container.arguments import ContainerRun
 from fleet.recovery import Notes
 from fleet.unitfile.spec import UnitSpec
 
@@ -60,6 +61,10 @@ class Hook:
     def overrides(self, spec: UnitSpec, notes: Notes) -> dict[str, str]:
         """Environment variables that take precedence over those of the unit file."""
         return {}
+
+    def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
+        """Add what the hook has prepared to the request that creates a container; may raise as :meth:`prepare`."""
+        return run
 
     def adopt(self, notes: Notes) -> None:
         """Restore the hook's state from the notes that the shim or container has kept.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from .directories import DirectoriesHook
 from .hook import Hook
 from .ingress import IngressHook
+from .network import NetworkHook
 from .ports import PortsHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
 from .token import TokenHook
@@ -17,4 +18,5 @@ HOOKS: tuple[type[Hook], ...] = (
     ProcessSecretsHook,  # writes the token too
     ContainerSecretsHook,
     IngressHook,
+    NetworkHook,
 )

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from actors.operator.rights import Forbidden, check_change
-from cli.units.files import FileReader, read_file, read_files
+from cli.units.files import FileReader, read_files
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile import dialect, parser
 from fleet.unitfile.spec import UnitSpec
@@ -31,7 +31,7 @@ def write(name: str, *lines: str) -> None:
 
 def stored(*lines: str, name: str = "web.container") -> str:
     write(name, "Image=app", *lines)
-    return dialect.marked(read_file(name).merged()[0])
+    return dialect.marked(read_files([name])[0].merged()[0])
 
 
 def spec(*lines: str) -> UnitSpec:
@@ -138,12 +138,9 @@ def test_an_operator_cannot_change_them() -> None:
         check_change("web.service", before, stored("Volume=data.volume:/a"))
 
 
-@pytest.mark.parametrize(
-    ("suffix", "reason"),
-    [("network", "Network="), ("build", "registry"), ("pod", "no pods"), ("kube", "Kubernetes"), ("artifact", "OCI")],
-)
+@pytest.mark.parametrize(("suffix", "reason"), [("build", "registry"), ("kube", "Kubernetes"), ("artifact", "OCI")])
 def test_quadlets_other_files_are_refused_with_the_reason(suffix: str, reason: str, capsys: Output) -> None:
     write(f"a.{suffix}")
     with pytest.raises(SystemExit):
-        read_file(f"a.{suffix}")
+        read_files([f"a.{suffix}"])
     assert reason in capsys.readouterr().err

@@ -377,7 +377,7 @@ def test_errors_name_the_accepted_values(line: str, text: str) -> None:
     [
         (["Group=staff"], ("Group", "needs a User=")),
         (["User=a:b", "Group=c"], ("Group", "User=a:b names a group already")),
-        (["Network=a", "Network=b"], ("Network", "one network, not a, b")),
+        (["Network=a", "Network=host"], ("Network", "host excludes other networks")),
         (["ReloadCmd=a", "ReloadSignal=HUP"], ("ReloadSignal", "excludes ReloadCmd")),
         (["HealthCmd=none", "HealthOnFailure=kill"], ("HealthOnFailure", "needs a HealthCmd=")),
         (["HealthCmd=none", "Notify=healthy"], ("Notify", "needs a HealthCmd=")),
@@ -400,7 +400,7 @@ def test_an_image_is_needed() -> None:
     [
         ("Image=web.build", ".build files are not supported"),
         ("Image=web.image", "web.image is missing"),
-        ("Volume=data.volume:/a", "data.volume is missing"),
+        ("Image=app.image", "app.image is missing"),
         ("Volume=./a:/a", "whose directory is unknown"),
         ("EnvironmentFile=web.env", "whose directory is unknown"),
         ("Volume=/a:/b:O", "the Docker Engine has no such option"),
@@ -408,7 +408,7 @@ def test_an_image_is_needed() -> None:
         ("Mount=type=volume,src=vol,dst=/a,subpath=b", "the Docker Engine has no such option"),
         ("Mount=type=image,target=/a", "the Docker Engine mounts bind, volume, tmpfs"),
         ("Tmpfs=/a:noswap", "the Docker Engine has no option 'noswap'"),
-        ("Network=web.network", ".network files are not supported"),
+        ("Pod=web", "is not the name of a .pod file"),
         ("Network=container:db", "cannot join the network of another"),
         ("Network=db.container", "cannot join the network of another"),
         ("Notify=yes", "passes no notification socket"),

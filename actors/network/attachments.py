@@ -1,0 +1,262 @@
+"""The actor that admits containers to the machine's bridge, and keeps their networks apart.
+
+It chooses their addresses, records them as members in the store, and follows the networks that have a member here.
+A container starts only after this machine's rules know all members of its networks up to its own record.  Both ends
+check each packet, so the machine of the younger container always has the facts, however far the other one lags.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Operation
+from fleet.network import attachments, isolation
+from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
+from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.records import MEMBERS, MemberRecord
+from fleet.records import key_of
+from fleet.workloads import Containers
+from kernel.actor import Timer, handles
+
+from ..store_client import Mirror, StoreClient
+
+logger = logging.getLogger("argosy.network")
+
+#: The actor's name.
+ATTACHMENTS = "attachments"
+#: Seconds that a request waits for the store and the kernel, and between two checks meanwhile.
+ATTACH_S_MAX, CHECK_S = 3.0, 0.01
+#: Seconds until a step that failed is repeated, and between two searches for the addresses of units that are gone.
+RETRY_S, SWEEP_S = 0.5, 30.0
+#: Records in one transaction.
+WRITES_MAX = 64
+
+
+@dataclass(frozen=True, slots=True)
+class Attach:
+    """Ask: admit a container.  Answers its address once it may start; raises ``NetworkError`` until then."""
+
+    wanted: Attachment
+
+
+@dataclass(frozen=True, slots=True)
+class Detach:
+    """Tell: the container of a unit has stopped."""
+
+    unit: str
+
+
+class Attachments(StoreClient):
+    """Brings the disk, the store and the kernel in line with the containers that were admitted."""
+
+    def __init__(
+        self, machine: str, network: MachineNetwork, bridge: Bridge, containers: Containers, raft_ref: Any
+    ) -> None:
+        super().__init__(raft_ref)
+        self._machine, self._network, self._bridge, self._containers = machine, network, bridge, containers
+        self._state = NetworkState()
+        self._attached = {attachment.unit: attachment for attachment in bridge.saved.containers}
+        self._last_address = bridge.saved.last_address
+        self._followed: dict[str, Mirror] = {}
+        #: the networks that the kernel's rules, which an earlier incarnation has loaded, know better than this one
+        self._unread = set(bridge.saved.networks)
+        self._saved: SavedAttachments | None = None if self._attached or self._unread else bridge.saved
+        self._script = ""  # as the kernel has it
+        self._admitted: dict[str, Attachment] = {}  # the containers that it accounts for
+        self._errors: dict[str, str] = {}  # by step
+        self._running: dict[str, bool] = {}  # the steps in progress, and whether each must be repeated
+        self._sweep: Timer | None = None
+
+    def on_start(self) -> None:
+        """Continue with the containers that were saved."""
+        for name in sorted(self._unread):
+            self._follow(name)
+        self._changed()
+        self.system.subscribe(NetworkState, self.actor_ref, replay=True)
+        self.system.subscribe(TableLost, self.actor_ref)
+
+    # -- messages ---------------------------------------------------------------------------------
+
+    @handles(NetworkState)
+    def _on_state(self, state: NetworkState) -> None:
+        self._state = state
+        self._begin("rules")
+
+    @handles(TableLost)
+    def _on_table_lost(self, message: TableLost) -> None:
+        if message.table == isolation.TABLE:
+            self._script, self._admitted, self._unread = "", {}, set()
+            self._begin("rules")
+            self._begin("ports")
+
+    @handles(Attach)
+    async def _on_attach(self, message: Attach) -> str:
+        if not self._state.is_ready:
+            raise NetworkError(self._state.reason)
+        attachment = replace(message.wanted, address=self._address_for(message.wanted))
+        if self._attached.get(attachment.unit) != attachment:
+            self._attached[attachment.unit] = attachment
+            self._changed()
+        deadline = self.now() + ATTACH_S_MAX
+        while self._admitted.get(attachment.unit) != attachment or not self._is_saved(attachment):
+            if self.now() > deadline:
+                raise NetworkError(next(iter(self._errors.values()), "the members of its networks are not known yet"))
+            await self.sleep(CHECK_S)
+        return attachment.address
+
+    def _address_for(self, wanted: Attachment) -> str:
+        """A unit keeps its address for as long as it stays in the same networks."""
+        known, subnet = self._attached.get(wanted.unit), self._state.subnet
+        if (
+            known is not None
+            and known.networks == wanted.networks
+            and IPv4Address(known.address) in IPv4Network(subnet)
+        ):
+            return known.address
+        taken = {attachment.address for attachment in self._attached.values()}
+        self._last_address = attachments.next_address(subnet, bool(wanted.networks), taken, self._last_address)
+        return self._last_address
+
+    def _is_saved(self, attachment: Attachment) -> bool:
+        return self._saved is not None and attachment in self._saved.containers
+
+    @handles(Detach)
+    def _on_detach(self, message: Detach) -> None:
+        if self._attached.pop(message.unit, None) is not None:
+            self._admitted.pop(message.unit, None)
+            self._changed()
+
+    def _forget_departed(self) -> None:
+        """Detach the units that left while nobody could tell this actor."""
+        self._sweep = None
+        for unit in sorted(self._attached.keys() - set(self._containers.existing())):
+            self._on_detach(Detach(unit))
+        self._plan_sweep()
+
+    def _plan_sweep(self) -> None:
+        if self._attached and self._sweep is None:
+            self._sweep = self.after(SWEEP_S, self._forget_departed)
+
+    def _changed(self) -> None:
+        self.system.publish(Attached(tuple(self._attached.values())))
+        for name in sorted(self._networks() - self._followed.keys()):
+            self._follow(name)
+        self._plan_sweep()
+        self._begin("records")
+        self._begin("rules")
+
+    def _networks(self) -> set[str]:
+        return {network.name for attachment in self._attached.values() for network in attachment.networks}
+
+    def _follow(self, name: str) -> None:
+        self._followed[name] = self.mirror(key_of(MEMBERS, name, ""), self._on_members, self._on_members)
+
+    def _on_members(self, *_: object) -> None:
+        self._begin("records")
+        self._begin("rules")
+
+    # -- steps ------------------------------------------------------------------------------------
+
+    def _begin(self, step: str) -> None:
+        """Run a step, or run it again once it has ended: it reads the state only when it begins."""
+        is_running = step in self._running
+        self._running[step] = True
+        if not is_running:
+            self.start_task(self._repeat(step))
+
+    async def _repeat(self, step: str) -> None:
+        work = {"records": self._write_records, "rules": self._load_rules, "ports": self._restore_ports}[step]
+        await self.sleep(0)  # changes of the same moment are taken together
+        while self._running[step]:
+            self._running[step] = False
+            try:
+                await work()
+                self._errors.pop(step, None)
+            except Exception as error:  # no quorum, a full disk, or a program that failed
+                if step not in self._errors:
+                    logger.warning("the %s of this machine's containers cannot be updated: %s", step, error)
+                self._errors[step], self._running[step] = str(error), True
+            if step in self._errors:
+                await self.sleep(RETRY_S)
+        del self._running[step]
+
+    async def _restore_ports(self) -> None:
+        await self.outcome(self._bridge.restore_ports)
+
+    async def _write_records(self) -> None:
+        """The disk comes first: it tells the next host process where the store may have records."""
+        saved = SavedAttachments(tuple(self._attached.values()), tuple(sorted(self._followed)), self._last_address)
+        if saved != self._saved:
+            await self.outcome(partial(self._bridge.save, saved))
+            self._saved = saved
+        writes = self._writes(saved)
+        if writes:
+            await self.change(commands.txn([], writes[:WRITES_MAX]))
+            await self.events_taken()
+            if writes == self._writes(saved):  # the events are late, or a voter has left out a record
+                await self.sleep(RETRY_S)
+            self._running["records"] = True
+            return
+        for name in sorted(self._followed.keys() - self._networks()):
+            if self._followed[name].ready and name not in {n.name for one in saved.containers for n in one.networks}:
+                self.drop_mirror(self._followed.pop(name))
+                self._running["records"] = True
+
+    def _writes(self, saved: SavedAttachments) -> list[Operation]:
+        """What makes the store agree with these containers; deletions come first, so no address is in it twice."""
+        wanted = {key: r.dump() for one in saved.containers for key, r in one.members(self._machine).items()}
+        deletions, puts = [], []
+        for name, mirror in self._followed.items():
+            own = key_of(MEMBERS, name, self._machine, "")
+            stored = {key: item.value for key, item in mirror.items.items() if key.startswith(own)}
+            deletions += [commands.delete(key) for key in stored if key not in wanted]
+            missing = (key for key in wanted if key.startswith(own) and stored.get(key) != wanted[key])
+            puts += [commands.put(key, wanted[key]) for key in missing] if mirror.ready else []
+        return deletions + puts
+
+    async def _load_rules(self) -> None:
+        state = self._state
+        self._unread = {name for name in self._unread if name in self._followed and not self._followed[name].ready}
+        if state.config is None or not state.is_ready or self._unread:
+            return
+        attached = list(self._attached.values())
+        members = {name: self._remote_members(name) for name in sorted(self._networks())}
+        for attachment in attached:
+            for network in attachment.networks:
+                members[network.name].add(attachment.address)
+        internal = [attachment.address for attachment in attached if attachment.is_internal]
+        script = isolation.rules(state.config, state.bridge_address, members.values(), internal)
+        admitted = {attachment.unit: attachment for attachment in attached if self._is_recorded(attachment)}
+        if script != self._script:
+            self._script = ""
+            await self.outcome(partial(self._network.nft, isolation.TABLE, script))
+            self._script = script
+        self._admitted = admitted
+
+    def _is_recorded(self, attachment: Attachment) -> bool:
+        """Whether the copy of each of its networks has come as far as the container's own record."""
+        for key, record in attachment.members(self._machine).items():
+            item = self._followed[names_in_member_key(key).network].items.get(key)
+            if item is None or item.value != record.dump():
+                return False
+        return True
+
+    def _remote_members(self, name: str) -> set[str]:
+        """The addresses of a network on other machines; about its own subnet, this machine knows better."""
+        found, own = set(), self._state.subnet.rpartition(".")[0] + "."
+        for item in self._followed[name].items.values():
+            try:
+                record = MemberRecord.load(item.value)
+            except msgspec.DecodeError:
+                continue
+            if attachments.is_valid(record) and not record.address.startswith(own):
+                found.add(record.address)
+        return found

@@ -1,0 +1,69 @@
+"""The networks of a container (``Network=``, ``Pod=``), and its name servers."""
+
+from __future__ import annotations
+
+from fleet.container import connection
+from fleet.container.arguments import ContainerRun
+from fleet.network import attachments
+from fleet.network.port import MachineNetwork, NetworkError
+from fleet.network.resolv_conf import ResolvConf
+from fleet.unitfile.spec import UnitSpec
+
+from ...network.attachments import ATTACH_S_MAX, ATTACHMENTS, Attach, Detach
+from ..context import UnitContext
+from ..drivers import ContainerDriver
+from .hook import Hook, Waiter
+
+#: Seconds that a container waits for the resolver, although it can run without the private network.
+NAMES_WAIT_S = 5.0
+_WAITING = "it waits for the private network"
+
+
+class NetworkHook(Hook):
+    """Gets a container its address on the private network, and gives that up after the run."""
+
+    driver = ContainerDriver
+
+    def __init__(self, context: UnitContext) -> None:
+        super().__init__(context)
+        self._address = ""
+
+    async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
+        self._address, patience = "", self.context.turns.now() + NAMES_WAIT_S
+        if (network := self.context.ports.network) is not None:
+            self._address = await waiter.retry(lambda: self._attach(network, spec, patience), _WAITING)
+        elif why := attachments.refusal(spec, attachments.readiness(None, self.context.here.host)):
+            raise ValueError(why)
+
+    async def _attach(self, network: MachineNetwork, spec: UnitSpec, patience: float) -> str:
+        """The container's address; empty if it stays in the engine's networks."""
+        state, turns = network.state, self.context.turns
+        if state.is_known and state.config is None:
+            if attachments.needs_bridge(spec):
+                raise NetworkError(attachments.REASONS[attachments.DISABLED])
+            return ""
+        if not attachments.joins_bridge(spec):
+            if not state.is_ready and turns.now() < patience:
+                raise NetworkError(state.reason)
+            return ""
+        actor = self.context.system.find(ATTACHMENTS)
+        if actor is None or not state.is_ready:
+            raise NetworkError(state.reason or "it is being set up")
+        address: str = await turns.ask(actor, Attach(attachments.wanted_by(spec)), ATTACH_S_MAX + 2.0)
+        return address
+
+    def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
+        ports = self.context.ports
+        if spec.container is not None and spec.container.pod:
+            return connection.in_pod(run, spec)
+        conf = ports.names.resolv_conf() if ports.names is not None else None
+        if not self._address or ports.network is None or (state := ports.network.state).config is None:
+            if self._address:
+                raise ValueError("the private network was removed during its start")
+            return connection.in_engine(run, spec, conf)
+        conf = conf or ResolvConf((state.bridge_address,))
+        return connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
+
+    def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
+        if not is_restarting and (actor := self.context.system.find(ATTACHMENTS)) is not None:
+            actor.offer(Detach(self.context.unit))

@@ -1,0 +1,76 @@
+"""Adds its networks, its name servers and its pod to the request that creates a container.  Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from ..network import isolation
+from ..network.records import ENGINE_NETWORK
+from ..network.resolv_conf import DOMAIN, ResolvConf
+from ..unitfile.spec import UnitSpec
+from . import assembly, networks
+from .arguments import ContainerRun, EngineNetwork, Networking
+from .section import ContainerSpec
+
+
+def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: str, conf: ResolvConf) -> ContainerRun:
+    """A container on the private network.
+
+    It gets a resolv.conf of its own, and not its ContainerName=: the engine's name server would answer with the names
+    of all containers on the bridge, whatever their networks.
+    """
+    options, mac = dict(run.create["HostConfig"]), isolation.mac_address(address)
+    options["NetworkMode"] = ENGINE_NETWORK
+    given = options.get("ExtraHosts", [])
+    taken = {line.partition(":")[0].lower() for line in given}
+    options["ExtraHosts"] = given + [f"{name}:{address}" for name in _own_names(spec) if name not in taken]
+    servers, search, settings = (tuple(options.pop(key, ())) for key in ("Dns", "DnsSearch", "DnsOptions"))
+    search = tuple(dict.fromkeys(domain for domain in search + conf.search if domain != "."))
+    conf = ResolvConf(conf.servers or servers, search, conf.options + settings)
+    endpoint = {"IPAMConfig": {"IPv4Address": address}, "MacAddress": mac}
+    create = {**run.create, "HostConfig": options, "MacAddress": mac}
+    create["NetworkingConfig"] = {"EndpointsConfig": {ENGINE_NETWORK: endpoint}}
+    networking = replace(run.networking, address=address, container_range=container_range, resolv_conf=conf.text())
+    return replace(run, create=create, name="", networking=networking)
+
+
+def _own_names(spec: UnitSpec) -> list[str]:
+    """The names that lead a container to itself, so that its health check can use them before it is healthy."""
+    aliases = [alias for network in _container(spec).private_networks for alias in network.aliases]
+    return list(dict.fromkeys(aliases + _service(spec)))
+
+
+def _service(spec: UnitSpec) -> list[str]:
+    """The name of a unit's service, in both forms, if it is a host name."""
+    name = spec.service.lower()
+    return [name, f"{name}.{DOMAIN}"] if networks.ALIAS.fullmatch(name) else []
+
+
+def in_engine(run: ContainerRun, spec: UnitSpec, conf: ResolvConf | None) -> ContainerRun:
+    """A container in the networks of its machine's engine, which also stand in for those of ``.network`` files."""
+    container = _container(spec)
+    joined = [
+        EngineNetwork(one.name, (*one.aliases, *_service(spec)) if one.has_names else (), True, one.is_internal)
+        for one in container.private_networks
+    ]
+    if networks.has_engine_names(container):
+        joined = [EngineNetwork(name, tuple(container.aliases)) for name in dict.fromkeys(container.networks)]
+    options: dict[str, Any] = dict(run.create["HostConfig"])
+    options |= conf.host_config(options) if conf is not None else {}
+    name = "" if container.private_networks or container.is_pod else run.name
+    networking = replace(run.networking, joined=tuple(joined))
+    return replace(run, create={**run.create, "HostConfig": options}, name=name, networking=networking)
+
+
+def in_pod(run: ContainerRun, spec: UnitSpec) -> ContainerRun:
+    """A container in the namespaces of its pod, whose other containers know it by its name."""
+    container = _container(spec)
+    name = run.name or assembly.default_name(spec, is_pod=False)
+    networking = Networking(pod=container.pod, name_in_pod=name if networks.ALIAS.fullmatch(name.lower()) else "")
+    return replace(run, name="", networking=networking)
+
+
+def _container(spec: UnitSpec) -> ContainerSpec:
+    assert spec.container is not None
+    return spec.container

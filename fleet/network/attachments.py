@@ -1,0 +1,164 @@
+"""The containers on a machine's bridge, and their addresses.  Pure.
+
+An address tells every machine what kind of container has it: an even one belongs to a container that is confined to
+the networks of its ``.network`` files, an odd one to a container that all others may reach.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple, Protocol
+
+from kernel.host_port import is_loopback
+
+from ..container import networks
+from ..container.section import PrivateNetwork
+from ..records import Record, key_of
+from ..unitfile.spec import UnitSpec
+from .port import Done, NetworkError, NetworkState
+from .records import MEMBERS, MemberRecord
+
+#: The private network on a machine, as its record has it: ready (or the engine's networks stand in for it), not
+#: enabled in the cluster, not allowed to this host, or enabled and not ready.
+READY, DISABLED, FORBIDDEN, BROKEN = "ready", "", "forbidden", "broken"
+REASONS = {
+    DISABLED: "the cluster has none; run 'argosy network enable'",
+    FORBIDDEN: "this host does not set it up: it must run as root, and without --no-private-network",
+    BROKEN: "it does not work on this machine; run 'argosy network status'",
+}
+
+
+class Attachment(Record, frozen=True):
+    """A container on this machine's bridge; a pod has one for all its containers."""
+
+    unit: str
+    address: str = ""  # empty until it is chosen
+    networks: tuple[PrivateNetwork, ...] = ()
+    #: the servers that answer for names outside the cluster; empty: the machine's
+    dns: tuple[str, ...] = ()
+    #: it reaches nothing but the members of its networks
+    is_internal: bool = False
+
+    def members(self, machine: str) -> dict[bytes, MemberRecord]:
+        """Its records in the store, by key."""
+        return {
+            key_of(MEMBERS, network.name, machine, self.unit): MemberRecord(self.address, tuple(network.aliases))
+            for network in self.networks
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Attached:
+    """Published on this host: all containers on its bridge.  A new one is listed before it starts."""
+
+    containers: tuple[Attachment, ...]
+
+
+class SavedAttachments(Record, frozen=True):
+    """What the next host process must know."""
+
+    containers: tuple[Attachment, ...] = ()
+    #: the networks in which the store may have members of this machine
+    networks: tuple[str, ...] = ()
+    last_address: str = ""
+
+
+class Bridge(Protocol):
+    """What a machine keeps about the containers on its bridge.  No method blocks."""
+
+    #: as last passed to :meth:`save`, also by an earlier host process
+    saved: SavedAttachments
+
+    def save(self, saved: SavedAttachments, done: Done) -> None:
+        """Write to disk, in the order of the calls."""
+
+    def restore_ports(self, done: Done) -> None:
+        """Load the rules that tie each port of the bridge to its address again."""
+
+
+class MemberName(NamedTuple):
+    """The parts of the key of a :class:`MemberRecord`."""
+
+    network: str
+    machine: str
+    unit: str
+
+
+def names_in_member_key(key: bytes) -> MemberName:
+    """The parts of a key below ``MEMBERS``."""
+    network, _, rest = key[len(MEMBERS) :].decode("ascii", "replace").partition("/")
+    machine, _, unit = rest.partition("/")
+    return MemberName(network, machine, unit)
+
+
+def needs_bridge(spec: UnitSpec) -> bool:
+    """Whether a unit cannot run without the private network."""
+    return spec.container is not None and bool(spec.container.private_networks)
+
+
+def joins_bridge(spec: UnitSpec) -> bool:
+    """Whether a unit gets an address of its own, if the cluster has a private network."""
+    container = spec.container
+    if container is None or container.pod:
+        return False
+    return needs_bridge(spec) or (
+        not container.networks and bool(container.is_pod or spec.declared_service or spec.routes)
+    )
+
+
+def readiness(state: NetworkState | None, host: str) -> str:
+    """One of :data:`READY` and the others.  ``state``: None if the host, whose address is ``host``, has no such port.
+
+    Machines with loopback addresses are all on one computer, so they share its engine.
+    """
+    if state is None:
+        return READY if is_loopback(host) else FORBIDDEN
+    return DISABLED if state.config is None else READY if state.is_ready else BROKEN
+
+
+def refusal(spec: UnitSpec, network: str) -> str:
+    """Why a unit cannot start on a machine with this :func:`readiness`; empty if it can."""
+    if network == READY or not (joins_bridge(spec) if network == BROKEN else needs_bridge(spec)):
+        return ""
+    return f"it needs the private network, but {REASONS.get(network, REASONS[BROKEN])}"
+
+
+def wanted_by(spec: UnitSpec) -> Attachment:
+    """The attachment of a container, without an address."""
+    container = spec.container
+    assert container is not None
+    joined = tuple(container.private_networks)
+    is_internal = bool(joined) and all(network.is_internal for network in joined) and not container.networks
+    return Attachment(spec.name.full, "", joined, tuple(container.dns), is_internal)
+
+
+def is_confined(address: str) -> bool:
+    """Whether an address of the private network is that of a container in the networks of ``.network`` files."""
+    return int(IPv4Address(address)) % 2 == 0
+
+
+def next_address(subnet: str, confined: bool, taken: Collection[str], last: str) -> str:
+    """The first free address of a kind after ``last``, so that none is used again soon; raises ``NetworkError``.
+
+    The first address of a subnet is the bridge's, and the last one the probe's.
+    """
+    usable = [host for host in list(IPv4Network(subnet).hosts())[1:-1] if (int(host) % 2 == 0) is confined]
+    later = [host for host in usable if last and host > IPv4Address(last)]
+    free = next((str(host) for host in later + usable if str(host) not in taken), "")
+    if not free:
+        kind = "with" if confined else "without"
+        raise NetworkError(f"addresses_max: a machine has addresses for {len(usable)} containers {kind} .network files")
+    return free
+
+
+def is_valid(record: MemberRecord) -> bool:
+    """Whether a record that another machine has written can be used."""
+    try:
+        confined = is_confined(record.address)
+    except ValueError:
+        return False
+    return (
+        confined and len(record.aliases) <= networks.ALIASES_MAX and all(map(networks.ALIAS.fullmatch, record.aliases))
+    )

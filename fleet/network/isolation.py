@@ -1,0 +1,107 @@
+"""The nftables rules that keep the containers of different networks apart (docs/decisions/29-container-networks.md).
+
+Each table is replaced as a whole, in one transaction.  Nothing from a unit file is in them but addresses.  Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from ipaddress import IPv4Address
+
+from ..records import Record
+from .records import BRIDGE, NetworkConfig
+
+TABLE, PORTS_TABLE = "argosy-isolation", "argosy-ports"
+
+
+def _replaced(family: str, table: str, body: str) -> str:
+    return f"table {family} {table}\ndelete table {family} {table}\ntable {family} {table} {{\n{body}}}\n"
+
+
+def _set(name: str, kind: str, elements: Iterable[str]) -> str:
+    listed = ", ".join(sorted(elements))
+    return f"set {name} {{ type {kind}; {f'elements = {{ {listed} }};' if listed else ''} }}\n"
+
+
+def rules(config: NetworkConfig, bridge: str, networks: Iterable[Collection[str]], internal: Collection[str]) -> str:
+    """The script of :data:`TABLE`.
+
+    ``bridge``: this machine's address on it.  ``networks``: the addresses in each network that has a member here.
+    ``internal``: those of this machine's containers that reach nothing else.
+    """
+    sets = [_set(f"network{number}", "ipv4_addr", members) for number, members in enumerate(networks)]
+    shared = "".join(f"ip saddr @network{at} ip daddr @network{at} accept\n" for at in range(len(sets)))
+    ours = config.container_range
+    from_confined, to_confined = (f"ip {side} {ours} ip {side} & 0.0.0.1 == 0.0.0.0" for side in ("saddr", "daddr"))
+    chains = f"""
+chain forward {{
+    type filter hook forward priority filter - 10;
+    ip daddr {ours} ip daddr & 0.0.0.255 == 0.0.0.254 accept comment "to the probe of a check"
+    {from_confined} {to_confined} goto between_members
+    ct direction reply accept
+    ct state related accept
+    ip saddr @internal drop
+    {to_confined} goto to_member
+}}
+chain between_members {{
+    {shared}
+    drop
+}}
+chain to_member {{
+    ip saddr {ours} ip saddr & 0.0.0.255 == 0.0.0.1 accept comment "from a machine"
+    ct status dnat ct original ip daddr != {config.service_range} accept comment "to a published port"
+    drop
+}}
+chain input {{
+    type filter hook input priority filter - 10;
+    iifname "{BRIDGE}" ip saddr @internal ip daddr != {bridge} ct direction original drop
+}}
+"""
+    return _replaced("ip", TABLE, "".join(sets) + _set("internal", "ipv4_addr", internal) + chains)
+
+
+def mac_address(address: str) -> str:
+    """The Ethernet address of a container.  It follows from the IP address, so neighbours' caches are never wrong."""
+    return "02:42:" + IPv4Address(address).packed.hex(":")
+
+
+class BridgePorts(Record, frozen=True):
+    """Which port of the bridge may send from which address."""
+
+    container_range: str = ""
+    #: by the name of the port; the address is empty if Argosy has not started its container
+    bound: dict[str, str] = {}
+    #: the address of a container that is being started: it belongs to whichever port appears
+    starting: str = ""
+
+    def settled(self, ports: Iterable[str]) -> BridgePorts:
+        """The state once the bridge has these ports, and no container is being started."""
+        return BridgePorts(self.container_range, {port: self.bound.get(port, self.starting) for port in ports})
+
+
+def port_rules(ports: BridgePorts) -> str:
+    """The script of :data:`PORTS_TABLE`, which drops forged senders, and everything but IPv4 and ARP."""
+    own: Mapping[str, str] = {f'"{port}"': address for port, address in ports.bound.items() if address}
+    senders = (f"{port} . {mac_address(address)} . {address}" for port, address in own.items())
+    sets = _set("known", "ifname", (f'"{port}"' for port in ports.bound)) + _set("bound", "ifname", own)
+    sets += _set("senders", "ifname . ether_addr . ipv4_addr", senders)
+    new = ""
+    for sender in ("ip saddr", "arp saddr ip") if ports.starting else ():
+        new += f"ether saddr {mac_address(ports.starting)} {sender} {ports.starting} accept\n"
+        new += f"{sender} {ports.container_range} drop\n"
+    chains = f"""
+chain prerouting {{
+    type filter hook prerouting priority filter;
+    iifname @bound goto bound_port
+    iifname "veth*" iifname != @known goto new_port
+}}
+chain bound_port {{
+    iifname . ether saddr . ip saddr @senders accept
+    iifname . ether saddr . arp saddr ip @senders accept
+    drop
+}}
+chain new_port {{
+    {new}
+}}
+"""
+    return _replaced("bridge", PORTS_TABLE, sets + chains)

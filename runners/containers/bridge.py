@@ -1,0 +1,115 @@
+"""The ports of the machine's bridge, each tied to the address of its container; see :class:`Bridge`.
+
+The engine names a port at random, and tells nobody.  So containers are started one at a time, and the port that appears
+meanwhile is the new container's; from its first frame on, it can use no other address.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from fleet.container.arguments import Networking
+from fleet.network import isolation
+from fleet.network.attachments import Bridge, SavedAttachments
+from fleet.network.isolation import BridgePorts
+from fleet.network.port import Done, NetworkError
+from fleet.network.records import BRIDGE
+from fleet.records import R
+from kernel.atomic_file import write_atomically
+
+from ..network.programs import run_program
+from .engine_calls import EngineCalls
+
+_PORT = re.compile(r"veth[0-9a-z]+")
+
+
+class MachineBridge(Bridge):
+    """``base`` is the machine's directory."""
+
+    def __init__(self, calls: EngineCalls, base: Path) -> None:
+        self._calls = calls
+        self._attachments_file, self._ports_file = base / "attachments.json", base / "bridge-ports.json"
+        self.saved = _read(self._attachments_file, SavedAttachments)
+        self._ports = _read(self._ports_file, BridgePorts)
+        self._saving, self._starting = asyncio.Lock(), asyncio.Lock()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def save(self, saved: SavedAttachments, done: Done) -> None:
+        self.saved = saved
+        self._spawn(self._in_turn(self._saving, lambda: write_atomically(self._attachments_file, saved.dump()), done))
+
+    def restore_ports(self, done: Done) -> None:
+        self._spawn(self._in_turn(self._starting, lambda: self._load(self._ports), done))
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = self._calls.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _in_turn(self, lock: asyncio.Lock, work: Callable[[], None], done: Done) -> None:
+        try:
+            async with lock:
+                await self._calls.stream(work)
+        except (OSError, NetworkError) as error:
+            done(None, NetworkError(str(error)))
+        else:
+            done("", None)
+
+    @asynccontextmanager
+    async def admitting(self, networking: Networking) -> AsyncIterator[None]:
+        """Surrounds the start of a container; raises ``OSError``.
+
+        After an error the engine may still start it, so the address remains open until the next start.
+        """
+        if not networking.address:
+            yield
+            return
+        async with self._starting:
+            await self._settle(networking.container_range, networking.address)
+            yield
+            await self._settle(networking.container_range, "")
+
+    async def _settle(self, container_range: str, starting: str) -> None:
+        """Give the ports that have appeared to the container that was being started, and expect the next one."""
+
+        def work() -> None:
+            listed = json.loads(run_program(("ip", "-json", "link", "show", "master", BRIDGE)))
+            ports = [link["ifname"] for link in listed if _PORT.fullmatch(link.get("ifname", ""))]
+            bound = self._ports.settled(ports).bound
+            new = [port for port, address in bound.items() if address and port not in self._ports.bound]
+            self._ports = BridgePorts(container_range, bound, starting)
+            write_atomically(self._ports_file, self._ports.dump())
+            self._load(self._ports)
+            for port in new:  # a container reaches itself through the address of its service
+                with suppress(NetworkError):  # it has ended already
+                    run_program(("ip", "link", "set", port, "type", "bridge_slave", "hairpin", "on"))
+
+        job = self._calls.stream(work)
+        try:
+            await asyncio.shield(job)
+        except asyncio.CancelledError:
+            await asyncio.wait([job])  # the next start must not overtake it
+            raise
+        except NetworkError as error:
+            raise OSError(f"its port on {BRIDGE} cannot be protected: {error}") from None
+
+    @staticmethod
+    def _load(ports: BridgePorts) -> None:
+        if ports.container_range:
+            run_program(("nft", "-f", "-"), isolation.port_rules(ports))
+
+
+def _read(path: Path, kind: type[R]) -> R:
+    """A file's record; an empty one if the file is missing or damaged."""
+    try:
+        return kind.load(path.read_bytes())
+    except (OSError, msgspec.DecodeError):
+        return kind()

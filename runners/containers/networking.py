@@ -1,0 +1,137 @@
+"""Connects a container that is being started: to networks of the engine, to the private network, or to its pod."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import tarfile
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from fleet.container import mounts, pods
+from fleet.container.arguments import EngineNetwork, Networking
+
+from . import engine_networks
+from .engine import ADDRESS, CHANGE_S_MAX, ContainerState, Refused
+from .engine_networks import NotCreated, StandIns
+from .record import CLUSTER, POD, UNIT, ContainerContext
+
+T = TypeVar("T")
+#: Seconds that a container waits for its pod, and that a pod waits for the containers of its previous run to stop.
+POD_WAIT_S = 30.0
+PAUSE_S = 0.25
+#: Attempts to create a network of the engine.
+CREATE_TRIES_MAX = 8
+_RESOLV_CONF = "/etc/resolv.conf"
+
+
+class Connector:
+    """Connects one container.  ``check`` raises to end a wait; methods raise as :meth:`ContainerStart.run` does."""
+
+    def __init__(self, context: ContainerContext, unit: str, wanted: Networking) -> None:
+        self._context = context
+        self._engine = context.calls.engine
+        self._unit = unit
+        self._wanted = wanted
+        self._stand_ins = StandIns(self._engine, context.labels[CLUSTER])
+
+    def _call(self, work: Callable[[], T]) -> asyncio.Future[T]:
+        return self._context.calls.call(self._unit, work)
+
+    async def _running(self, label: str, unit: str) -> list[ContainerState]:
+        found = await self._call(lambda: self._engine.labelled({**self._context.labels, label: unit}))
+        return [seen for seen in found if seen.running]
+
+    async def prepare(self, check: Callable[[], None]) -> None:
+        """Before a pod starts: provide its image, and see that no container stays in the namespaces of its last run."""
+        if not self._wanted.is_pod:
+            return
+        await self._call(self._provide_image)
+        deadline = time.monotonic() + POD_WAIT_S
+        while (left := await self._running(POD, self._unit)) and time.monotonic() < deadline:
+            check()
+            await asyncio.sleep(PAUSE_S)
+        for seen in left:
+            with suppress(Refused):  # it has just ended
+                await self._call(partial(self._engine.kill, seen.id, "SIGKILL"))
+
+    def _provide_image(self) -> None:
+        if not self._engine.has_image(pods.IMAGE):
+            name, _, tag = pods.IMAGE.rpartition(":")
+            self._engine.call(CHANGE_S_MAX, lambda client: client.import_image_from_data(_links_to_usr(), name, tag))
+
+    async def complete(self, body: dict[str, Any], check: Callable[[], None]) -> dict[str, Any]:
+        """The request that creates the container, with what only this machine knows."""
+        wanted, options, labels = self._wanted, dict(body["HostConfig"]), dict(body["Labels"])
+        body, resolv_conf = {**body, "HostConfig": options, "Labels": labels}, ""
+        if wanted.pod:
+            pod = await self._pod(check)
+            options["NetworkMode"] = options["IpcMode"] = f"container:{pod.id}"
+            labels |= {POD: wanted.pod, ADDRESS: pod.address}
+            body.pop("ExposedPorts", None)  # the engine refuses them without a network of the container's own
+            resolv_conf = await self._call(partial(self._enter_pod, pod.id))
+        elif wanted.address:
+            labels[ADDRESS] = wanted.address
+            resolv_conf = await self._call(self._write_resolv_conf)
+        elif wanted.joined:
+            name = options["NetworkMode"] = await self._provide(wanted.joined[0])
+            body["NetworkingConfig"] = {"EndpointsConfig": {name: {"Aliases": [*wanted.joined[0].aliases]}}}
+        taken = [mount["Target"] for mount in options["Mounts"]] + [b.split(":")[1] for b in options.get("Binds", ())]
+        if resolv_conf and _RESOLV_CONF not in taken:
+            options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, ["ro"])]
+        return body
+
+    async def join(self, container: str) -> None:
+        """Add the networks after the first, which the engine takes only once the container exists."""
+        for network in self._wanted.joined[1:]:
+            name = await self._provide(network)
+            await self._call(partial(engine_networks.connect, self._engine, container, name, network.aliases))
+
+    async def _provide(self, network: EngineNetwork) -> str:
+        if network.stands_in:
+            await self._call(partial(self._stand_ins.note_use, self._context.base))
+        for _ in range(CREATE_TRIES_MAX - 1):
+            with suppress(NotCreated):
+                return await self._call(partial(self._stand_ins.provide, network))
+            await asyncio.sleep(PAUSE_S)
+        return await self._call(partial(self._stand_ins.provide, network))
+
+    async def _pod(self, check: Callable[[], None]) -> ContainerState:
+        deadline = time.monotonic() + POD_WAIT_S
+        while not (found := await self._running(UNIT, self._wanted.pod)):
+            if time.monotonic() > deadline:
+                raise Refused(f"its pod {self._wanted.pod} does not run on this machine", 0)
+            check()
+            await asyncio.sleep(PAUSE_S)
+        return found[0]
+
+    def _enter_pod(self, pod: str) -> str:
+        """Add the container's name to the pod's /etc/hosts; returns the path of the pod's own resolv.conf, if any."""
+        hosts, resolv_conf = self._engine.network_files(pod)
+        line = f"127.0.0.1\t{self._wanted.name_in_pod}\n"
+        if self._wanted.name_in_pod and self._engine.base_url.startswith("unix://"):
+            with suppress(FileNotFoundError, PermissionError), Path(hosts).open("r+", errors="replace") as file:
+                if line not in file.read():
+                    file.write(line)
+        return resolv_conf
+
+    def _write_resolv_conf(self) -> str:
+        path = self._context.folder(self._unit).absolute() / "resolv.conf"
+        path.write_text(self._wanted.resolv_conf)
+        path.chmod(0o644)
+        return str(path)
+
+
+def _links_to_usr() -> bytes:
+    """The archive of an image that runs the programs of the machine's /usr, once that is mounted."""
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as archive:
+        for name in ("bin", "lib", "lib64"):
+            link = tarfile.TarInfo(name)
+            link.type, link.linkname = tarfile.SYMTYPE, f"usr/{name}"
+            archive.addfile(link)
+    return data.getvalue()
