@@ -17,6 +17,7 @@ from ..arguments import UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from .edits import finished_run, is_timer
+from .snapshots import take_snapshot
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
@@ -32,20 +33,21 @@ class Explanation(Struct):
     machines: dict[str, str] = {}
 
 
-def why(call: Call, args: UnitArguments) -> Explanation:
+async def why(call: Call, args: UnitArguments) -> Explanation:
     """Why a unit is where it is."""
-    return explain(call.fleet, call.fleet.known_unit(args.unit))
+    unit = call.fleet.known_unit(args.unit)
+    return explain(call.fleet, unit, await take_snapshot(call))
 
 
-def explain(fleet: FleetMirror, unit: str) -> Explanation:
-    """Why a unit is where it is."""
+def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:
+    """Why a unit is where it is.  Without a ``snapshot``, all units may be parsed at once."""
     record = fleet.unit(unit)
     if record is None:
         return Explanation(unit, "it was destroyed and is being stopped")
     reason = _why_not_wanted(fleet, unit, record)
     if reason:
         return Explanation(unit, reason)
-    snapshot, placed_on = fleet.placements(), fleet.placements_of(unit)
+    snapshot, placed_on = snapshot or fleet.placements(), fleet.placements_of(unit)
     spec = snapshot.units.get(unit)
     machines: dict[str, str] = {}
     if spec is not None:

@@ -25,6 +25,7 @@ from ..verbs.unit import RecordsArguments
 from .edits import is_timer
 from .explanations import Explanation, explain
 from .logs import LogReply, LogRow
+from .snapshots import take_snapshot
 
 #: The most requests to machines for one ``unit status``.
 STATUS_SOURCES_MAX = 40
@@ -268,7 +269,8 @@ async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
     """A unit's rows, reason, history, processes and last log lines."""
     fleet = call.fleet
     unit = fleet.known_unit(args.unit)
-    status = UnitStatus(unit, await _status_rows(call, unit), explain(fleet, unit), _history(fleet, unit), [], [])
+    found = await _status_rows(call, unit)
+    status = UnitStatus(unit, found, explain(fleet, unit, await take_snapshot(call)), _history(fleet, unit), [], [])
     log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES), unit_verbs.PROCESSES_HERE(unit)
     asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
     answers = await call.on_all(asked)

@@ -25,6 +25,7 @@ from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
+from .snapshots import take_snapshot
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -134,7 +135,7 @@ def state_of(fleet: FleetMirror, machine: str) -> str:
 
 async def show(call: Call, args: MachineArguments) -> MachineDetails:
     """One machine."""
-    fleet = call.fleet
+    fleet, snapshot = call.fleet, await take_snapshot(call)
     machine = fleet.find_machine(args.machine)
     record = fleet.machines()[machine]
     found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
@@ -142,7 +143,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
         raise Missing(f"machine {record.name} has just been removed")
     drain = fleet.orders(machine).drain
     running = sorted(unit for unit, placed_on in fleet.machines_by_unit().items() if machine in placed_on)
-    cpus, memory = fleet.placements().reserved(machine)
+    cpus, memory = snapshot.reserved(machine)
     details = MachineDetails(
         **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])),
         architecture=record.architecture,

@@ -11,6 +11,7 @@ from kernel.errors import BadRequest
 
 from ..call import Call
 from ..verbs.cluster import PER_MINUTE, RebalanceArguments
+from .snapshots import take_snapshot
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
@@ -39,7 +40,7 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     per_minute, name = args.per_minute or PER_MINUTE, call.fleet.machine_name
     if not 1 <= per_minute <= PER_MINUTE_MAX:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
-    moves = placement.rebalance(call.fleet.placements())
+    moves = placement.rebalance(await take_snapshot(call))
     if args.apply and moves:
         await call.change(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
     return Rebalance([MoveRow(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

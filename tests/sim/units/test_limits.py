@@ -90,6 +90,22 @@ def test_a_plan_parses_little_in_one_turn(stage: Stage, parsed: list[tuple[int, 
     assert max(Counter(turn for turn, _ in parsed).values()) * len(text) < 2 * pace.TURN_CHARS
 
 
+def test_explanations_parse_little_in_one_turn(stage: Stage, parsed: list[tuple[int, str]]) -> None:
+    text = FILE + "#" * 3_000
+    stage.fleet.do("unit.submit", files=[file(f"u{number}.service", text) for number in range(40)])
+    stage.do("unit.start", "u0")
+    stage.until("u0")
+    for verb, args in (
+        ("unit.why", {"unit": "u0"}),
+        ("unit.status", {"unit": "u0"}),
+        ("machine.show", {"machine": "m1"}),
+    ):
+        parsed.clear()
+        stage.fleet.do(verb, **args)
+        assert len(parsed) >= 40
+        assert max(Counter(turn for turn, _ in parsed).values()) * len(text) < 2 * pace.TURN_CHARS, verb
+
+
 @pytest.mark.parametrize(
     ("constant", "limit"),
     [
