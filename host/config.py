@@ -6,13 +6,13 @@ import os
 import re
 import shlex
 import socket
-import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from typing import Any
 
 from fleet import unit_identity
 from fleet.unitfile.syntax import nearest
+from kernel.documents import load_toml
 from kernel.host_port import join_host_port, split_host_port
 from kernel.text_file import read_text
 from runners.processes.supervisor import AUTO, SUPERVISORS
@@ -124,7 +124,7 @@ def read_file(path: str, warn: Callable[[str], None] | None = None) -> tuple[dic
     problems: list[str] = []
     try:
         text = read_text(path, FILE_BYTES_MAX)
-        values = tomllib.loads(text)
+        values = load_toml(text)
     except (ValueError, RecursionError) as error:  # not readable, not text, or not TOML
         raise ConfigError([f"{path}: {error}"]) from None
     lines = _lines_of_keys(text)

@@ -1,4 +1,4 @@
-"""Writes TOML and YAML, for the files that Argosy generates: configurations, contexts and user-data.  Pure.
+"""Writes TOML and YAML, and reads TOML: configurations, contexts and user-data.  Pure.
 
 Every string is escaped, so no value can change the structure of a document.
 """
@@ -6,14 +6,27 @@ Every string is escaped, so no value can change the structure of a document.
 from __future__ import annotations
 
 import re
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 #: What a document consists of.
 Value: TypeAlias = "bool | str | Sequence[Value] | Mapping[str, Value]"
 
 #: Keys that need no quotes in TOML and YAML; YAML would read some words as booleans or null.
 _BARE_KEY = re.compile(r"(?!(?i:y|n|yes|no|on|off|true|false|null)$)[A-Za-z][A-Za-z0-9_-]*")
+
+
+def load_toml(text: str) -> dict[str, Any]:
+    """Parse a document; the ``ValueError`` names a character that only looks right, such as a no-break space."""
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        place = re.search(r"at line (\d+), column (\d+)", str(error))
+        found = text.split("\n")[int(place[1]) - 1][int(place[2]) - 1 :][:1] if place else ""
+        if found.isascii():
+            raise
+        raise ValueError(f"{error}: the character U+{ord(found):04X} is accepted only inside quotes") from None
 
 
 def dump_toml(document: Mapping[str, Value]) -> str:

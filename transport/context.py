@@ -7,12 +7,11 @@ name other files instead; they are read, and written in this form when something
 from __future__ import annotations
 
 import os
-import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
 from kernel.atomic_file import write_atomically
-from kernel.documents import Value, dump_toml
+from kernel.documents import Value, dump_toml, load_toml
 from kernel.text import TextError
 from kernel.text_file import read_text
 
@@ -40,7 +39,7 @@ class Context:
     def load(cls, path: Path) -> Context:
         """Read a file; raises :class:`ContextError`."""
         try:
-            values = tomllib.loads(read_text(path, FILE_BYTES_MAX))
+            values = load_toml(read_text(path, FILE_BYTES_MAX))
         except (ValueError, RecursionError) as error:  # not readable, not text, or not TOML
             raise ContextError(str(error)) from None
         endpoints = values.get("endpoints", [])

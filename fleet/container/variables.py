@@ -111,8 +111,8 @@ def read_file(service: Mapping[str, str], data: bytes) -> Variables:
     """
     out: dict[str, str] = {}
     warnings = []
-    for number, raw in enumerate(decode_utf8(data).split("\n"), 1):
-        line = raw.removesuffix("\r").lstrip(" \t")
+    for number, raw in enumerate(re.split(r"\r\n?|\n", decode_utf8(data)), 1):
+        line = raw.lstrip(" \t")
         name, equals, value = line.partition("=")
         if not line or line.startswith("#"):
             continue
@@ -124,6 +124,7 @@ def read_file(service: Mapping[str, str], data: bytes) -> Variables:
             out |= {known: text for known, text in service.items() if known.startswith(name[:-1])}
         elif name in service:
             out[name] = service[name]
-        if equals and (" " in name or (len(value) > 1 and value[0] == value[-1] in "\"'")):
+        is_quoted = len(value) > 1 and value[0] == value[-1] in "\"'"
+        if equals and (" " in name or is_quoted or value.endswith((" ", "\t"))):
             warnings.append(f"line {number}: as in Podman, spaces and quotes are a part of the name and the value")
     return Variables(out, warnings[:WARNINGS_MAX])

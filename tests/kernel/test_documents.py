@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import tomllib
 
+import pytest
 import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kernel.documents import Value, dump_toml, dump_yaml
+from kernel.documents import Value, dump_toml, dump_yaml, load_toml
 
 _STRINGS = st.text(st.characters(codec="utf-8"), max_size=4) | st.text('a \n"\\#:-', max_size=6).map("{}\n".format)
 _VALUES = st.recursive(
@@ -29,3 +30,9 @@ def test_a_document_is_read_as_it_was_written(document: dict[str, Value]) -> Non
 def test_lines_of_text_stay_readable() -> None:
     assert dump_toml({"t": {"a": True}, "pem": "A\nB\n"}) == 'pem = """\nA\nB\n"""\n\n[t]\na = true\n'
     assert dump_yaml({"files": [{"path": "/a", "text": "A\n"}]}) == 'files:\n- path: "/a"\n  text: |\n    A\n'
+
+
+@pytest.mark.parametrize("line", ['b =\xa0"x"', "b = \u201cx\u201d", "b\u3000= 1"])
+def test_an_error_names_a_character_that_only_looks_right(line: str) -> None:
+    with pytest.raises(ValueError, match=r"line 2.*U\+(00A0|201C|3000)"):
+        load_toml(f'a = "\xe9"\n{line}\n')

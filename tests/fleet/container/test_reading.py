@@ -204,6 +204,8 @@ def test_an_environment_file_is_taken_as_typed() -> None:
 
 def test_an_environment_file_that_podman_would_misread_or_refuse() -> None:
     assert [w[:6] for w in variables.read_file({}, b'A=1\nexport B=2\nC="3"').warnings] == ["line 2", "line 3"]
+    assert [w[:6] for w in variables.read_file({}, b"A=a b\nB=2 ").warnings] == ["line 2"]
+    assert variables.read_file({}, b"A=1\rB=2\r\nC=3").values == {"A": "1", "B": "2", "C": "3"}
     with pytest.raises(ValueError, match="UTF-16"):
         variables.read_file({}, "A=1".encode("utf-16"))
     with pytest.raises(ValueError, match="line 1 has no name"):
