@@ -4,18 +4,26 @@ from __future__ import annotations
 
 import json
 import socket
+import ssl
 import threading
 from base64 import b64encode
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ipaddress import ip_address
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from click.testing import CliRunner, Result
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from cli.main import cli
 from cli.session import ClientSession
+from cli.units import registry_login
 
 KEY = '{\n  "type": "service_account",\n  "private_key": "pä:ss"\n}'
 
@@ -42,7 +50,8 @@ class Handler(BaseHTTPRequestHandler):
     timeout = 5
 
     def handle(self) -> None:
-        if self.connection.recv(1, socket.MSG_PEEK) == b"G":  # a TLS handshake is refused
+        is_tls = isinstance(self.connection, ssl.SSLSocket)
+        if is_tls or self.connection.recv(1, socket.MSG_PEEK) == b"G":  # else a TLS handshake is refused
             super().handle()
 
     def do_GET(self) -> None:
@@ -177,3 +186,36 @@ def test_bad_input_is_refused_before_any_request(registry: Registry, stored: lis
         assert login(registry.host, password).exit_code == 2
     assert login(f"{registry.host}/path", "right").exit_code == 2
     assert (registry.requests, stored) == ([], [])
+
+
+def _self_signed() -> tuple[bytes, bytes]:
+    """A certificate for loopback, and its key."""
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=registry")
+    now, day, pem = datetime.now(UTC), timedelta(1), serialization.Encoding.PEM
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
+    builder = builder.add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), False)
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return builder.sign(key, hashes.SHA256()).public_bytes(pem), private
+
+
+def test_the_authority_that_the_engine_trusts_for_a_registry_is_trusted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certificate, key = _self_signed()
+    (tmp_path / "server.pem").write_bytes(certificate + key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    monkeypatch.setattr(registry_login, "AUTHORITIES", tmp_path / registry_login.AUTHORITIES.relative_to("/"))
+    monkeypatch.setattr(registry_login, "is_loopback", lambda _: False)  # there, any certificate is accepted
+    with Registry() as registry:
+        registry.socket = context.wrap_socket(registry.socket, server_side=True)
+        threading.Thread(target=registry.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            with pytest.raises(registry_login.LoginUnchecked, match="CERTIFICATE_VERIFY_FAILED"):
+                registry_login.check_login(registry.host, "me", "right")
+            folder = tmp_path / "etc/docker/certs.d" / registry.host
+            folder.mkdir(parents=True)
+            (folder / "ca.crt").write_bytes(certificate)
+            registry_login.check_login(registry.host, "me", "right")
+        finally:
+            registry.shutdown()

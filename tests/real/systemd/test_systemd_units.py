@@ -81,6 +81,14 @@ def test_the_sandbox_of_a_unit_is_applied(machine: Cluster) -> None:
 
 
 @there
+def test_after_a_failure_the_last_command_has_a_tmp_of_its_own(machine: Cluster) -> None:
+    commands = "ExecStart=/bin/sh -c 'touch /tmp/left; exit 1'\nExecStopPost=/bin/sh -c 'ls /tmp | wc -l'"
+    machine.submit("littering.service", f"[Service]\n{commands}\nPrivateTmp=yes\n")
+    machine.ask("unit.start", units=["littering"], no_block=True)
+    assert wait_until("its last command", lambda: machine.log("littering.service")) == ["0"]
+
+
+@there
 def test_supported_keys_cause_no_warning(machine: Cluster) -> None:
     path = machine.write_unit("boxed-too.service", f"{SLEEPS}PrivateTmp=yes\n")
     assert "without effect" not in machine.ok("unit", "verify", str(path)) + machine.ok("unit", "submit", str(path))

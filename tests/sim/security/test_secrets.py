@@ -50,6 +50,28 @@ def _read(world: World, machine: SimMachine, name: str = "db") -> Any:
     return _answer(world, machine.host.machine, ReadSecrets((name,)))
 
 
+def test_secrets_are_limited_in_size_and_number() -> None:
+    world = World(1, Faults())
+    with world:
+        fleet = _fleet(world, size=1)
+        host, largest = fleet.machines[0].host, bytes(512_000)
+        fleet.do("secret.set", name="db", value=largest)
+        assert _read(world, fleet.machines[0]) == {"db": largest}
+
+        def put(name: str, value: bytes) -> Any:
+            return _answer(world, host.control, Command("secret.set", {"name": name, "value": value}))
+
+        assert "secret_bytes_max" in str(put("db", largest + b"a"))
+        assert put("db", VALUE) is True
+        stored = _stored(world, fleet.machines[0])["db"]
+        for number in range(998):
+            host.raft.ask(Propose(["put", SECRETS + b"s%d" % number, stored]), block=False)
+        world.run(1)
+        assert put("last", VALUE) is True
+        assert "secrets_max: 1000" in str(put("another", VALUE))
+        assert put("last", b"replaced") is True
+
+
 def test_every_voter_reads_what_the_store_holds_encrypted() -> None:
     world = World(1, Faults())
     with world:
