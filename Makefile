@@ -6,6 +6,7 @@ VENV := .venv
 BIN := $(CURDIR)/$(VENV)/bin
 INSTALLED := $(VENV)/.installed
 INSTALLED_TEST := $(VENV)/.installed-test
+COLLECTED := $(VENV)/.collected
 # Exact versions of everything that is installed here; `make lock` renews them.
 PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 # Tests that run beside each other: most of them wait.
@@ -45,6 +46,11 @@ $(INSTALLED_TEST): pyproject.toml constraints.txt | $(BIN)/python
 	$(PIP) hatchling editables setuptools
 	$(PIP) --no-build-isolation --editable '.[test]'
 	@touch $@ $(INSTALLED)
+
+# In a new checkout, one process compiles the tests and what they import; otherwise every worker would.
+$(COLLECTED): $(INSTALLED_TEST)
+	@$(PYTEST) --collect-only >/dev/null || true
+	@touch $@
 
 # Debian packages: installed when missing and allowed; otherwise the demo says what it uses instead.
 debian-demo:
@@ -104,14 +110,14 @@ compiled: $(WHEEL)
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)
 
-test: debian-test $(INSTALLED_TEST)
+test: debian-test $(COLLECTED)
 	$(PYTEST) -n $(LANES) --dist loadgroup -m 'not thorough'
 
 test-fast: $(INSTALLED_TEST)
 	$(PYTEST) -n 4 --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
 		tests/actors tests/runners/units tests/runners/test_fence.py tests/interface tests/test_tidy.py tests/test_fuzz.py
 
-test-all: debian-test $(INSTALLED_TEST)
+test-all: debian-test $(COLLECTED)
 	$(PYTEST) -n $(LANES) --dist loadgroup
 	$(MAKE) test-compiled
 

@@ -25,7 +25,7 @@ class TooCostly(BaseException):
     """Which nothing on the way takes for an error of its own."""
 
 
-def cost(read: Read, data: bytes) -> tuple[int, int]:
+def cost(read: Read, data: bytes, steps_max: int = STEPS_MAX) -> tuple[int, int]:
     """Steps, and bytes that were built; raises :class:`TooCostly` as soon as there are too many."""
     steps = built = before = 0
 
@@ -36,7 +36,7 @@ def cost(read: Read, data: bytes) -> tuple[int, int]:
         built += peak - before
         tracemalloc.reset_peak()
         before = now
-        if steps > STEPS_MAX or built > BUILT_BYTES_MAX:
+        if steps > steps_max or built > BUILT_BYTES_MAX:
             raise TooCostly(f"{steps} steps, {built} bytes at {frame.f_code.co_filename}:{frame.f_lineno}")
         return trace
 
@@ -101,8 +101,8 @@ def test_a_range_of_ranges_is_refused_before_it_is_written_out() -> None:
 
 def test_cost_is_counted() -> None:
     """Pairs of lines, and copies of copies, are found."""
-    with pytest.raises(TooCostly, match=f"^{STEPS_MAX + 1} steps"):
-        cost(lambda data: [one for one in data for _ in [other for other in data if other > 1] if one], bytes(2000))
+    with pytest.raises(TooCostly, match=r"^10001 steps"):
+        cost(lambda data: [a for a in data for _ in [b for b in data if b > 1] if a], bytes(200), 10_000)
     with pytest.raises(TooCostly):
         cost(_copy, bytes(40_000))
 

@@ -54,8 +54,13 @@ def modules(package: str) -> list[tuple[Path, ast.Module]]:
     return [(path, ast.parse(path.read_text())) for path in sorted((ROOT / package).rglob("*.py"))]
 
 
+@cache
+def nodes(tree: ast.Module) -> list[ast.AST]:
+    return list(ast.walk(tree))
+
+
 def imported(tree: ast.Module) -> Iterator[str]:
-    for node in ast.walk(tree):
+    for node in nodes(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name.split(".")[0] for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
@@ -73,7 +78,7 @@ def test_imports_go_one_way(package: str) -> None:
 def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
     """The modules that a file may import, by full name, whenever that happens."""
     parent = path.relative_to(ROOT).with_suffix("").parts[:-1]
-    for node in ast.walk(tree):
+    for node in nodes(tree):
         if isinstance(node, ast.ImportFrom):
             base = (".".join(parent[: len(parent) - node.level + 1]),) if node.level else ()
             module = ".".join((*base, *filter(None, [node.module])))
@@ -101,7 +106,7 @@ def test_no_modules_import_each_other() -> None:
 def test_pure_packages_import_only_pure_modules_of_the_kernel(package: str) -> None:
     """No actors in the pure core."""
     for path, tree in modules(package):
-        for node in ast.walk(tree):
+        for node in nodes(tree):
             if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
                 modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
                 assert {name.removeprefix("kernel.") for name in modules_taken} <= PURE_KERNEL, path
@@ -124,7 +129,7 @@ def test_the_kernel_does_io_only_in_its_adapters() -> None:
 
 
 def calls(tree: ast.Module) -> Iterator[tuple[int, str]]:
-    for node in ast.walk(tree):
+    for node in nodes(tree):
         if isinstance(node, ast.Call):
             yield node.lineno, ast.unparse(node.func)
 
@@ -145,7 +150,7 @@ def test_files_and_functions_stay_readable(package: str) -> None:
     """Files and functions beyond these lengths must be split."""
     for path, tree in modules(package):
         assert len(path.read_text().splitlines()) <= LINES_MAX, path
-        for node in ast.walk(tree):
+        for node in nodes(tree):
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                 length = (node.end_lineno or node.lineno) - node.lineno + 1
                 assert length <= FUNCTION_LINES_MAX, f"{path}:{node.lineno} {node.name}: {length} lines"
@@ -181,7 +186,7 @@ def test_no_file_is_unused() -> None:
     for package in PACKAGES:
         for path, tree in modules(package):
             parent = ".".join(path.relative_to(ROOT).with_suffix("").parts[:-1])
-            for node in ast.walk(tree):
+            for node in nodes(tree):
                 if isinstance(node, ast.ImportFrom):
                     parts = parent.split(".")
                     base = ".".join(parts[: len(parts) - node.level + 1]) if node.level else ""

@@ -17,15 +17,15 @@ T = TypeVar("T")
 
 #: Seconds within which whatever a healthy cluster does is done, on a machine that is slow and busy.
 PATIENCE_S = 150.0
-#: Seconds between two looks.
-LOOK_S = 0.05
+#: Seconds between two looks.  They grow to a tenth of the time waited: looking costs the hosts CPU time too.
+LOOK_S, LOOK_S_MAX = 0.05, 0.25
 #: What may go wrong with a question to a cluster that is being hurt: it is asked again.
 NOT_YET = (RemoteError, ClientTimeout, UnreachableError, OSError, HTTPException, ValueError)
 
 
 def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
     """Look until the condition gives something true, and return that; fail after ``seconds``."""
-    deadline = time.monotonic() + seconds
+    first = time.monotonic()
     last: Any = None
     while True:
         begun = time.monotonic()
@@ -36,6 +36,8 @@ def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PA
             last = seen
         except NOT_YET as error:
             last = error
-        if time.monotonic() > deadline:
+        now = time.monotonic()
+        if now - first > seconds:
             raise AssertionError(f"{what}: not within {seconds:g} s; last seen: {last!r}")
-        time.sleep(max(look_s, time.monotonic() - begun))  # no more than half of the time is spent looking
+        looked = now - begun  # no more than half of the time is spent looking
+        time.sleep(max(look_s, looked, min((now - first) / 10, LOOK_S_MAX)))

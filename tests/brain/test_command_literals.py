@@ -10,7 +10,7 @@ import pytest
 from brain import auth, commands
 from brain.store import COMMANDS
 
-from ..test_tidy import PACKAGES, ROOT, modules
+from ..test_tidy import PACKAGES, ROOT, modules, nodes
 
 #: With the other checks of the source, which share the parsed files.
 pytestmark = pytest.mark.xdist_group("tidy")
@@ -42,7 +42,7 @@ def test_commands_are_built_with_constructors(package: str) -> None:
         f"{path.relative_to(ROOT)}:{node.lineno}: {ast.unparse(node)}"
         for path, tree in modules(package)
         if path != ROOT / "brain/commands.py"
-        for node in ast.walk(tree)
+        for node in nodes(tree)
         if isinstance(node, ast.List) and is_literal(node)
     ]
     assert not found, "use the constructors in brain/commands.py"

@@ -64,8 +64,10 @@ class Server:
 
     async def answer(self, data: bytes, address: str = "127.0.0.1") -> bytes:
         """All that is answered to these bytes until the server hangs up."""
-        reader, _ = await self.connect(data, address)
-        return await asyncio.wait_for(reader.read(), PATIENCE_S)
+        reader, writer = await self.connect(data, address)
+        answered = await asyncio.wait_for(reader.read(), PATIENCE_S)
+        writer.close()  # else the server lingers for seconds
+        return answered
 
     async def close(self) -> None:
         """Close everything."""

@@ -11,8 +11,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
 
+from cli.session import ClientSession
+
 from ..waiting import wait_until
 from .cluster import argosy_command, environment, port_offset, processes_of, run_argosy
+
+#: Commands that print the answer to their verb.  Tests poll them, and a process for each poll would slow hosts down.
+_POLLED = {("cluster", "status"), ("machine", "list"), ("unit", "list")}
 
 
 class Hosts:
@@ -106,10 +111,25 @@ class Hosts:
 
     def argosy(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run the command line against the first three hosts."""
-        context = str(self.folder / "h1" / "context.toml")
-        endpoints = ",".join(map(self.address, (1, 2, 3)))
-        words = ("--context", context, "--endpoint", endpoints, *arguments)
-        return run_argosy(self.folder, *words, before=self.operator)
+        context, endpoints = self._where()
+        return run_argosy(self.folder, "--context", context, "--endpoint", endpoints, *arguments, before=self.operator)
+
+    def _where(self) -> tuple[str, str]:
+        return str(self.folder / "h1" / "context.toml"), ",".join(map(self.address, (1, 2, 3)))
+
+    def _poll(self, *words: str) -> Any:
+        """What a command prints with ``--json``; None if no host answers."""
+        if self.operator or words not in _POLLED:
+            done = self.argosy("--timeout", "5", *words, "--json")
+            return json.loads(done.stdout) if done.returncode == 0 else None
+        session = ClientSession(*self._where(), timeout=5.0)
+        try:
+            return session.ask(".".join(words))
+        except SystemExit:
+            return None
+        finally:
+            if session._client is not None:
+                session._client.close()
 
     def ok(self, *arguments: str) -> str:
         """Run a command that must succeed; its output."""
@@ -123,8 +143,7 @@ class Hosts:
 
     def rows(self, *listing: str) -> list[dict[str, Any]]:
         """A listing; empty if no host answers."""
-        done = self.argosy("--timeout", "5", *listing, "--json")
-        return list(json.loads(done.stdout)) if done.returncode == 0 else []
+        return list(self._poll(*listing) or [])
 
     def units(self) -> dict[str, dict[str, Any]]:
         """The rows of ``unit list`` by name."""
@@ -132,8 +151,7 @@ class Hosts:
 
     def voters(self) -> int:
         """The number of voters, if a host answers."""
-        done = self.argosy("cluster", "status", "--json")
-        members = json.loads(done.stdout)["members"] if done.returncode == 0 else []
+        members = status["members"] if (status := self._poll("cluster", "status")) else []
         return sum(member["role"] in ("voter", "leader") for member in members)
 
     def states(self) -> dict[str, str]:

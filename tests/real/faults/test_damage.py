@@ -82,6 +82,7 @@ def _flip(data: bytes, at: int) -> bytes:
     return data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :]
 
 
+@pytest.mark.thorough
 def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
     """Corruption in the durable part of the log stops the host, with the file and the offset in its message.
 

@@ -15,18 +15,21 @@ PROGRAM = f"{sys.executable} -S -E {Path(__file__).parents[1] / 'data' / 'unit.p
 UNITS = [f"steady{number}" for number in range(6)]
 #: Writes that are acknowledged before and after each restart.
 WRITES = 5
+#: The restarts are divided among clusters, which run in parallel; the simulator does as many in one.
+RESTARTS, CLUSTERS = 200, 5
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("restarts", [5, pytest.param(200, marks=pytest.mark.timeout(3600))])
-def test_planned_restarts_move_no_unit_and_fail_no_request(fresh_cluster: Cluster, restarts: int) -> None:
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("part", range(CLUSTERS))
+def test_planned_restarts_move_no_unit_and_fail_no_request(fresh_cluster: Cluster, part: int) -> None:
     """Each unit has one process from the beginning to the end; the other hosts answer every write."""
     cluster = fresh_cluster
     for unit in UNITS:
         cluster.submit(unit, f"[Service]\nExecStart={PROGRAM} mark {cluster.home}/{unit}.runs sleep\nRestart=always\n")
     cluster.start(*UNITS)
     before = {row["unit"]: (row["machine"], row["pid_or_container"]) for row in cluster.units()}
-    for restart in range(restarts):
+    for restart in range(part, RESTARTS, CLUSTERS):
         number = restart % cluster.machines + 1
         others = [other for other in range(1, cluster.machines + 1) if other != number]
         old = cluster.host_pid(f"m{number}")

@@ -96,7 +96,7 @@ def _await_moved(cluster: Cluster, run_log: RunLog, units: list[str], machine: s
     )
 
 
-@pytest.mark.parametrize("who", ["leader", "follower"])
+@pytest.mark.parametrize("who", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 def test_power_cut(cluster: Cluster, run_log: RunLog, who: str) -> None:
     """The machine's units move and run once each, other units are untouched, and the machine is used again."""
     leader = cluster.leader()

@@ -531,12 +531,11 @@ def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> 
         peers.did(0, "auth/user/delete", {"name": "bo"}, root)
 
 
-@pytest.mark.parametrize("password", [7, ["x"], "\ud800"])
-def test_a_password_that_is_not_a_string_is_refused(two: Guarded, password: Any) -> None:
+def test_a_password_that_is_not_a_string_is_refused(two: Guarded) -> None:
     """Both APIs refuse it, and no user is created."""
-    assert two.admin("PUT", "auth/users/root", {"user": "root", "password": password}).status == 400
-    if isinstance(password, str):
-        assert two.peers.v3(0, "auth/user/add", {"name": "root", "password": password}).status == 400
+    for password in (7, ["x"], "\ud800"):
+        assert two.admin("PUT", "auth/users/root", {"user": "root", "password": password}).status == 400, password
+    assert two.peers.v3(0, "auth/user/add", {"name": "root", "password": "\ud800"}).status == 400
     assert "users" not in two.peers.did(0, "auth/user/list", {})
 
 

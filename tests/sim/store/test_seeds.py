@@ -38,7 +38,7 @@ def test_a_snapshot_is_made_and_another_received_at_the_same_index(seed: int) ->
     run_seed(seed, 3)
 
 
-@pytest.mark.parametrize(("seed", "size"), [(2, 3), (3, 5)])
+@pytest.mark.parametrize(("seed", "size"), [(2, 3), pytest.param(3, 5, marks=pytest.mark.thorough)])
 def test_a_seed_determines_its_run(seed: int, size: int) -> None:
     """Twice the same trace, step for step, and the same outcome."""
     assert run_seed(seed, size) == run_seed(seed, size)

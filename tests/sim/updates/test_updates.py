@@ -102,7 +102,7 @@ def test_agents_update_themselves(world: World, tmp_path: Path) -> None:
     assert [row["state"] for row in stage.fleet.do("machine.list")] == ["ready"] * 5
 
 
-@pytest.mark.parametrize("version", ["crash", "sick"])
+@pytest.mark.parametrize("version", ["crash", pytest.param("sick", marks=pytest.mark.thorough)])
 def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     world: World, tmp_path: Path, version: str
 ) -> None:
