@@ -92,6 +92,7 @@ def test_a_restored_backup_brings_its_services_back(cluster: Cluster, tmp_path: 
     with port_offset(1) as offset:
         home = tmp_path / "new"
         where = ["--data-dir", str(home), "--name", "again", "--transport", f"127.0.0.1:{7001 + offset}"]
+        where += ["--client", f"127.0.0.1:{4001 + offset}"]
         done = run_argosy(tmp_path, "cluster", "snapshot", "restore", str(file), *where)
         assert done.returncode == 0, done.stderr
         context = ["--context", str(home / "context.toml")]

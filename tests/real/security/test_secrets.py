@@ -179,6 +179,7 @@ def test_secrets_after_the_loss_of_all_machines(has_key: bool, make_cluster: Mad
     lost.down()
     with port_offset(1) as offset:
         where = ["--data-dir", str(tmp_path / "new"), "--name", "again", "--transport", f"127.0.0.1:{7001 + offset}"]
+        where += ["--client", f"127.0.0.1:{4001 + offset}"]
         more = ["--recovery-key", str(key)] if has_key else []
         done = run_argosy(tmp_path, "cluster", "snapshot", "restore", str(saved), *where, *more, "--json")
         assert done.returncode == 0, done.stderr
