@@ -32,7 +32,10 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     if spec.container is not None:
         problems += _finish_container(draft, spec.container, given, is_readable)
     elif not spec.exec_start and is_readable and not (spec.remain_after_exit and spec.exec_stop):
-        problems.append(("ExecStart", "a service needs one (or RemainAfterExit=yes and ExecStop)"))
+        if draft.file.lower().endswith(".container"):
+            problems.append(("Image", "a container needs one, in [Container]"))
+        else:
+            problems.append(("ExecStart", "a service needs one (or RemainAfterExit=yes and ExecStop)"))
     if spec.permissions_start_only and spec.container is None:
         _privilege_other_commands(spec)
     problems += _finish_type(draft, given)

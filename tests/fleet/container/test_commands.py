@@ -30,6 +30,10 @@ def test_what_cannot_work_is_named() -> None:
     assert not warnings("[Service]", "Environment=A=/a", "UMask=077", "ExecStartPre=mkdir $A /srv/podman/a")
 
 
+def test_an_empty_file_lacks_an_image_and_no_command() -> None:
+    assert [problem.key for problem in parser.verify(UNIT, "[Container]\n", "web.container")[0]] == ["Image"]
+
+
 def test_what_systemd_would_pass_over_gets_a_warning() -> None:
     text = text_of("[Unit]", "Foo=bar", "[Service]", "DynamicUser=foobar")
     unknown, unused = parser.check(UNIT, text)
