@@ -33,6 +33,8 @@ from .leader.voter_manager import VoterManager
 from .lock_manager import LockManager
 from .machine import Identity, Machine
 from .network.attachments import ATTACHMENTS, Attachments
+from .network.overlay import NETWORK_ACTOR, NetworkManager
+from .network.subnets import SubnetAllocator
 from .operator.call import Authority
 from .operator.control import Control
 from .operator.table import COMMANDS
@@ -130,6 +132,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
+    system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors
 
 
@@ -174,6 +177,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     actors.updater = system.spawn(Updater, identity, ports, raft, actors.router, name="updater", limit=LIMIT)
     if ports.volumes is not None:
         system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, actors.router, name=WORKER, limit=LIMIT)
+    if ports.network is not None:
+        system.spawn(NetworkManager, identity.id, ports.network, raft, name=NETWORK_ACTOR, limit=LIMIT)
 
 
 #: Messages that are accepted from a machine which this one does not know as a member.

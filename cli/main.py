@@ -30,6 +30,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "lock": ("commands.lock", "lock"),
     "actor": ("commands.actor", "actor"),
     "volume": ("commands.volume", "volume"),
+    "network": ("commands.network", "network"),
     "secret": ("commands.secret", "secret"),
     "registry": ("commands.secret", "registry"),
     "certificate": ("commands.certificate", "certificate"),
@@ -44,7 +45,7 @@ SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
     "Run services": "unit volume secret certificate registry kv",
     "See what happens": "top events",
-    "Operate the cluster": "machine cluster lock release os access actor",
+    "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",
 }
 

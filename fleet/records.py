@@ -453,6 +453,7 @@ class MachineRecord(Record, frozen=True):
     system_damaged: bool = False  # a block of it does not match that hash
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
     cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
+    manages_network: bool = False  # its host may change its network, and so take part in the private one
 
 
 class AliveRecord(Record, frozen=True):

@@ -83,6 +83,9 @@ class HostConfig:
     locksmith_clients: bool = _option("Let locksmith's clients take and release the reboot lock.", False)
     seal_keys: str = _option("auto (default) or no: whether systemd-creds seals the keys of secrets.", "auto")
     open_keys: bool = _option("Whether clients without a certificate or token may use keys; default: they may.", True)
+    private_network: bool = _option(
+        "Whether this host may set up the private network on its machine; default: it may, as root.", True
+    )
     resync: bool = _option("Replace a damaged store with that of the other hosts.", False)
 
     @property

@@ -15,10 +15,12 @@ from pathlib import Path
 
 from actors.host_actors import founding_snapshot
 from brain.protocol import EXTERNAL
+from runners.network.founding import mark_founding
 from transport import tls
 from transport.context import Context
 
 from .config import HostConfig
+from .network import network_address
 
 
 class HostError(Exception):
@@ -89,6 +91,8 @@ def found_cluster(config: HostConfig, folder: Path) -> Membership:
     tls.save(identity_dir, ca.issue(certificate, key, machine, "machine"))
     tls.write_private(identity_dir / "ca.key", key)
     write_founding(folder, {machine: config.member}, frozenset({EXTERNAL if config.store else machine}))
+    if network_address(config):
+        mark_founding(folder)
     membership = Membership(machine, cluster, secure=True)
     membership.save(folder)
     write_context(folder, [config.transport], certificate, key)

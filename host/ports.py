@@ -12,6 +12,7 @@ from runners.boot import SLOTS
 from runners.containers.port import Containers
 from runners.ingress.issuer import HostIssuer
 from runners.machine.clock import RealClock, RealRng
+from runners.network.port import HostNetwork
 from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
 from runners.slots.loader_port import LoaderSlots
@@ -26,6 +27,7 @@ from transport.tcp import TcpNet
 from .config import HostConfig
 from .facts import kernel_command_line
 from .membership import HostError, Membership, keyring_path
+from .network import network_address
 
 
 def keyring_file(config: HostConfig, folder: Path) -> SealedFile:
@@ -53,6 +55,8 @@ class HostPorts:
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
+        address = network_address(config)
+        self._network = HostNetwork(folder, machine, address, config.engine) if address else None
 
     def for_actors(self, rng: RealRng, net: TcpNet, keyring: SealedFile | None) -> Ports:
         """All ports, including those that the host opens earlier."""
@@ -69,11 +73,14 @@ class HostPorts:
             volumes=self._volumes,
             etcd=self._etcd,
             issuer=HostIssuer(),
+            network=self._network,
         )
 
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        if self._network is not None:
+            self._network.close()
         if self._etcd is not None:
             self._etcd.close()
 

@@ -194,6 +194,7 @@ class HostProcess:
             machine_identity(config, member, addresses, ports.slots, self._host_ports.supervisor),
             is_system_damaged=lambda: self._system_check.is_damaged,
             certificate_end=self._certificate_end,
+            manages_network=ports.network is not None,
         )
         if self._is_agent:
             return boot_agent(environment, identity, member.seeds)

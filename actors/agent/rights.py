@@ -23,7 +23,7 @@ from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid
 from fleet.network import attachments
 from fleet.network.attachments import names_in_member_key
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
+from fleet.network.records import MEMBERS, NETWORK, PEERS, SUBNETS, MemberRecord, PeerRecord, SubnetRecord
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -61,8 +61,19 @@ from ..store_client import to_json
 from . import ingress_rights
 from .errors import NotAllowed
 
-#: Ranges that every agent may read: leases of machines, endpoints, releases, and the reboot lock.
-_SHARED = (ALIVE, ENDPOINTS, RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES, UPDATE_POLICY, LOCKS, locks.SEMAPHORES)
+#: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, and the network.
+_SHARED = (
+    ALIVE,
+    ENDPOINTS,
+    RELEASES,
+    ROLLOUTS_OF_RELEASES,
+    TRUST,
+    UPDATES,
+    UPDATE_POLICY,
+    LOCKS,
+    locks.SEMAPHORES,
+    NETWORK,
+)
 #: Placements whose unit files are kept parsed, of all agents that ask here.
 CLAIMS_MAX = 4_096
 #: Agents whose own keys are remembered.
@@ -79,7 +90,7 @@ _LOCK_VERBS = ("acquire", "release", "phase")
 def _own(agent: str) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
     """Keys, and prefixes of keys, that belong to a machine."""
     me = agent.encode()
-    return (MACHINES + me, ALIVE + me, UPDATES + me, ORDERS + me), (STATES + me + b"/",)
+    return (MACHINES + me, ALIVE + me, UPDATES + me, ORDERS + me, PEERS + me), (STATES + me + b"/",)
 
 
 def check_range(agent: str, key: Any, end: Any) -> None:
@@ -391,6 +402,7 @@ _RECORDS: dict[bytes, type[Record]] = {
     STATES: StateRecord,
     UPDATES: UpdateStatus,
     ORDERS: Orders,
+    PEERS: PeerRecord,
 }
 
 

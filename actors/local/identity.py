@@ -39,6 +39,7 @@ class Identity:
     tasks: int = 0  # how many processes and threads it can have; 0 is unknown
     kernel: str = ""  # its version
     release: tuple[tuple[str, str], ...] = ()  # the fields of os-release(5)
+    manages_network: bool = False
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
@@ -68,4 +69,5 @@ class Identity:
             supervisor=self.supervisor,
             engine=bool(engine_version) or has_containers,
             engine_version=engine_version,
+            manages_network=self.manages_network,
         )

@@ -23,6 +23,8 @@ from .commands import (
     logs,
     machines,
     members,
+    network,
+    network_check,
     plans,
     rebalancing,
     release_chunks,
@@ -45,6 +47,7 @@ from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, unit, volume
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
+from .verbs import network as network_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
 
@@ -125,6 +128,13 @@ _ROWS = (
     _define(volume.WRITE_HERE, ADMINISTER, volume_copies.write_here),
     _define(volume.FINISH_HERE, ADMINISTER, volume_copies.finish_here),
     _define(volume.DELETE_HERE, ADMINISTER, volume_copies.delete_here),
+    # the private network
+    _define(network_verbs.ENABLE, ADMINISTER, network.enable),
+    _define(network_verbs.STATUS, LOOK, network.status),
+    _define(network_verbs.CHECK, READ, network_check.check),
+    _define(network_verbs.SURVEY_HERE, ADMINISTER, network.survey_here, is_logged=False),
+    _define(network_verbs.PREPARE_CHECK_HERE, ADMINISTER, network_check.prepare_here, is_logged=False),
+    _define(network_verbs.CHECK_HERE, ADMINISTER, network_check.check_here, is_logged=False),
     # the cluster
     _define(cluster_verbs.VERSION, LOOK, cluster.show_version),
     _define(cluster_verbs.STATUS, LOOK, cluster.show_status),

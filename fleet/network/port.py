@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Network
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from kernel.errors import ArgosyError
 
-from .records import NetworkConfig
+from .check import Finding, Target
+from .plan import Applied, Plan, Survey
+from .ranges import bridge_address
+from .records import NetworkConfig, PeerRecord
 
+T = TypeVar("T")
 #: Gets the output of a program, or a :class:`NetworkError`.  It fits ``Actor.outcome``.
 Done = Callable[[str | None, BaseException | None], None]
 
@@ -27,20 +30,22 @@ class NetworkState:
     is_known: bool = False
     #: None while the cluster has no private network
     config: NetworkConfig | None = None
-    #: the addresses of this machine's containers; empty until the bridge and the engine's network exist
+    #: the addresses of this machine's containers; empty until its bridge exists
     subnet: str = ""
     #: why there is no subnet
     reason: str = "this machine has not read the configuration of the network yet"
+    #: why the engine lacks the network; a machine without an engine takes part all the same
+    engine_problem: str = ""
 
     @property
     def is_ready(self) -> bool:
-        """Whether containers can join the network."""
+        """Whether this machine takes part in the network."""
         return bool(self.subnet)
 
     @property
     def bridge_address(self) -> str:
         """This machine's own address in its subnet; empty until the network is ready."""
-        return str(IPv4Network(self.subnet)[1]) if self.subnet else ""
+        return bridge_address(self.subnet) if self.subnet else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +55,51 @@ class TableLost:
     table: str
 
 
+class Overlay(Protocol):
+    """This machine's part of the private network.  ``call`` runs the methods that have no ``done``."""
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """Do something off the actor's thread, one after another; ``done(value, error)`` is called from any thread."""
+
+    def is_founder(self) -> bool:
+        """Whether this host has founded its cluster, and has yet to decide whether that gets a network."""
+
+    def end_founding(self) -> None:
+        """Note that it has decided."""
+
+    def saved_plan(self) -> Plan | None:
+        """The last plan that was applied, also by an earlier host process."""
+
+    def identity(self) -> PeerRecord:
+        """This machine's address and public key; the first call creates the private key."""
+
+    def survey(self, config: NetworkConfig) -> Survey:
+        """Find out whether a configuration would work here, without changing anything."""
+
+    def apply(self, plan: Plan) -> Applied:
+        """Change what differs from the plan in the kernel and the engine, and save the plan."""
+
+    def remove(self) -> None:
+        """Undo the saved plan."""
+
+    def open_probe(self) -> bool:
+        """Attach a stand-in for a container to the bridge, for a minute; False on a machine without an engine."""
+
+    def check(
+        self, targets: Sequence[Target], done: Callable[[list[Finding] | None, BaseException | None], None]
+    ) -> None:
+        """Test this machine's resolver, and the paths to machines whose probes are open.  It does not block."""
+
+
 class MachineNetwork(Protocol):
     """The network of this machine.  No method blocks, and ``done`` is called once, from any thread."""
 
     #: the latest published state, for those who cannot subscribe to it
     state: NetworkState
+
+    @property
+    def overlay(self) -> Overlay:
+        """The bridge, the tunnel and their rules."""
 
     def nft(self, table: str, script: str, done: Done) -> None:
         """Apply a script to the table of this name, as one transaction; scripts are applied in the order of the calls.

@@ -9,10 +9,15 @@ from ..records import Record
 #: The engine's network, and the Linux bridge behind it.
 ENGINE_NETWORK, BRIDGE = "argosy", "argosy0"
 
+#: The UDP port of WireGuard or VXLAN, by default.
+UDP_PORT = 7002
+
 #: Agents may read everything below it.
 NETWORK = b"/_argosy/network/"
 #: :class:`NetworkConfig`; it exists once the network is enabled.
 CONFIG = NETWORK + b"config"
+#: :class:`PeerRecord` by machine, written by that machine.
+PEERS = NETWORK + b"peers/"
 #: :class:`SubnetRecord` by machine, written by the leader.
 SUBNETS = NETWORK + b"subnets/"
 #: :class:`MemberRecord` by network, machine and unit, written by that machine.
@@ -33,12 +38,26 @@ class NetworkConfig(Record, frozen=True):
     mode: Mode
     container_range: str  # each machine gets a subnet of it
     service_range: str  # each service gets a virtual address of it
+    port: int = UDP_PORT
+    mtu: int = 0  # the largest packet between containers; 0: each machine derives it from its interface
+
+
+class PeerRecord(Record, frozen=True):
+    """A machine asks to take part in the network."""
+
+    address: str  # the IP address at which other machines reach it
+    public_key: str  # for WireGuard, in base64
+    applied: NetworkConfig | None = None  # the configuration that it has set up last
+    driver: str = ""  # what carries its packets: kernel or wireguard-go
+    mtu: int = 0
 
 
 class SubnetRecord(Record, frozen=True):
-    """The addresses of a machine's containers; the first one is that of its bridge."""
+    """A machine that takes part in the network.  Machines trust only these records, which the leader has checked."""
 
-    subnet: str
+    subnet: str  # the addresses of its containers; the first one is that of its bridge
+    address: str = ""  # as in its PeerRecord
+    public_key: str = ""
 
 
 class MemberRecord(Record, frozen=True):

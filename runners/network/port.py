@@ -1,52 +1,46 @@
 """The network of this machine: see :class:`fleet.network.port.MachineNetwork`.
 
-Changes are made by one thread, in the order in which they were requested, and never on the event loop.
+The overlay has a thread of its own, so that a slow engine never delays the rules of services.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
+from collections.abc import Sequence
+from pathlib import Path
 
 from fleet.network.port import Done, MachineNetwork, NetworkState
 
+from .overlay import HostOverlay
 from .programs import run_program
-
-T = TypeVar("T")
+from .worker import Worker
 
 
 class HostNetwork(MachineNetwork):
-    """Starts no thread and no program until it is used."""
+    """``base`` is the data directory, and ``address`` the IP address at which other machines reach this one."""
 
-    def __init__(self) -> None:
+    def __init__(self, base: Path, machine: str, address: str, engine_url: str) -> None:
         self.state = NetworkState()
-        self._worker = ThreadPoolExecutor(1, "argosy-network")
+        self._worker = Worker("argosy-network")
         self._tables: set[str] = set()
+        self._overlay = HostOverlay(base, machine, address, engine_url, self._tables)
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """Do blocking work after all that was requested before."""
-
-        def run() -> None:
-            try:
-                result = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(result, None)
-
-        self._worker.submit(run)
+    @property
+    def overlay(self) -> HostOverlay:
+        return self._overlay
 
     def nft(self, table: str, script: str, done: Done) -> None:
         def apply() -> str:
-            self._tables.add(table)
-            return run_program(["nft", "-f", "-"], script)
+            try:
+                return run_program(["nft", "-f", "-"], script)
+            finally:
+                self._tables.add(table)
 
-        self.call(apply, done)
+        self._worker.call(apply, done)
 
     def run(self, argv: Sequence[str], done: Done, stdin: str = "") -> None:
-        self.call(lambda: run_program(argv, stdin), done)
+        self._worker.call(lambda: run_program(argv, stdin), done)
 
     def close(self) -> None:
         """Drop the work that has not begun; the kernel keeps its state."""
-        self._worker.shutdown(wait=False, cancel_futures=True)
+        self._worker.close()
+        self._overlay.close()

@@ -45,6 +45,7 @@ def run_program(argv: Sequence[str], stdin: str = "") -> str:
             env={"LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
             timeout=PROGRAM_S_MAX,
             check=False,
+            start_new_session=True,  # wireguard-go must not get the signals of the host's terminal
         )
     except subprocess.TimeoutExpired:
         raise NetworkError(f"{name} did not finish within {PROGRAM_S_MAX:g} s") from None

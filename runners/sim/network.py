@@ -2,20 +2,99 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
-from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState
+from fleet.network.check import Finding, Result, Step, Target
+from fleet.network.plan import ETHERNET_MTU, Applied, Plan, Survey, path_mtu
+from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState, Overlay
+from fleet.network.ranges import Route, collision
+from fleet.network.records import NetworkConfig, PeerRecord
+
+T = TypeVar("T")
+
+
+class SimOverlay(Overlay):
+    """Keeps the plan, as a disk and a kernel do.  Tests set its attributes to describe the machine."""
+
+    def __init__(self, peer: PeerRecord, scripts: dict[str, list[str]]) -> None:
+        self.peer = peer
+        self.founds = False
+        self.missing = ""
+        self.routes: list[Route] = []
+        self.containers = 0
+        self.plan: Plan | None = None
+        self.passes = 0
+        self.checked: list[str] = []  # the names of the targets
+        self._scripts = scripts
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        try:
+            result = work()
+        except NetworkError as error:
+            done(None, error)
+        else:
+            done(result, None)
+
+    def is_founder(self) -> bool:
+        return self.founds
+
+    def end_founding(self) -> None:
+        self.founds = False
+
+    def saved_plan(self) -> Plan | None:
+        return self.plan
+
+    def identity(self) -> PeerRecord:
+        return self.peer
+
+    def survey(self, config: NetworkConfig) -> Survey:
+        return Survey(self.missing, collision(config, self.routes), True, self.containers)
+
+    def apply(self, plan: Plan) -> Applied:
+        if self.missing:
+            raise NetworkError(self.missing)
+        self.plan = plan
+        self.passes += 1
+        lost = tuple(table for table, scripts in self._scripts.items() if not scripts)
+        return Applied("kernel", path_mtu(plan.config, ETHERNET_MTU), lost_tables=lost)
+
+    def remove(self) -> None:
+        self.plan = None
+
+    def open_probe(self) -> bool:
+        return True
+
+    def check(
+        self, targets: Sequence[Target], done: Callable[[list[Finding] | None, BaseException | None], None]
+    ) -> None:
+        self.checked += [target.name for target in targets]
+        done(
+            [Finding(Step.PATH, Result.SKIPPED, target.name, "the simulator moves no packets") for target in targets],
+            None,
+        )
+
+
+def simulated_peer(number: int) -> PeerRecord:
+    """A valid address and key for the machine with this number."""
+    return PeerRecord(f"172.20.{number // 250}.{number % 250 + 1}", f"{number:042d}A=")
 
 
 class SimNetwork(MachineNetwork):
     """Answers at once.  While ``failure`` is set, every change fails with that text."""
 
-    def __init__(self) -> None:
+    def __init__(self, number: int = 0) -> None:
+        """``number`` tells the machines of a cluster apart."""
         self.state = NetworkState()
         self.failure = ""
         #: the scripts that were applied to each table since it was last lost
         self.scripts: dict[str, list[str]] = {}
         self.commands: list[tuple[str, ...]] = []
+        self._overlay = SimOverlay(simulated_peer(number), self.scripts)
+
+    @property
+    def overlay(self) -> SimOverlay:
+        return self._overlay
 
     def nft(self, table: str, script: str, done: Done) -> None:
         scripts = self.scripts.setdefault(table, [])
@@ -30,7 +109,8 @@ class SimNetwork(MachineNetwork):
 
     def flush(self) -> None:
         """Lose all tables, as by ``nft flush ruleset``."""
-        self.scripts = {table: [] for table in self.scripts}
+        for scripts in self.scripts.values():
+            scripts.clear()
 
     def _fails(self, done: Done) -> bool:
         if self.failure:

@@ -1,0 +1,247 @@
+"""The actor that keeps this machine in the private network, and tells the host's other actors about it.
+
+It applies the saved plan until it has read the store, so a machine sets up and repairs its network without a quorum.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.store import Item
+from fleet.network.plan import Applied, Plan
+from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
+from fleet.network.ranges import DEFAULT_RANGES, subnets_of
+from fleet.network.records import CONFIG, PEERS, SUBNETS, Mode, NetworkConfig, PeerRecord, SubnetRecord
+from fleet.network.subnets import refusal
+from fleet.records import MACHINES, key_of, name_in
+from kernel.actor import Ref, Timer, handles
+from kernel.mailbox import Promise
+from metrics.sample import Sample
+
+from ..store_client import Mirror, StoreClient
+
+logger = logging.getLogger("argosy.network")
+
+T = TypeVar("T")
+#: The actor's name, which is also the source of its problems, and what those begin with.
+NETWORK_ACTOR, PROBLEM = "network", "network broken: "
+#: Seconds between two comparisons of the kernel with the plan, and the further seconds for each peer.
+REPAIR_S, REPAIR_S_PER_PEER = 5.0, 0.005
+#: Seconds for which changes are collected, for each peer: a pass costs more with each.
+COLLECT_S_PER_PEER = 0.0005
+#: Seconds until a write that failed is repeated.
+RETRY_S = 0.5
+NOT_ENABLED = "the cluster has no private network; 'argosy network enable' adds it"
+
+
+@dataclass(frozen=True, slots=True)
+class Reconcile:
+    """Ask the actor to apply its plan now.  Answer: what is still wrong afterwards; empty for nothing."""
+
+
+class NetworkManager(StoreClient):
+    """Follows the configuration and the subnets, and has the port apply them, one pass at a time."""
+
+    def __init__(self, machine: str, network: MachineNetwork, raft_ref: Ref) -> None:
+        super().__init__(raft_ref)
+        self._machine = machine
+        self._network = network
+        self._overlay = network.overlay
+        self._config: Mirror | None = None
+        self._subnets: Mirror | None = None
+        self._records: dict[str, SubnetRecord] = {}
+        self._plan: Plan | None = None  # the one that was applied last
+        self._problem = ""
+        self._repairs = Counter[str]()
+        self._timer: Timer | None = None
+        self._is_busy = True  # until the saved plan is read
+        self._is_due = False
+        self._askers: list[Promise] = []
+        self._peer: PeerRecord | None = None  # what the store is to have
+        self._stored_peer: PeerRecord | None = None
+        self._is_writing = False
+
+    def on_start(self) -> None:
+        """Continue with the saved plan, and follow the configuration."""
+        self.start_task(self._begin())
+
+    def metrics(self) -> Iterator[Sample]:
+        """Nothing while the cluster has no network."""
+        state = self._network.state
+        if state.config is not None:
+            yield Sample("argosy_network_ready", state.is_ready and not self._problem)
+            yield Sample("argosy_network_peers", len(self._plan.peers) if self._plan is not None else 0)
+            for part, count in self._repairs.items():
+                yield Sample("argosy_network_repairs", count, (part,))
+
+    @handles(Reconcile)
+    def _on_reconcile(self, _: Reconcile) -> Promise:
+        self._askers.append(promise := Promise())
+        self._wake()
+        return promise
+
+    async def _call(self, work: Callable[[], T]) -> T:
+        result: T = await self.outcome(partial(self._overlay.call, work))
+        return result
+
+    async def _begin(self) -> None:
+        try:
+            if await self._call(self._overlay.is_founder):
+                await self._found()
+            self._plan = await self._call(self._overlay.saved_plan)
+        except NetworkError as error:
+            logger.warning("network: %s", error)
+        self._config = self.mirror(CONFIG, lambda items: self._on_config(), lambda *change: self._on_config())
+        self._is_busy = False
+        self._wake()
+
+    async def _found(self) -> None:
+        """Give a new cluster the network, if its first machine has an engine and all else that it needs."""
+        for ranges in DEFAULT_RANGES:
+            config = NetworkConfig(Mode.WIREGUARD, *ranges)
+            survey = await self._call(partial(self._overlay.survey, config))
+            if not survey.collision:
+                break
+        if why_not := survey.missing or survey.collision or ("" if survey.has_engine else "no engine answers"):
+            logger.info("the cluster starts without a private network: %s", why_not)
+        else:
+            while await self._write([commands.absent(CONFIG)], commands.put(CONFIG, config.dump())) is None:
+                await self.sleep(RETRY_S)
+        await self._call(self._overlay.end_founding)
+
+    async def _write(self, guards: list[commands.Compare], put: commands.Operation) -> bool | None:
+        """Whether the guards held; None without an answer."""
+        try:
+            return bool((await self.change(commands.txn(guards, [put])))["succeeded"])
+        except Exception:  # no quorum, or no link to a voter
+            return None
+
+    # -- following the store ---------------------------------------------------------------------
+
+    def _on_config(self) -> None:
+        if self._subnets is None and self._stored_config() is not None:
+            self._subnets = self.mirror(SUBNETS, self._on_subnets, self._on_subnet)
+        self._stored_peer = None  # the store may have been restored from a backup
+        self._wake()
+
+    def _stored_config(self) -> NetworkConfig | None:
+        item = self._config.items.get(CONFIG) if self._config is not None else None
+        return NetworkConfig.load(item.value) if item is not None else None
+
+    def _on_subnets(self, items: dict[bytes, Item]) -> None:
+        self._records = {name_in(SUBNETS, key): SubnetRecord.load(item.value) for key, item in items.items()}
+        self._wake()
+
+    def _on_subnet(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        if item is None:
+            self._records.pop(name_in(SUBNETS, key), None)
+        else:
+            self._records[name_in(SUBNETS, key)] = SubnetRecord.load(item.value)
+        self._wake()
+
+    # -- passes ----------------------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        self._is_due = True
+        if not self._is_busy:
+            self._is_busy = True
+            self.start_task(self._run())
+
+    async def _run(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        while self._is_due:
+            await self.sleep(len(self._records) * COLLECT_S_PER_PEER)
+            self._is_due, askers, self._askers = False, self._askers, []
+            try:
+                self._problem = await self._pass()
+            except NetworkError as error:
+                self._problem = str(error)
+            self.system.problems.report(NETWORK_ACTOR, self._problem and PROBLEM + self._problem)
+            for asker in askers:
+                asker.reply(self._problem or self._network.state.reason)
+        self._is_busy = False
+        if self._plan is not None or self._problem:
+            self._timer = self.after(REPAIR_S + len(self._records) * REPAIR_S_PER_PEER, self._wake)
+
+    async def _pass(self) -> str:
+        """Bring the machine in line with what is known; returns its problem."""
+        config = self._stored_config()
+        if config is not None and self._subnets is not None and self._subnets.ready:
+            return await self._join(config)
+        if config is None and self._config is not None and self._config.ready:
+            self._publish(NetworkState(True, reason=NOT_ENABLED))
+            if self._plan is not None:
+                await self._call(self._overlay.remove)
+                self._plan = None
+        elif self._plan is not None:
+            return (await self._apply(self._plan)).problem
+        return ""
+
+    async def _join(self, config: NetworkConfig) -> str:
+        peer = await self._call(self._overlay.identity)
+        own = self._records.get(self._machine)
+        is_accepted = own is not None and (own.address, own.public_key) == (peer.address, peer.public_key)
+        problem = "" if is_accepted else refusal(config, self._machine, peer, self._records)
+        subnets = set(subnets_of(config.container_range))
+        if own is None or own.subnet not in subnets:
+            survey = await self._call(partial(self._overlay.survey, config))
+            problem = survey.missing or survey.collision or problem
+            self._publish(NetworkState(True, config, reason=problem or "this machine waits for its subnet"))
+            if not problem:
+                self._announce(peer)
+            return problem
+        others = (r for machine, r in sorted(self._records.items()) if machine != self._machine and r.subnet in subnets)
+        applied = await self._apply(Plan(config, own.subnet, tuple(others)))
+        if not applied.problem:
+            self._announce(replace(peer, applied=config, driver=applied.driver, mtu=applied.mtu))
+        elif not is_accepted:
+            self._announce(peer)
+        return problem or applied.problem
+
+    async def _apply(self, plan: Plan) -> Applied:
+        try:
+            applied = await self._call(partial(self._overlay.apply, plan))
+        except NetworkError as error:
+            if self._network.state.subnet != plan.subnet:  # else the kernel still has what it had
+                self._publish(NetworkState(True, plan.config, reason=str(error)))
+            return Applied(problem=str(error))
+        self._plan = plan
+        self._publish(NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem))
+        if applied.repaired:
+            logger.warning("network: restored what something else had changed: %s", ", ".join(applied.repaired))
+            self._repairs.update(applied.repaired)
+        for table in applied.lost_tables:
+            self.system.publish(TableLost(table))
+        return applied
+
+    def _publish(self, state: NetworkState) -> None:
+        if state != self._network.state:
+            self._network.state = state
+            self.system.publish(state)
+
+    # -- this machine's record -------------------------------------------------------------------
+
+    def _announce(self, peer: PeerRecord) -> None:
+        self._peer = peer
+        if peer != self._stored_peer and not self._is_writing:
+            self._is_writing = True
+            self.start_task(self._write_peer())
+
+    async def _write_peer(self) -> None:
+        """The leader deletes the record of a machine that is not registered, so wait until this one is."""
+        is_registered = commands.compare(key_of(MACHINES, self._machine), "create", ">", 0)
+        while (peer := self._peer) is not None and peer != self._stored_peer:
+            if await self._write([is_registered], commands.put(key_of(PEERS, self._machine), peer.dump())):
+                self._stored_peer = peer
+            else:
+                await self.sleep(RETRY_S)
+        self._is_writing = False

@@ -1,0 +1,85 @@
+"""Gives each machine a subnet of the private network, and releases it when the machine is removed; on the leader."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from brain import commands
+from brain.store import Item, prefix_end
+from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, SubnetRecord
+from fleet.network.subnets import allocate, load_peer
+from fleet.records import MACHINES, key_of, name_in
+from kernel.actor import Ref
+
+from ..leader.leader_actor import LeaderActor, NotWritten, Transaction
+from ..ports import Ports
+
+#: Machines in one transaction.
+BATCH_MAX = 100
+#: Seconds for which changes are collected, for each machine: a decision reads the records of all.
+COLLECT_S_PER_MACHINE = 0.0001
+#: Seconds until a write that failed is repeated.
+RETRY_S = 0.5
+
+
+class SubnetAllocator(LeaderActor):
+    """Follows only the configuration until the network is enabled."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG,)
+
+    def __init__(self, ports: Ports, raft_ref: Ref) -> None:
+        super().__init__(ports, raft_ref)
+        self._is_due = False
+        self._is_running = False
+
+    def on_mirror_ready(self) -> None:
+        """Decide, once all mirrors are complete."""
+        for prefix in (MACHINES, PEERS, SUBNETS):
+            self.follow(prefix, CONFIG in self.items(CONFIG))
+        self._is_due = CONFIG in self.items(CONFIG)
+        if self._is_due and not self._is_running:
+            self._is_running = True
+            self.start_task(self._run())
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """Of a machine's record, only its existence matters."""
+        if not key.startswith(MACHINES) or item is None or before is None:
+            self.on_mirror_ready()
+
+    async def _run(self) -> None:
+        while self._is_due:
+            await self.sleep(len(self.items(PEERS)) * COLLECT_S_PER_MACHINE)
+            self._is_due = False
+            if not self.may_decide or CONFIG not in self.items(CONFIG):
+                continue
+            guards, changes = self._next_transaction()
+            try:
+                is_done = not changes or await self.decide(guards, changes)
+            except NotWritten:
+                is_done = False
+            if not is_done:
+                await self.sleep(RETRY_S)
+            self._is_due = self._is_due or bool(changes)
+        self._is_running = False
+
+    def _next_transaction(self) -> Transaction:
+        """The next changes; none if all is settled."""
+        config, machines, subnets = self.items(CONFIG)[CONFIG], self.items(MACHINES), self.items(SUBNETS)
+        peers = {name_in(PEERS, key): load_peer(item.value) for key, item in self.items(PEERS).items()}
+        if removed := [machine for machine in peers if key_of(MACHINES, machine) not in machines][:BATCH_MAX]:
+            guards = [commands.absent(key_of(MACHINES, machine)) for machine in removed]
+            return guards, [commands.delete(key_of(PEERS, machine)) for machine in removed]
+        given = {name_in(SUBNETS, key): SubnetRecord.load(item.value) for key, item in subnets.items()}
+        changes = allocate(NetworkConfig.load(config.value), peers, given, BATCH_MAX)
+        # A write whose answer was lost may have been made, and is not in the mirror yet.
+        newest = max((item.mod for item in subnets.values()), default=0)
+        guards = [
+            commands.modified_at(CONFIG, config.mod),
+            commands.compare_range(SUBNETS, prefix_end(SUBNETS), "mod", "<", newest + 1),
+        ]
+        return guards, [
+            commands.put(key_of(SUBNETS, machine), record.dump())
+            if record
+            else commands.delete(key_of(SUBNETS, machine))
+            for machine, record in changes.items()
+        ]

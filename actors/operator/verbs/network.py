@@ -1,0 +1,50 @@
+"""Verbs about the private network."""
+
+from __future__ import annotations
+
+from fleet.network.check import Target
+from fleet.network.records import Mode, NetworkConfig
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class EnableArguments(Arguments, frozen=True):
+    """A setting that is not given keeps its value, or gets its default.
+
+    ``within``: seconds to wait until the machines have set it up; ``no_block``: do not wait.
+    """
+
+    mode: Mode | None = None
+    container_range: str | None = None
+    service_range: str | None = None
+    port: int | None = None
+    mtu: int | None = None
+    within: float = 60.0
+    no_block: bool = False
+
+
+class CheckArguments(Arguments, frozen=True):
+    """``machines``: those between which the paths are tested; by default all, or a sample of a large fleet."""
+
+    machines: tuple[str, ...] = ()
+
+
+class SurveyArguments(Arguments, frozen=True):
+    """The configuration that is about to be stored."""
+
+    config: NetworkConfig
+
+
+class TargetsArguments(Arguments, frozen=True):
+    """The machines to which this one tests its paths."""
+
+    targets: tuple[Target, ...]
+
+
+ENABLE = Verb("network.enable", EnableArguments)
+STATUS = Verb("network.status", Arguments)
+CHECK = Verb("network.check", CheckArguments)
+SURVEY_HERE = Verb("host.network-survey", SurveyArguments)
+PREPARE_CHECK_HERE = Verb("host.network-prepare-check", Arguments)
+CHECK_HERE = Verb("host.network-check", TargetsArguments)

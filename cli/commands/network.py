@@ -1,0 +1,109 @@
+"""Commands about the private network between containers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+import click
+
+from actors.operator.verbs import network as network_verbs
+from fleet.network.check import Result, Step
+from fleet.network.records import UDP_PORT, Mode
+
+from ..output.show import Answer, Columns, Table, cell
+from ..session import FAILED, ClientSession
+from .options import answers, lists, no_block_option, pass_session
+
+STATUS_COLUMNS: Columns = [
+    ("MACHINE", "machine"),
+    ("STATE", "state"),
+    ("SUBNET", "subnet"),
+    ("ADDRESS", "address"),
+    ("DRIVER", "driver"),
+    ("MTU", lambda row: row["mtu"] or None),
+    ("DETAIL", "detail"),
+]
+CHECK_COLUMNS: Columns = [("STEP", "step"), ("OK", "ok"), ("FAILED", "failed"), ("SKIPPED", "skipped")]
+#: Failed and skipped steps that are printed in full.
+FINDINGS_SHOWN = 20
+
+
+@click.group()
+def network() -> None:
+    """Connect the containers of all machines."""
+
+
+def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
+    if not rows:
+        return Answer(rows, "The cluster has no private network; 'argosy network enable' adds it.")
+    first = rows[0]
+    port = "" if first["mode"] == Mode.ROUTES else f" on UDP port {first['port']}"
+    summary = f"{first['mode']}{port}; containers {first['container_range']}, services {first['service_range']}"
+    hint = "'argosy network check' tests the paths between the machines"
+    return Answer(rows, summary, Table(rows, STATUS_COLUMNS), hint=hint, status=status)
+
+
+@network.command("enable")
+@click.option(
+    "--mode",
+    type=click.Choice([mode.value for mode in Mode]),
+    help="How packets travel; only wireguard, the default, encrypts them.",
+)
+@click.option("--container-range", metavar="CIDR", help="Each machine gets a /24 of it; default: a free /11.")
+@click.option("--service-range", metavar="CIDR", help="Each service gets an address of it; default: a free /16.")
+@click.option("--port", type=int, help=f"The UDP port of WireGuard or VXLAN; default: {UDP_PORT}.")
+@click.option("--mtu", type=int, help="Lower the largest packet between machines; 0, the default, derives it.")
+@no_block_option
+@answers
+@pass_session
+def network_enable(session: ClientSession, /, mode: str | None, no_block: bool, **settings: Any) -> Answer:
+    """Add the private network to the cluster, or change its settings.
+
+    Settings that are not given stay as they are.  Nothing changes unless every live machine has what it needs, and no
+    unit is restarted.
+    """
+    command = network_verbs.ENABLE(
+        mode=Mode(mode) if mode else None, within=session.timeout, no_block=no_block, **settings
+    )
+    rows = session.call(command, session.timeout + 5)
+    return _status(rows, FAILED if not no_block and any(row["state"] == "failed" for row in rows) else 0)
+
+
+@network.command("status")
+@lists
+@pass_session
+def network_status(session: ClientSession) -> Answer:
+    """Show the settings, and each machine's subnet and state."""
+    return _status(session.call(network_verbs.STATUS()))
+
+
+@network.command("check")
+@click.argument("machines", nargs=-1, metavar="[MACHINE]...")
+@answers
+@pass_session
+def network_check(session: ClientSession, machines: tuple[str, ...]) -> Answer:
+    """Test handshakes, firewall rules, MTU and names between machines.
+
+    Names each broken step, and then exits with 1.  Of a large fleet it tests a sample, unless machines are named.
+    """
+    rows = session.call(network_verbs.CHECK(machines=machines))
+    counts = Counter((row["step"], row["result"]) for row in rows if row["machine"])
+    steps = [
+        {"step": step.value} | {result.value: counts[step, result] for result in Result}
+        for step in Step
+        if any(counts[step, result] for result in Result)
+    ]
+    failed = [row for row in rows if row["result"] == Result.FAILED]
+    notable = failed + [row for row in rows if row["result"] == Result.SKIPPED]
+    lines = [_finding(row) for row in notable[:FINDINGS_SHOWN]]
+    if len(notable) > FINDINGS_SHOWN:
+        lines.append(f"{len(notable) - FINDINGS_SHOWN} more; --json has all")
+    return Answer(rows, Table(steps, CHECK_COLUMNS), *lines, status=FAILED if failed else 0)
+
+
+def _finding(row: dict[str, str]) -> str:
+    if not row["machine"]:
+        return cell(row["detail"])
+    where = f"from {row['machine']} to {row['peer']}" if row["peer"] else f"on {row['machine']}"
+    return cell(f"{row['step']} {row['result']} {where}: {row['detail']}")

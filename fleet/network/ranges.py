@@ -1,0 +1,101 @@
+"""The address ranges of the private network: which are valid, and how they are divided."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from ipaddress import IPv4Network
+from typing import NamedTuple
+
+from kernel.errors import BadRequest
+from kernel.host_port import PORT_MAX
+
+from .records import NetworkConfig
+
+#: The prefix length of a machine's subnet.
+SUBNET_PREFIX = 24
+#: Ranges for containers and services; a new cluster takes the first pair that is free.  Each has 8,192 subnets.
+DEFAULT_RANGES = (
+    ("10.128.0.0/11", "10.160.0.0/16"),
+    ("10.32.0.0/11", "10.31.0.0/16"),
+    ("100.96.0.0/11", "100.95.0.0/16"),
+)
+#: The limits of ``NetworkConfig.mtu``.
+MTU_MIN, MTU_MAX = 576, 1420
+#: The blocks that are not routed on the internet (RFC 1918, RFC 6598, RFC 2544).
+_PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15")
+#: Routes with a shorter prefix stand for the default route, as the two halves that VPN clients add.
+_SPECIFIC_PREFIX = 8
+
+
+class Route(NamedTuple):
+    """An IPv4 route or address that a machine has for other purposes."""
+
+    destination: str
+    interface: str
+
+
+def bridge_address(subnet: str) -> str:
+    """The machine's own address in its subnet."""
+    return f"{subnet.rpartition('.')[0]}.1"
+
+
+def probe_address(subnet: str) -> str:
+    """The address in a subnet that is reserved for ``network check``."""
+    return f"{subnet.rpartition('.')[0]}.254"
+
+
+def hardware_address(address: str) -> str:
+    """A locally administered MAC address that every machine can derive from an IPv4 address."""
+    return "02:61:" + ":".join(f"{int(part):02x}" for part in address.split("."))
+
+
+@lru_cache(2)
+def subnets_of(container_range: str) -> tuple[str, ...]:
+    """All subnets of a range, in ascending order."""
+    return tuple(str(subnet) for subnet in IPv4Network(container_range).subnets(new_prefix=SUBNET_PREFIX))
+
+
+def check_config(config: NetworkConfig) -> None:
+    """Raise :class:`BadRequest` for a configuration that can work on no machine."""
+    containers = _parse("--container-range", config.container_range, SUBNET_PREFIX - 1)
+    services = _parse("--service-range", config.service_range, SUBNET_PREFIX)
+    if containers.overlaps(services):
+        raise BadRequest(f"the container range {containers} overlaps the service range {services}")
+    if not 0 < config.port <= PORT_MAX:
+        raise BadRequest(f"--port {config.port}: not between 1 and {PORT_MAX}")
+    if config.mtu and not MTU_MIN <= config.mtu <= MTU_MAX:
+        raise BadRequest(f"--mtu {config.mtu}: not between {MTU_MIN} and {MTU_MAX}, or 0 for automatic")
+
+
+def _parse(option: str, text: str, prefix_max: int) -> IPv4Network:
+    try:
+        network = IPv4Network(text)
+    except ValueError:
+        network = None
+    if network is None or str(network) != text:
+        raise BadRequest(
+            f"{option} {text!r}: not the first address and prefix length of an IPv4 range, like 10.32.0.0/11"
+        )
+    if not any(network.subnet_of(IPv4Network(block)) for block in _PRIVATE):
+        raise BadRequest(
+            f"{option} {text}: it would hide addresses of the internet; use a part of {', '.join(_PRIVATE)}"
+        )
+    if network.prefixlen > prefix_max:
+        raise BadRequest(f"{option} {text}: too small; the prefix length is at most {prefix_max}")
+    return network
+
+
+def collision(config: NetworkConfig, routes: Iterable[Route]) -> str:
+    """The first of a machine's routes that overlaps a range, with the remedy; empty if there is none."""
+    ranges = {"container": IPv4Network(config.container_range), "service": IPv4Network(config.service_range)}
+    for route in routes:
+        destination = IPv4Network(route.destination, strict=False)
+        for kind, network in ranges.items():
+            if destination.prefixlen >= _SPECIFIC_PREFIX and destination.overlaps(network):
+                where = f" on {route.interface}" if route.interface else ""
+                return (
+                    f"the {kind} range {network} overlaps the route to {route.destination}{where}; "
+                    f"choose another with 'argosy network enable --{kind}-range'"
+                )
+    return ""

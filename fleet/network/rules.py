@@ -1,0 +1,106 @@
+"""The firewall rules of the private network: a table of nftables, and a chain for the engine's iptables.
+
+Every value in them is a validated address, a number, or the name of one of this machine's interfaces.
+"""
+
+from __future__ import annotations
+
+from .plan import Plan
+from .records import BRIDGE, Mode
+
+TABLE = "argosy"
+#: Argosy's chain in the table ``filter`` of iptables, and the engine's chain that jumps to it.
+CHAIN, ENGINE_CHAIN = "ARGOSY-FORWARD", "DOCKER-USER"
+#: Deletes the table, whether it exists or not.
+DELETE_TABLE = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
+#: The engine's other bridges, as nftables and iptables match them.
+_ENGINE_BRIDGES = (("docker0", "docker0"), ("br-*", "br-+"))
+
+
+def table_script(plan: Plan, underlay: str, tunnel: str) -> str:
+    """Replaces the table in one transaction.
+
+    ``underlay``: the interface with the machine's address.  ``tunnel``: empty with plain routes.
+    """
+    config = plan.config
+    containers, link = config.container_range, tunnel or underlay
+    clamp = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
+    chains = {
+        # After connection tracking, and before any address is translated.
+        ("arrive", "filter hook prerouting priority mangle"): _arrival_rules(plan, underlay, tunnel),
+        ("clamp", "filter hook forward priority mangle"): [
+            f'iifname "{BRIDGE}" {clamp}',
+            f'oifname "{BRIDGE}" {clamp}',
+        ],
+        ("leave", "filter hook postrouting priority filter"): [
+            f"ip daddr {config.service_range} drop",  # no service has this address
+            f'ip daddr {containers} oifname != {{ "lo", "{BRIDGE}", "{link}" }} drop',
+        ],
+        # Before the engine's own masquerading.
+        ("translate", "nat hook postrouting priority srcnat - 1"): [
+            f'oifname "{link}" ip daddr {containers} ip saddr != {containers} snat ip to {plan.bridge_address}',
+            f'oifname != "{BRIDGE}" ip saddr {plan.subnet} ip daddr != {containers} masquerade',
+        ],
+    }
+    sets = []
+    if config.mode is Mode.VXLAN:
+        sets = [_peer_set(plan, "ip"), _peer_set(plan, "ip6")]
+        chains |= _vxlan_chains(config.port, underlay)
+    blocks = [
+        f"chain {name} {{\n" + "".join(f"\t{line}\n" for line in (f"type {hook};", *rules)) + "}"
+        for (name, hook), rules in chains.items()
+    ]
+    return DELETE_TABLE + "\n".join([f"table inet {TABLE} {{", *sets, *blocks, "}\n"])
+
+
+def _arrival_rules(plan: Plan, underlay: str, tunnel: str) -> list[str]:
+    """Only the bridge and the link to other machines carry the addresses of containers."""
+    containers, services, subnet = plan.config.container_range, plan.config.service_range, plan.subnet
+    inside = f"{{ {containers}, {services} }}"
+    local = f"{{ {plan.bridge_address}, {services} }}"
+    return [
+        'iifname "lo" accept',
+        f'iifname "{BRIDGE}" ip saddr {subnet} ip saddr != {plan.bridge_address} accept',
+        f'iifname "{BRIDGE}" drop',
+        f'iifname "{tunnel or underlay}" ip saddr {containers} ip saddr != {subnet} ip daddr {subnet} accept',
+        *([f'iifname "{tunnel}" drop'] if tunnel else []),
+        f"ip saddr {inside} drop",
+        f'iifname "{underlay}" ip daddr {inside} drop',
+        "ct state established,related accept",
+        *(f'iifname "{bridge}" ip daddr {local} accept' for bridge, _ in _ENGINE_BRIDGES),
+        f"ip daddr {inside} drop",
+    ]
+
+
+def _peer_set(plan: Plan, family: str) -> str:
+    addresses = sorted({peer.address for peer in plan.peers if (":" in peer.address) == (family == "ip6")})
+    elements = f" elements = {{ {', '.join(addresses)} }};" if addresses else ""
+    return f"set peers_{family} {{ type {'ipv6_addr' if family == 'ip6' else 'ipv4_addr'};{elements} }}"
+
+
+def _vxlan_chains(port: int, underlay: str) -> dict[tuple[str, str], list[str]]:
+    """VXLAN has no authentication: accept it only from machines, and let no container send it in its machine's name."""
+    families = ("ip", "ip6")
+    return {
+        ("vxlan_in", "filter hook input priority filter"): [
+            *(f'udp dport {port} iifname "{underlay}" {ip} saddr @peers_{ip} accept' for ip in families),
+            f"udp dport {port} drop",
+        ],
+        ("vxlan_out", "filter hook forward priority filter"): [
+            f"udp dport {port} {ip} daddr @peers_{ip} drop" for ip in families
+        ],
+    }
+
+
+def forward_rules(container_range: str) -> list[str]:
+    """The rules of :data:`CHAIN`, as ``iptables -S`` prints them.
+
+    The engine drops what is forwarded to a bridge, and an accept in another table does not override that.  Clients of
+    published ports from outside are not accepted here: the operator's own rules in :data:`ENGINE_CHAIN` apply to them.
+    """
+    translated = "-m conntrack --ctstate DNAT -j ACCEPT"
+    return [
+        f"-A {CHAIN} -s {container_range} -d {container_range} -j ACCEPT",
+        f"-A {CHAIN} -i {BRIDGE} {translated}",
+        *(f"-A {CHAIN} -i {bridge} -o {BRIDGE} {translated}" for _, bridge in _ENGINE_BRIDGES),
+    ]

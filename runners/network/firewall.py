@@ -1,0 +1,92 @@
+"""Loads the rules of :mod:`fleet.network.rules`, and loads them again when something else changes them.  It blocks."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+from fleet.network.port import NetworkError
+from fleet.network.rules import CHAIN, DELETE_TABLE, ENGINE_CHAIN, TABLE, forward_rules
+
+from .programs import find_program, run_program
+
+_JUMP = f"{ENGINE_CHAIN} -j {CHAIN}"
+_IPTABLES = ("iptables", "--wait", "10")
+_FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
+_BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
+
+
+def table_names() -> set[str]:
+    """The names of the tables of nftables, in all families."""
+    return {
+        line.split()[2] for line in run_program(["nft", "list", "tables"]).splitlines() if line.startswith("table ")
+    }
+
+
+class Table:
+    """Argosy's own table of nftables."""
+
+    def __init__(self) -> None:
+        self._script = ""
+        self._listing = ""  # as nft printed it after it was loaded
+
+    def load(self, script: str) -> bool:
+        """Replace the table unless it is as this script left it; returns whether it was replaced."""
+        with contextlib.suppress(NetworkError):  # the table is gone
+            if script == self._script and self._list() == self._listing:
+                return False
+        run_program(["nft", "-f", "-"], script)
+        self._script, self._listing = script, self._list()
+        return True
+
+    def _list(self) -> str:
+        return run_program(["nft", "list", "table", "inet", TABLE])
+
+    def delete(self) -> None:
+        """Delete the table if it exists."""
+        run_program(["nft", "-f", "-"], DELETE_TABLE)
+
+
+def set_forward_chain(container_range: str) -> bool:
+    """Let the network's packets pass the engine's rules; returns whether anything had to change.
+
+    The engine keeps its chain for users when it restarts, and adopts one that exists when it first starts.
+    """
+    if not find_program("iptables"):
+        return False  # then the engine has no such rules either
+    present, wanted = run_program([*_IPTABLES, "-S"]).splitlines(), forward_rules(container_range)
+    lines = [] if f"-N {ENGINE_CHAIN}" in present else [f"-N {ENGINE_CHAIN}"]
+    if [line for line in present if line.startswith(f"-A {CHAIN} ")] != wanted:
+        lines += [f":{CHAIN} - [0:0]", *wanted]
+    if f"-A {_JUMP}" not in present:
+        lines.append(f"-I {_JUMP}")
+    if lines:
+        _restore(lines)
+    return bool(lines)
+
+
+def delete_forward_chain() -> None:
+    """Undo :func:`set_forward_chain`."""
+    present = run_program([*_IPTABLES, "-S"]).splitlines() if find_program("iptables") else []
+    if f"-N {CHAIN}" in present:
+        _restore([f"-D {_JUMP}"] * present.count(f"-A {_JUMP}") + [f"-F {CHAIN}", f"-X {CHAIN}"])
+
+
+def _restore(lines: list[str]) -> None:
+    run_program(["iptables-restore", "--wait", "10", "--noflush"], "\n".join(["*filter", *lines, "COMMIT\n"]))
+
+
+def enable_forwarding() -> bool:
+    """Forward packets, and filter those between the ports of a bridge; returns whether anything had to change.
+
+    Call it only while the engine runs: it sets the policy to drop forwarded packets only if it finds forwarding off.
+    """
+    if not _BRIDGE_FILTER.exists():
+        with contextlib.suppress(NetworkError):
+            run_program(["modprobe", "br_netfilter"])
+        if not _BRIDGE_FILTER.exists():
+            raise NetworkError("the kernel does not filter bridges; run: modprobe br_netfilter")
+    switched_off = [path for path in (_FORWARDING, _BRIDGE_FILTER) if path.read_text().strip() != "1"]
+    for path in switched_off:
+        path.write_text("1")
+    return bool(switched_off)

@@ -1,0 +1,261 @@
+"""This machine's part of the private network: see :class:`fleet.network.port.Overlay`.
+
+Each pass reads the kernel's state and changes only what differs from the plan.  The same code therefore sets up the
+network, adopts that of a previous host process without a gap, and repairs it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from fleet.network import rules
+from fleet.network.check import Finding, Target
+from fleet.network.plan import VXLAN_INTERFACE, Applied, Plan, Survey, container_mtu, path_mtu
+from fleet.network.port import NetworkError, Overlay
+from fleet.network.ranges import bridge_address, collision
+from fleet.network.records import BRIDGE, Mode, NetworkConfig, PeerRecord
+from kernel.atomic_file import write_atomically
+
+from ..containers.engine import EngineUnavailable
+from . import firewall
+from .check import PathCheck
+from .engine_network import EngineNetwork
+from .founding import founding_mark
+from .links import (
+    LAST_RESORT,
+    Link,
+    OwnRoute,
+    is_tunnel,
+    link_with,
+    read_links,
+    read_routes,
+    run_batch,
+    set_bridge,
+    set_routes,
+)
+from .probe import Probe
+from .programs import missing_programs
+from .vxlan import configure_vxlan
+from .wireguard import WireGuard, missing_wireguard
+from .worker import Worker
+
+T = TypeVar("T")
+#: Checks that may run on a machine at the same time.
+CHECKS_MAX = 4
+#: Where a lock for each network namespace is kept.
+_LOCKS = Path("/run/argosy-network")
+
+
+class HostOverlay(Overlay):
+    """``base`` is the data directory, and ``address`` the IP address at which other machines reach this one."""
+
+    def __init__(self, base: Path, machine: str, address: str, engine_url: str, tables: set[str]) -> None:
+        """``tables``: those that other actors have loaded; another thread adds to them."""
+        self._worker = Worker("argosy-overlay")
+        self._checker = Worker("argosy-check", CHECKS_MAX)  # a check waits for lost packets; repairs must not
+        self._checks = threading.Semaphore(CHECKS_MAX)
+        self._founding = founding_mark(base)
+        self._plan_file = base / "network" / "plan.json"
+        self._address = address
+        self._tables = tables
+        self._wireguard = WireGuard(machine, base / "network" / "private-key")
+        self._engine = EngineNetwork(engine_url, self._wireguard.name)
+        self._table = firewall.Table()
+        self._probe = Probe()
+        self._lock: int | None = None
+        self._saved: Plan | None = None
+        self._last: tuple[Plan, Applied] | None = None  # of the last pass
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        self._worker.call(work, done)
+
+    def is_founder(self) -> bool:
+        return self._founding.exists()
+
+    def end_founding(self) -> None:
+        self._founding.unlink(missing_ok=True)
+
+    def saved_plan(self) -> Plan | None:
+        with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # the store has it, too
+            self._saved = Plan.load(self._plan_file.read_bytes())
+        return self._saved
+
+    def identity(self) -> PeerRecord:
+        self._plan_file.parent.mkdir(mode=0o700, exist_ok=True)
+        return PeerRecord(self._address, self._wireguard.keys()[1])
+
+    def survey(self, config: NetworkConfig) -> Survey:
+        is_encrypted = config.mode is Mode.WIREGUARD
+        missing = missing_programs("ip", "nft", *(["wg"] if is_encrypted else []))
+        if missing or (is_encrypted and (missing := missing_wireguard())):
+            return Survey(missing)
+        overlap = collision(config, read_routes()[1])
+        try:
+            link_with(read_links(), self._address)
+            firewall.table_names()
+            return Survey("", overlap, True, self._engine.containers())
+        except EngineUnavailable:
+            return Survey("", overlap)
+        except NetworkError as error:
+            return Survey(str(error), overlap)
+
+    # -- applying a plan -------------------------------------------------------------------------
+
+    def apply(self, plan: Plan) -> Applied:
+        self._claim_namespace()
+        links, (routes, other_routes) = read_links(), read_routes()
+        overlap = collision(plan.config, other_routes)
+        if overlap and not any(route.destination == plan.config.container_range for route in routes):
+            raise NetworkError(overlap)  # it could cut this machine off; a network that is in use is kept
+        underlay = link_with(links, self._address)
+        tunnel, mtu = self._tunnel(plan.config.mode), path_mtu(plan.config, underlay.mtu)
+        loaded = self._tables.copy()
+        changed = {
+            "rules": self._table.load(rules.table_script(plan, underlay.name, tunnel)),
+            "bridge": set_bridge(links.get(BRIDGE), plan.bridge_address, container_mtu(underlay.mtu)),
+        }
+        problems = [overlap] if overlap else []
+        driver, engine_problem, has_tunnel = "", "", False
+        with _noted(problems):
+            self._save(plan)
+        with _noted(problems):
+            driver, changed["tunnel"] = self._set_tunnel(plan, links, mtu)
+            has_tunnel = True
+        with _noted(problems):
+            if changed["bridge"] or changed.get("tunnel", True):  # routes disappear with their interface or source
+                routes = read_routes()[0]
+            changed["routes"] = _set_routes(plan, routes, (tunnel or underlay.name) if has_tunnel else "", mtu)
+        if has_tunnel and tunnel == self._wireguard.name and tunnel not in links:
+            self._wireguard.greet(plan)
+        with _noted(problems):
+            changed["forwarding"] = firewall.set_forward_chain(plan.config.container_range)
+        try:
+            changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
+            changed["engine"] |= firewall.enable_forwarding()
+        except EngineUnavailable as error:
+            engine_problem = str(error)
+        except (NetworkError, OSError) as error:
+            problems.append(engine_problem := str(error))
+        if self._last is not None and self._last[1].engine_problem:
+            changed["engine"] = False  # it has just started
+        was_in_order = self._last is not None and self._last[0] == plan and not self._last[1].problem
+        repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
+        lost = tuple(sorted(loaded - firewall.table_names())) if loaded else ()
+        applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost)
+        self._last = plan, applied
+        return applied
+
+    def _claim_namespace(self) -> None:
+        """Two hosts on one machine would undo each other's changes."""
+        if self._lock is None:
+            _LOCKS.mkdir(mode=0o700, exist_ok=True)
+            lock = os.open(_LOCKS / str(os.stat("/proc/self/ns/net").st_ino), os.O_RDWR | os.O_CREAT, 0o600)
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                os.close(lock)
+                raise NetworkError("another host manages this machine's network; set private-network = false") from None
+            self._lock = lock
+
+    def _save(self, plan: Plan) -> None:
+        if plan != self._saved:
+            write_atomically(self._plan_file, plan.dump(), mode=0o600, sync=True)
+            self._saved = plan
+
+    def _tunnel(self, mode: Mode) -> str:
+        return {Mode.WIREGUARD: self._wireguard.name, Mode.VXLAN: VXLAN_INTERFACE, Mode.ROUTES: ""}[mode]
+
+    def _set_tunnel(self, plan: Plan, links: dict[str, Link], mtu: int) -> tuple[str, bool]:
+        """The driver, and whether anything had to change."""
+        name = self._tunnel(plan.config.mode)
+        present = links.get(name)
+        run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
+        if plan.config.mode is Mode.WIREGUARD:
+            kind = present.kind if present is not None else self._wireguard.create()
+            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(plan, present, mtu)
+        return "kernel", bool(name) and configure_vxlan(plan, present, self._address, mtu)
+
+    def remove(self) -> None:
+        self._claim_namespace()
+        with contextlib.suppress(EngineUnavailable):
+            self._engine.delete()
+        run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name == BRIDGE)
+        set_routes(set(), read_routes()[0])
+        firewall.delete_forward_chain()
+        self._table.delete()
+        self._plan_file.unlink(missing_ok=True)
+        self._saved = self._last = None
+
+    # -- checking --------------------------------------------------------------------------------
+
+    def _applied(self) -> tuple[Plan, Applied]:
+        if self._last is None:
+            raise NetworkError("this machine has not set up the network yet")
+        return self._last
+
+    def open_probe(self) -> bool:
+        plan, applied = self._applied()
+        if not applied.engine_problem:
+            self._probe.open(plan.subnet, read_links()[BRIDGE].mtu)
+        return not applied.engine_problem
+
+    def check(
+        self, targets: Sequence[Target], done: Callable[[list[Finding] | None, BaseException | None], None]
+    ) -> None:
+        def run() -> list[Finding]:
+            try:
+                plan, applied = self._applied()
+                sessions = self._wireguard.sessions if plan.config.mode is Mode.WIREGUARD else set
+                return PathCheck(plan, applied.mtu, self._probe if self._probe.is_open else None, sessions).run(targets)
+            finally:
+                self._checks.release()
+
+        if self._checks.acquire(blocking=False):
+            self._checker.call(run, done)
+        else:
+            done(None, NetworkError(f"checks_max: {CHECKS_MAX} checks are running on this machine; try again"))
+
+    def close(self) -> None:
+        """Drop the work that has not begun."""
+        self._worker.close()
+        self._checker.close()
+
+
+def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool:
+    """``link``: the interface towards other machines; empty while it is broken."""
+    config, source = plan.config, plan.bridge_address
+    wanted = {
+        OwnRoute(config.container_range, metric=LAST_RESORT),  # never the default route, which is not encrypted
+        OwnRoute(config.service_range, BRIDGE, source=source),
+    }
+    if link and config.mode is Mode.WIREGUARD:
+        wanted.add(OwnRoute(config.container_range, link, source=source, mtu=mtu))
+    elif link:
+        for peer in plan.peers:
+            gateway = bridge_address(peer.subnet) if config.mode is Mode.VXLAN else peer.address
+            wanted.add(OwnRoute(peer.subnet, link, gateway, source, mtu))
+    try:
+        return set_routes(wanted, present)
+    except NetworkError as error:
+        if config.mode is Mode.ROUTES and "gateway" in str(error):
+            raise NetworkError(
+                f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
+            ) from None
+        raise
+
+
+@contextlib.contextmanager
+def _noted(problems: list[str]) -> Iterator[None]:
+    """Note why a step fails, and go on with the next."""
+    try:
+        yield
+    except (NetworkError, OSError) as error:
+        problems.append(str(error))

@@ -1,0 +1,41 @@
+"""A thread that changes the machine's network, so that the event loop never waits for a program."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from fleet.network.port import NetworkError
+
+logger = logging.getLogger("argosy.network")
+
+T = TypeVar("T")
+
+
+class Worker:
+    """Begins work in the order in which it was requested; a thread starts only when it is needed."""
+
+    def __init__(self, name: str, threads: int = 1) -> None:
+        self._executor = ThreadPoolExecutor(threads, name)
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """``done(value, error)`` is called on the worker's thread; every error is a :class:`NetworkError`."""
+
+        def run() -> None:
+            try:
+                result = work()
+            except (NetworkError, OSError) as error:
+                done(None, NetworkError(str(error)))
+            except Exception as error:  # such as a program's output in an unknown form: the units must keep their host
+                logger.exception("the machine's network could not be read or changed")
+                done(None, NetworkError(f"unexpected {type(error).__name__}; the host's log has more"))
+            else:
+                done(result, None)
+
+        self._executor.submit(run)
+
+    def close(self) -> None:
+        """Drop the work that has not begun."""
+        self._executor.shutdown(wait=False, cancel_futures=True)
