@@ -1,0 +1,1 @@
+"""The private network, in the simulator."""
