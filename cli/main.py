@@ -8,6 +8,7 @@ import click
 
 from fleet.version import VERSION
 from kernel._aliases import keep_old_names
+from runners.machine import garbage_collector
 
 from .output.terminal import protect
 from .session import USAGE, ClientSession
@@ -105,6 +106,7 @@ def cli(invocation: click.Context, context: str, endpoint: str, timeout: float) 
 
 def main() -> None:
     """Entry point."""
+    garbage_collector.relax()
     protect()
     try:
         cli(prog_name="argosy", standalone_mode=False)

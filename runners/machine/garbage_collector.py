@@ -7,6 +7,7 @@ of a cycle.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import time
 from collections.abc import Callable, Mapping
@@ -15,6 +16,8 @@ from collections.abc import Callable, Mapping
 SLOW_S = 0.1
 #: New objects until the youngest generation is collected, and its collections until each older one is.
 THRESHOLDS = (3_000, 10, 20)
+#: New objects until the first collection, while a program starts: its modules are not garbage.
+STARTING_THRESHOLD = 100_000
 
 
 class Freezer:
@@ -30,6 +33,12 @@ class Freezer:
             self._began = self._clock()
         elif self._clock() - self._began >= SLOW_S:
             gc.freeze()
+
+
+def relax() -> None:
+    """Collect rarely until :func:`tune`, and not at the exit: that saves a quarter of a short command's CPU time."""
+    gc.set_threshold(STARTING_THRESHOLD)
+    atexit.register(gc.freeze)
 
 
 def tune() -> None:
