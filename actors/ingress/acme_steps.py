@@ -11,7 +11,7 @@ import logging
 from msgspec.structs import replace
 
 from brain import commands
-from brain.commands import Operation
+from brain.commands import Compare, Operation
 from fleet.cluster.keyring import SecretError
 from fleet.ingress import orders
 from fleet.ingress.certificate_plan import Inventory
@@ -20,9 +20,11 @@ from fleet.ingress.certificates import (
     ACCOUNT_KEY,
     ORDER_KEYS,
     ORDERS,
+    PAUSE,
     AccountRecord,
     CertificateRecord,
     OrderRecord,
+    PauseRecord,
     Source,
 )
 from fleet.ingress.issuer import Account, AcmeError, Issued, Window
@@ -40,14 +42,12 @@ POLL_S, POLL_S_MAX = 1.0, 60.0
 FIRST_PROBES_S, PROBE_S = 1.0, 60.0
 
 
-async def create_account(job: Job, known: AccountRecord | None = None) -> None:
+async def create_account(job: Job, *guards: Compare) -> None:
     """Store a new key for the account, which the first order registers."""
     key = await job.run(job.issuer.new_key)
-    thumbprint = await job.run(lambda: job.issuer.thumbprint(key))
-    record = replace(known, thumbprint=thumbprint) if known is not None else AccountRecord(thumbprint)
-    await job.write(
-        [put_secret(ACCOUNT_KEY, await job.encrypt(ACCOUNT_KEY, key)), commands.put(ACCOUNT, record.dump())]
-    )
+    record = AccountRecord(await job.run(lambda: job.issuer.thumbprint(key)))
+    encrypted = await job.encrypt(ACCOUNT_KEY, key)
+    await job.write([put_secret(ACCOUNT_KEY, encrypted), commands.put(ACCOUNT, record.dump())], guards)
 
 
 async def ask_for_window(job: Job, config: IngressConfig, record: CertificateRecord) -> None:
@@ -82,7 +82,7 @@ class OrderStep:
             account = Account(self._config, await self._job.secret(ACCOUNT_KEY))
         except SecretError:
             logger.warning("the key of the ACME account cannot be decrypted; a new account is created")
-            await create_account(self._job, self._account)
+            await create_account(self._job, commands.compare(ACCOUNT, "value", "=", self._account.dump()))
             return POLL_S
         try:
             return await (self._advance(account) if self._order.url else self._begin(account))
@@ -134,10 +134,9 @@ class OrderStep:
         order = orders.failed(self._order, error, now)
         logger.warning("no ACME certificate for %s: %s", self._host, order.problem)
         changes = [] if order.url else [delete_secret(self._key_name)]
-        if error.retry_after_s and self._inventory.account is not None:  # the limit may be that of the account
-            until = now + min(error.retry_after_s, orders.PAUSE_S_MAX)
-            paused = replace(self._inventory.account, directory=self._config.acme, paused_until=until)
-            changes.append(commands.put(ACCOUNT, paused.dump()))
+        until = now + min(error.retry_after_s, orders.PAUSE_S_MAX)
+        if until > max(now, self._inventory.paused_until):  # the limit may be that of the account
+            changes.append(commands.put(PAUSE, PauseRecord(self._config.acme, until).dump()))
         await self._store(order, *changes)
 
     async def _store(self, order: OrderRecord, *changes: Operation) -> None:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from brain import commands
-from brain.commands import Operation
+from brain.commands import Compare, Operation
 from fleet.ingress.issuer import Issuer
 from fleet.ingress.records import INGRESS
 from fleet.records import SECRETS, key_of
@@ -47,10 +47,10 @@ class Job:
         value: T = await self._actor.outcome(partial(self.issuer.call, work))
         return value
 
-    async def write(self, changes: Sequence[Operation]) -> None:
+    async def write(self, changes: Sequence[Operation], conditions: Sequence[Compare] = ()) -> None:
         """Commit a transaction, and wait until the actor has seen it; raises :class:`NotWritten`."""
         guards = [commands.modified_at(key, revision) for key, revision in self._revisions.items()]
-        result = await self._actor.change(commands.txn(guards, changes), term=self._term)
+        result = await self._actor.change(commands.txn([*guards, *conditions], changes), term=self._term)
         await self._actor.events_taken()
         if not result["succeeded"]:
             raise NotWritten("a record was changed meanwhile")

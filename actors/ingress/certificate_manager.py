@@ -34,8 +34,8 @@ logger = logging.getLogger("argosy.certificates")
 
 #: The longest time between two plans, in seconds: the wall clock may be set.
 PLAN_S_MAX = 60.0
-#: Seconds by which a plan follows a change, so that it covers those that come together.
-SETTLE_S = 0.02
+#: Seconds by which a plan follows a change; longer for each route, so that plans take a small share of the time.
+SETTLE_S, SETTLE_S_PER_ROUTE = 0.02, 0.0001
 #: Seconds before a job is repeated whose transaction was refused, and one that has failed otherwise.
 CONFLICT_S, RETRY_S = 0.2, 5.0
 #: Certificates in one transaction, and jobs that talk to the outside at a time.
@@ -86,7 +86,7 @@ class CertificateManager(LeaderActor):
         if self._inventory.put(key, item.value if item is not None else None):
             if key.startswith(ORDERS) or key == CONFIG:  # a command may have ended a back-off
                 self._end_pauses(key)
-            self._plan_in(SETTLE_S)
+            self._plan_in(0.0)
 
     def _end_pauses(self, key: bytes) -> None:
         if key == CONFIG:
@@ -95,6 +95,7 @@ class CertificateManager(LeaderActor):
             self._paused.pop(_order_job(key.removeprefix(ORDERS).decode()), None)
 
     def _plan_in(self, seconds: float) -> None:
+        seconds = max(seconds, SETTLE_S + SETTLE_S_PER_ROUTE * len(self._inventory.routes))
         if self.now() + seconds < self._timer_at:
             if self._timer is not None:
                 self._timer.cancel()
@@ -110,7 +111,7 @@ class CertificateManager(LeaderActor):
         self._start_acme_jobs(plan)
         waits = [plan.wake_at - plan.now, *(until - self.now() for until in self._paused.values())]
         if min(waits) < math.inf:
-            self._plan_in(min(max(min(waits), SETTLE_S), PLAN_S_MAX))
+            self._plan_in(min(*waits, PLAN_S_MAX))
 
     def _start_local_jobs(self, plan: Plan) -> None:
         updates, removals, forgotten = plan.updates[:BATCH], plan.removals[:BATCH], plan.forgotten[:BATCH]
@@ -123,7 +124,7 @@ class CertificateManager(LeaderActor):
         if plan.needs_authority:
             self._start(_SIGNING, [AUTHORITY], _create_authority)
         elif plan.sign and (authority := self._inventory.authority) is not None:
-            self._start(_SIGNING, [AUTHORITY], partial(_sign, authority=authority, hosts=plan.sign[:BATCH]))
+            self._start(_SIGNING, [AUTHORITY], partial(_sign, authority=authority, hosts=plan.sign))
         if plan.needs_account:
             self._start(_NEW_ACCOUNT, [ACCOUNT], acme_steps.create_account)
 
@@ -168,7 +169,7 @@ class CertificateManager(LeaderActor):
         self._running.discard(name)
         if pause:
             self._paused[name] = self.now() + pause
-        self._plan_in(SETTLE_S)
+        self._plan_in(0.0)
 
 
 def _order_job(host: str) -> str:
@@ -183,9 +184,10 @@ async def _create_authority(job: Job) -> None:
 
 
 async def _sign(job: Job, authority: AuthorityRecord, hosts: list[str]) -> None:
-    key, now = await job.secret(AUTHORITY_KEY), job.now()
-    changes: list[Operation] = []
-    for issued in await job.run(lambda: job.issuer.sign(authority, key, hosts, now)):
-        record = orders.scheduled(issued.record, authority.fingerprint, now)
-        changes += put_certificate(record, await job.encrypt(record.secret, issued.pem))
-    await job.write(changes)
+    key = await job.secret(AUTHORITY_KEY)
+    for start in range(0, len(hosts), BATCH):
+        changes: list[Operation] = []
+        for issued in await job.run(partial(job.issuer.sign, authority, key, hosts[start : start + BATCH], job.now())):
+            record = orders.scheduled(issued.record, authority.fingerprint, job.now())
+            changes += put_certificate(record, await job.encrypt(record.secret, issued.pem))
+        await job.write(changes)

@@ -14,15 +14,18 @@ from .certificates import (
     AUTHORITY,
     CERTIFICATES,
     ORDERS,
+    PAUSE,
     AccountRecord,
     AuthorityRecord,
     CertificateRecord,
     OrderRecord,
+    PauseRecord,
     Source,
     choose,
     hosts_of,
 )
 from .records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
+from .routes import host_of
 
 #: How long a certificate outlives its route.  Let's Encrypt counts the certificates of a name for a week.
 KEPT_S = {Source.INTERNAL: orders.HOUR_S, Source.ACME: 7 * orders.DAY_S}
@@ -35,6 +38,7 @@ class Inventory:
         self.config: IngressConfig | None = None
         self.authority: AuthorityRecord | None = None
         self.account: AccountRecord | None = None
+        self.pause: PauseRecord | None = None
         self.certificates: dict[str, CertificateRecord] = {}  # by id
         self.orders: dict[str, OrderRecord] = {}  # by host name
         self.routes: dict[str, Tls] = {}  # by host name and path
@@ -48,6 +52,8 @@ class Inventory:
             self.authority = AuthorityRecord.load(value) if value is not None else None
         elif key == ACCOUNT:
             self.account = AccountRecord.load(value) if value is not None else None
+        elif key == PAUSE:
+            self.pause = PauseRecord.load(value) if value is not None else None
         elif key.startswith(SERVING):
             (self.serving.add if value is not None else self.serving.discard)(key)
         elif value is None:
@@ -72,17 +78,17 @@ class Inventory:
     def hosts(self) -> dict[str, Tls]:
         """The host names that need a certificate."""
         routes = self.routes.items() if self.config is not None else ()
-        return hosts_of((name.partition("/")[0], tls) for name, tls in routes)
+        return hosts_of((host_of(name), tls) for name, tls in routes)
 
     @property
     def directory(self) -> str:
         """The URL of the ACME directory; empty if nothing may be ordered."""
         return self.config.acme if self.config is not None else ""
 
-    def needs_acme(self, host: str, tls: Tls, served: CertificateRecord | None) -> bool:
-        """Whether certificates are ordered for a host name, which is ``served`` with this one now."""
+    def needs_acme(self, tls: Tls, served: CertificateRecord | None) -> bool:
+        """Whether certificates are ordered for a host name that is ``served`` with this one now."""
         is_added = served is not None and served.source is Source.OPERATOR and not served.expired
-        return bool(self.directory) and tls is not Tls.INTERNAL and not is_added and not orders.unsupported(host)
+        return bool(self.directory) and tls is not Tls.INTERNAL and not is_added
 
     def order_of(self, host: str) -> OrderRecord:
         """The attempts for a host name at the configured server."""
@@ -92,7 +98,7 @@ class Inventory:
     @property
     def paused_until(self) -> float:
         """The end of a pause that the configured server has asked for."""
-        return self.account.paused_until if self.account and self.account.directory == self.directory else 0.0
+        return self.pause.until if self.pause is not None and self.pause.directory == self.directory else 0.0
 
 
 @dataclass(slots=True)
@@ -120,16 +126,19 @@ class Plan:
 def make_plan(inventory: Inventory, now: float) -> Plan:
     """Every host name gets a valid certificate at once, and the one that its route asks for as soon as possible."""
     plan, hosts = Plan(now), inventory.hosts()
-    records = [replace(record, expired=plan.is_due(record.not_after)) for record in inventory.certificates.values()]
+    records = [
+        record if record.expired == plan.is_due(record.not_after) else replace(record, expired=not record.expired)
+        for record in inventory.certificates.values()
+    ]
     chosen = choose(hosts, records)
     authority = inventory.authority
     plan.needs_authority = inventory.config is not None and (authority is None or plan.is_due(authority.not_after))
     ordered = set()
     for host, tls in hosts.items():
         served = chosen.get(host)
-        if authority is not None and not plan.needs_authority and _needs_signing(plan, host, served, authority):
+        if authority is not None and not plan.needs_authority and _needs_signing(plan, served, authority):
             plan.sign.append(host)
-        if inventory.needs_acme(host, tls, served) and _plan_acme(plan, inventory, host):
+        if inventory.needs_acme(tls, served) and _plan_acme(plan, inventory, host):
             ordered.add(host)
     used = {record.id for record in chosen.values()}
     for record in records:
@@ -139,12 +148,12 @@ def make_plan(inventory: Inventory, now: float) -> Plan:
     return plan
 
 
-def _needs_signing(plan: Plan, host: str, served: CertificateRecord | None, authority: AuthorityRecord) -> bool:
+def _needs_signing(plan: Plan, served: CertificateRecord | None, authority: AuthorityRecord) -> bool:
     if served is None or served.expired:
         return True
     if served.source is not Source.INTERNAL:
         return False
-    return served.name != host or served.origin != authority.fingerprint or plan.is_due(served.renew_at)
+    return served.origin != authority.fingerprint or plan.is_due(served.renew_at)
 
 
 def _plan_acme(plan: Plan, inventory: Inventory, host: str) -> bool:

@@ -66,7 +66,7 @@ def rows(inventory: Inventory, now: float, unreadable: Mapping[str, str]) -> lis
         row.state, row.problem = _state(inventory, host, tls, record, lapsed.get(host), now)
         if record.source is Source.INTERNAL and AUTHORITY_KEY in unreadable:
             row.state, row.problem = State.FAILING, unreadable[AUTHORITY_KEY]
-        if host in inventory.orders and inventory.needs_acme(host, tls, record):
+        if host in inventory.orders and inventory.needs_acme(tls, record):
             order = inventory.order_of(host)
             row.next_attempt_at = max(order.next_at, orders.allowed_at(order), inventory.paused_until, now)
     for record in inventory.certificates.values():
@@ -115,8 +115,6 @@ def _obstacle(inventory: Inventory, host: str) -> str:
     """Why a host name gets no ACME certificate; empty if nothing has failed."""
     if not inventory.directory:
         return "no ACME server is configured: argosy ingress enable --acme URL"
-    if reason := orders.unsupported(host):
-        return f"{reason}; add a certificate (argosy certificate add), or set tls=internal"
     if not inventory.serving:
         return "no ingress is running to answer the ACME server; see argosy ingress list"
     order = inventory.order_of(host)

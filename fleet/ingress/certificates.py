@@ -18,6 +18,8 @@ CERTIFICATES = INGRESS + b"certificates/"
 AUTHORITY = INGRESS + b"authority"
 #: :class:`AccountRecord`.
 ACCOUNT = INGRESS + b"acme-account"
+#: :class:`PauseRecord`.
+PAUSE = INGRESS + b"acme-pause"
 #: :class:`OrderRecord` by host name.
 ORDERS = INGRESS + b"orders/"
 
@@ -88,8 +90,13 @@ class AccountRecord(Record, frozen=True):
     """The cluster's ACME account; one key serves for all ACME servers."""
 
     thumbprint: str  # RFC 7638, in base64url
-    directory: str = ""  # a server that has asked for a pause,
-    paused_until: float = 0.0  # and its end
+
+
+class PauseRecord(Record, frozen=True):
+    """An ACME server has asked for a pause."""
+
+    directory: str
+    until: float
 
 
 class OrderRecord(Record, frozen=True, omit_defaults=True):

@@ -6,7 +6,6 @@ The figures keep within the limits of Let's Encrypt, which allows five failed va
 from __future__ import annotations
 
 import hashlib
-import ipaddress
 
 from msgspec.structs import replace
 
@@ -32,17 +31,6 @@ RETRY_AFTER_S_MAX, PAUSE_S_MAX = 7 * DAY_S, 15 * MINUTE_S
 #: The time between two requests for renewal information, unless the server names one.
 ASK_S = 6 * HOUR_S
 PROBLEM_CHARS_MAX = 500
-
-
-def unsupported(host: str) -> str:
-    """Why no certificate is ordered for a host name; empty if one is."""
-    if host.startswith("*"):
-        return "ACME issues wildcards only by DNS-01, which Argosy does not support"
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return ""
-    return "Argosy orders no certificates for IP addresses"
 
 
 def settings_of(config: IngressConfig) -> str:

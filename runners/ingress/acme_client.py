@@ -23,7 +23,7 @@ from josepy.json_util import encode_b64jose, field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
-from fleet.ingress.certificates import Source
+from fleet.ingress.certificates import BUNDLE_BYTES_MAX, Source
 from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
 from fleet.ingress.records import IngressConfig
 from fleet.version import VERSION
@@ -32,6 +32,8 @@ from . import x509
 
 #: Seconds that the server has for each request.
 REQUEST_S = 20
+#: The pause after a rate limit whose answer has no Retry-After.
+LIMITED_S = 900.0
 #: A server may reject any nonce; the library tries twice for each of these attempts.
 NONCE_ATTEMPTS = 5
 #: What the library raises for an answer that is not what the protocol prescribes.
@@ -166,10 +168,13 @@ def _translated(error: Exception, net: _Network, url: str, has_directory: bool) 
     if net.last is None:
         return AcmeError(f"the ACME server {url} cannot be reached: {_root_cause(error)}", False)
     status, pause = net.last.status_code, 0.0 if net.last.ok else net.retry_after_s
+    if status == HTTPStatus.TOO_MANY_REQUESTS:
+        pause = pause or LIMITED_S
     if not has_directory and status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
         return AcmeError(f"{url} is not an ACME directory (HTTP status {status}); correct --acme", False)
     if isinstance(error, messages.Error):
-        return AcmeError(f"the ACME server answered: {_explained(error)}", _is_refusal(net), pause)
+        is_refusal = _is_refusal(net) and error.code != "accountDoesNotExist"  # the next attempt registers it again
+        return AcmeError(f"the ACME server answered: {_explained(error)}", is_refusal, pause)
     detail = f": {error}" if net.last.ok else ""
     return AcmeError(f"unexpected answer of the ACME server (HTTP status {status}){detail}", _is_refusal(net), pause)
 
@@ -241,12 +246,11 @@ def _why_invalid(client: ClientV2, order: messages.Order) -> str:
 
 
 def _checked(pem: bytes, host: str, key: bytes) -> Issued:
-    private = x509.load_key(key)
     try:
-        chain = load_pem_x509_certificates(pem)
-        is_ours = chain[0].public_key() == private.public_key() and host in x509.hosts_in(chain[0])
-    except ValueError:
-        is_ours = False
-    if not is_ours:
-        raise AcmeError(f"the ACME server sent something else than the certificate for {host}", True)
-    return x509.describe(Source.ACME, host, chain, private)
+        issued = x509.describe(Source.ACME, host, load_pem_x509_certificates(pem), x509.load_key(key))
+        if host not in issued.record.hosts or len(issued.pem) > BUNDLE_BYTES_MAX:
+            raise ValueError("it is for another name, or too large")
+        x509.check_loadable(issued.pem)
+    except ValueError as error:
+        raise AcmeError(f"the ACME server's certificate cannot be used: {error}", is_refusal=True) from None
+    return issued

@@ -10,7 +10,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, PublicKeyAlgorithmOID
 
 from fleet.ingress.certificates import BUNDLE_BYTES_MAX, Source
 from fleet.ingress.issuer import Issued
@@ -19,6 +19,7 @@ from .certificate_files import UNREADABLE, Contents
 from .x509 import common_name, describe, hosts_in
 
 RSA_BITS_MIN = 2048
+_ALGORITHMS = (PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5, PublicKeyAlgorithmOID.EC_PUBLIC_KEY)
 _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
 _KEY_TYPES = f"use RSA with at least {RSA_BITS_MIN} bits, or ECDSA on P-256, P-384 or P-521"
 
@@ -77,8 +78,7 @@ def _check_leaf(leaf: x509.Certificate, name: str, now: datetime) -> None:
     purposes = next((e.value for e in leaf.extensions if isinstance(e.value, x509.ExtendedKeyUsage)), None)
     if purposes is not None and ExtendedKeyUsageOID.SERVER_AUTH not in purposes:
         raise ValueError(f"{name}: the certificate is not for servers; get one with extendedKeyUsage=serverAuth")
-    key = leaf.public_key()
-    if not isinstance(key, (rsa.RSAPublicKey, ec.EllipticCurvePublicKey)):
+    if leaf.public_key_algorithm_oid not in _ALGORITHMS:
         raise ValueError(f"{name}: browsers do not accept this type of key; {_KEY_TYPES}")
 
 

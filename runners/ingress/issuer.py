@@ -52,10 +52,13 @@ class HostIssuer(Issuer):
     def check(self, pem: bytes, now: float) -> Issued:
         from .certificate_files import Contents
         from .chain import assemble
+        from .x509 import check_loadable
 
         contents = Contents()
         contents.add("the request", pem)
-        return assemble(contents, now)
+        issued = assemble(contents, now)
+        check_loadable(issued.pem)
+        return issued
 
     def thumbprint(self, key: bytes) -> str:
         from .acme_client import thumbprint

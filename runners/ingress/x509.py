@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import ipaddress
+import os
 import re
 import secrets
+import ssl
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
@@ -101,15 +102,24 @@ def describe(source: Source, name: str, chain: list[x509.Certificate], key: Priv
     return Issued(record, pem + key_pem(key))
 
 
+def check_loadable(pem: bytes) -> None:
+    """Raise ``ValueError`` if OpenSSL refuses a chain and key: HAProxy would then refuse its whole configuration."""
+    with open(os.memfd_create("certificate"), "wb", buffering=0) as file:
+        file.write(pem)
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+        except ssl.SSLError as error:
+            raise ValueError(f"OpenSSL refuses the certificate or its key ({error.reason or 'unreadable'})") from None
+
+
 def hosts_in(certificate: x509.Certificate) -> tuple[str, ...]:
-    """The host names and addresses that a certificate covers; entries that are neither are left out."""
+    """The host names that a certificate covers; malformed ones are left out."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return ()
     hosts = [name.lower().removesuffix(".") for name in names.get_values_for_type(x509.DNSName)]
-    addresses = [str(address) for address in names.get_values_for_type(x509.IPAddress)]
-    return tuple(dict.fromkeys([*filter(_HOST.match, hosts), *addresses]))
+    return tuple(dict.fromkeys(filter(_HOST.match, hosts)))
 
 
 def common_name(name: x509.Name) -> str:
@@ -135,10 +145,7 @@ def _subject(common: str) -> x509.Name:
 
 
 def _alternative_name(host: str) -> x509.SubjectAlternativeName:
-    try:
-        return x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))])
-    except ValueError:
-        return x509.SubjectAlternativeName([x509.DNSName(host)])
+    return x509.SubjectAlternativeName([x509.DNSName(host)])
 
 
 def _builder(

@@ -43,7 +43,7 @@ from .secrets import KEYS_S
 
 #: Seconds to wait for the leader to create the authority, and between two reads.
 AUTHORITY_S, AGAIN_S = 20.0, 0.1
-_NAME = re.compile(r"[a-z0-9*_][a-z0-9._:-]{0,252}\Z")
+_NAME = re.compile(r"[a-z0-9*_][a-z0-9._-]{0,252}\Z")
 
 
 class _Stored:
@@ -190,7 +190,7 @@ async def renew(call: Call, args: CertificateArguments) -> Renewal:
         raise Failed(f"no route uses {record.id}, so it is not renewed")
     order_key, due = key_of(ORDERS, host), commands.put(record.key, replace(record, renew_at=now).dump())
     guards = [stored.unchanged(record.key), stored.unchanged(order_key)]
-    if not inventory.needs_acme(host, inventory.hosts()[host], record):
+    if not inventory.needs_acme(inventory.hosts()[host], record):
         if record.source is Source.ACME:
             raise Failed("no ACME server is configured: argosy ingress enable --acme URL")
         await _commit(call, guards, [due])
