@@ -58,7 +58,7 @@ debian-demo:
 
 debian-test:
 	@deploy/debian-packages haproxy prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
-		systemd dbus curl e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
+		systemd dbus curl openssl pebble e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
 		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod gcc libc6-dev musl-tools $(if $(CI),,|| true)
 
 debian-qemu: debian-test

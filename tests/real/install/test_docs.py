@@ -34,6 +34,7 @@ ELSEWHERE = {
     "make test": "this is one of its tests",
     "argosy volume": "needs a volume: tests/real/units/test_volumes.py",
     "argosy secret set restic-password": "needs a volume: tests/real/units/test_volumes.py",
+    "argosy ingress enable --acme": "needs an ACME server: tests/real/ingress/test_certificates.py",
     "argosy release": "needs a system image: tests/real/updates/test_release_commands.py",
     "argosy os build": "needs Debian packages and some minutes: tests/os builds an image",
     "argosy os install": "needs a disk: tests/os/test_install.py",
@@ -47,7 +48,7 @@ ELSEWHERE = {
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
 }
 #: Pages that assume a local cluster.
-WITH_CLUSTER = {"compatibility.md", "locks.md", "scheduling.md"}
+WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "scheduling.md"}
 #: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "tour.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.

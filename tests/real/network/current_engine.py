@@ -9,22 +9,28 @@ from pathlib import Path
 
 from ..booted import ROOT
 
-_UNPACKED = ROOT / ".cache" / "current-engine"
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 
 def search_path() -> str:
-    """The directories of its programs, which are downloaded on first use."""
-    _UNPACKED.parent.mkdir(exist_ok=True)
-    with _UNPACKED.with_suffix(".lock").open("w") as lock:
+    """The directories of its programs."""
+    root = unpacked("current-engine", "docker.io", "containerd")
+    return f"{root}/usr/sbin:{root}/usr/bin"
+
+
+def unpacked(name: str, *packages: str) -> Path:
+    """A directory with the files of packages from Debian unstable, which are downloaded on first use."""
+    root = ROOT / ".cache" / name
+    root.parent.mkdir(exist_ok=True)
+    with root.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not _UNPACKED.exists():
-            with tempfile.TemporaryDirectory(dir=_UNPACKED.parent) as name:
-                folder = Path(name)
-                for package in _download(folder, "docker.io", "containerd"):
+        if not root.exists():
+            with tempfile.TemporaryDirectory(dir=root.parent) as temporary:
+                folder = Path(temporary)
+                for package in _download(folder, *packages):
                     _run("dpkg-deb", "--extract", str(package), str(folder / "root"))
-                (folder / "root").rename(_UNPACKED)
-    return f"{_UNPACKED}/usr/sbin:{_UNPACKED}/usr/bin"
+                (folder / "root").rename(root)
+    return root
 
 
 def _download(folder: Path, *packages: str) -> list[Path]:

@@ -1,0 +1,1 @@
+"""Tests of the routes, the configuration and the certificates of the ingress."""

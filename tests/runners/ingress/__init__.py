@@ -1,0 +1,1 @@
+"""Tests of what the ingress does on a machine."""
