@@ -31,6 +31,8 @@ OPERATES_VOLUMES = "0.3.0"
 KNOWS_DIALECTS = "0.3.0"
 #: The first version with a private network.
 HAS_NETWORK = "0.3.0"
+#: The first version whose leader carries out rolling restarts.
+RESTARTS_IN_STEPS = "0.3.0"
 
 
 def is_older(version: str, than: str) -> bool:

@@ -1,4 +1,4 @@
-"""Rolls out new versions of units, on the Raft leader.
+"""Rolls out new versions of units, and carries out rolling restarts, on the Raft leader.
 
 ``fleet/deploy/rollout.py`` decides what to change next.  This actor collects the state of the targets, and writes the
 decision in a transaction that fails if the same units have changed meanwhile.  All of its state is stored, so the next
@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Container
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, ClassVar
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.deploy import rollout
+from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.deploy.rollout import Target, surge_names
 from fleet.records import (
     ALIVE,
@@ -47,6 +49,7 @@ from transport.router import Router
 
 from ..operator.verbs import deploy as deploy_verbs
 from ..ports import Ports
+from . import restarts
 from .leader_actor import LeaderActor, NotWritten, Transaction
 from .scheduler import Unplaced
 from .stored_units import StoredUnits, new_record
@@ -63,6 +66,10 @@ FETCH_S = 10.0
 FETCHES_MAX = 100
 
 
+#: Each change of a unit or a state asks whether a restart is under way.
+_restart_record = lru_cache(64)(RestartRecord.load)
+
+
 @dataclass(frozen=True, slots=True)
 class _Fetch:
     """The image that a unit's new version needs on a machine."""
@@ -75,7 +82,7 @@ class _Fetch:
 class Rollouts(LeaderActor):
     """Advances the stored rollouts, one step at a time, while this host leads."""
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, UNITS, VERSIONS, ALIVE)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, RESTARTS, UNITS, VERSIONS, ALIVE)
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Any, router: Router) -> None:
         super().__init__(ports, raft_ref)
@@ -103,11 +110,11 @@ class Rollouts(LeaderActor):
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Poll soon if a rollout is in progress, or if a unit was destroyed."""
-        if (self.items(ROLLOUTS) and self._under_way()) or (item is None and key.startswith(UNITS)):
+        if self._is_busy() or (item is None and key.startswith(UNITS)):
             self._arm()
 
     async def _poll_again(self) -> None:
-        if not self._under_way():
+        if not self._is_busy():
             self._unplaced = {}
             return
         try:
@@ -121,6 +128,14 @@ class Rollouts(LeaderActor):
         records = {name_in(ROLLOUTS, k): RolloutRecord.load(item.value) for k, item in self.items(ROLLOUTS).items()}
         return {name: record for name, record in sorted(records.items()) if not record.phase.is_over}
 
+    def _restarts(self) -> dict[str, Item]:
+        """The rolling restarts that have not failed."""
+        items = sorted(self.items(RESTARTS).items())
+        return {name_in(RESTARTS, key): item for key, item in items if not _restart_record(item.value).failure}
+
+    def _is_busy(self) -> bool:
+        return bool((self.items(ROLLOUTS) and self._under_way()) or (self.items(RESTARTS) and self._restarts()))
+
     def _arm(self) -> None:
         if not self._armed:
             self._armed = True
@@ -131,10 +146,10 @@ class Rollouts(LeaderActor):
         self._armed = False
         if self.active and self._pictures:
             for prefix in (STATES, PLACES):  # there are many of them
-                self.follow(prefix, bool(self._under_way()))
+                self.follow(prefix, self._is_busy())
         if not self.may_decide:
             return
-        transaction = self._forget_destroyed()
+        transaction = self._forget_destroyed() or self._advance_restarts()
         if transaction is None:
             waiting = self._under_way()
             for name in sorted(waiting, key=lambda name: (name <= self._last, name)):
@@ -175,6 +190,25 @@ class Rollouts(LeaderActor):
             commands.modified_at(key, mod) for _, key, mod in gone
         ]
         return guards, [commands.delete(key) for _, key, _ in gone]
+
+    def _advance_restarts(self) -> Transaction | None:
+        """The next step of a rolling restart, or the deletion of one whose units are gone.  A rollout goes first."""
+        units = self.items(UNITS)
+        for key, item in self.items(RESTARTS).items():
+            if not any(key_of(UNITS, unit) in units for unit in _restart_record(item.value).units):
+                return [commands.modified_at(key, item.mod)], [commands.delete(key)]
+        if not (active := self._restarts()):
+            return None
+        stored, states, updated = StoredUnits(units), self._states(), self._under_way()
+
+        def state_of(unit: str) -> Target:
+            return self._instance(unit, stored[unit].record, states)
+
+        now = self._ports.clock.wall()
+        steps = (
+            restarts.advance(name, item, stored, state_of, now) for name, item in active.items() if name not in updated
+        )
+        return next(filter(None, steps), None)
 
     # -- one rollout -------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from brain.store import Item
+from fleet.deploy.restart import RESTARTS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -58,6 +59,7 @@ MIRRORED = (
     MOVES,
     ORDERS,
     ROLLOUTS,
+    RESTARTS,
     DONE,
     UPDATES,
     LOCKS,

@@ -1,4 +1,4 @@
-"""Finds templates in which the name of an instance chooses its user, as with ``User=%i``, or its network."""
+"""Finds templates in which the name of an instance chooses its user, as with ``User=%i``, its network or service."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fleet.unitfile.dialect import dialect_of, unmarked
 from ..leader.stored_units import StoredUnits
 
 _IDENTITY_KEYS = frozenset(
-    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias")
+    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias", "Service")
 )
 #: A file whose network or pod is named after the instance.
 _OF_INSTANCE = re.compile(r"@\.(network|pod)\b")
@@ -22,7 +22,7 @@ _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess")
 
 
 def named_identity(unit: str, known: StoredUnits) -> str:
-    """The setting by which an instance's name chooses a user, group or network, also of a unit that it starts."""
+    """The setting by which an instance's name chooses one of these, also of a unit that it starts."""
     instance = names.parse(unit).instance
     pending, seen = [unit], set[str]()
     while pending:

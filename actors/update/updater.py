@@ -20,6 +20,7 @@ from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResul
 from fleet.updates import states, waves
 from fleet.updates.release import Statement
 from fleet.updates.states import Decision, Facts, State, Step
+from fleet.withdrawal import CONFIRM_S_MAX
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
 from kernel.boot_record import BootRecord
@@ -48,6 +49,8 @@ WAIT_S = 3600.0
 LOCAL_S, LOCK_S = 2.0, 10.0
 #: Seconds until a drain that did not finish is tried again, and until an unreadable boot record is.
 DRAIN_RETRY_S, READ_RETRY_S = 300.0, 5.0
+#: Seconds that units have to leave the traffic and stop, once the drain limit is reached.
+STOP_S = CONFIRM_S_MAX + 30.0
 #: Seconds after which the quorum is asked again whether it can spare this machine.
 NO_QUORUM_S = 15.0
 #: The number of update results that a machine publishes.
@@ -212,7 +215,7 @@ class Updater(StoreClient):
             drained_by_operator=orders.drain is not None and orders.drain.by != BY_UPDATER,
             left=self._stored.units_left(),
             drained_for=self.now() - self._drain_began,
-            drain_limit=policy.drain_limit + 30.0,
+            drain_limit=policy.drain_limit + STOP_S,
             leads=self._health.leads,
             trial=bool(running) and self._boot.trial == running,
             trial_for=self.now() - self._started,
@@ -304,7 +307,7 @@ class Updater(StoreClient):
 
     async def _drain(self, facts: Facts) -> None:
         limit = self._stored.policy().drain_limit
-        await self._set_phase(facts, "draining", limit + 60)
+        await self._set_phase(facts, "draining", limit + STOP_S + 30)
         drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), f"update to {facts.target}", BY_UPDATER)
         await self._change_orders({"drain": drain})
 

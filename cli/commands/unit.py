@@ -145,14 +145,18 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
     @answers
     @pass_session
     def change(session: ClientSession, units: tuple[str, ...], no_block: bool) -> Answer:
-        from ..units.files import read_files
+        return _change(session, verb, units, no_block)
 
-        named = resolve(units)
-        for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-            session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))
-        known = [one.name for one in named]
-        answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
-        return Answer(answer, Table(answer, show.UNIT_COLUMNS))
+
+def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], no_block: bool) -> Answer:
+    from ..units.files import read_files
+
+    named = resolve(units)
+    for file in (one.file for one in named if one.file):  # fleetctl starts files, too
+        session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))
+    known = [one.name for one in named]
+    answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
+    return Answer(answer, Table(answer, show.UNIT_COLUMNS))
 
 
 for _verb, _help in (
@@ -163,9 +167,23 @@ for _verb, _help in (
     (unit_verbs.STOP, "Stop units.  They keep their machines."),
     (unit_verbs.LOAD, "Choose machines for units without starting them."),
     (unit_verbs.UNLOAD, "Stop units and take them off their machines."),
-    (unit_verbs.RESTART, "Stop units and start them on the same machines."),
 ):
     _add_change_command(_verb, _help)
+
+
+@unit.command("restart")
+@click.argument("units", nargs=-1, required=True)
+@click.option("--rolling", is_flag=True, help="Only as many instances at a time as MaxUnavailable= allows.")
+@no_block_option
+@answers
+@pass_session
+def unit_restart(session: ClientSession, units: tuple[str, ...], rolling: bool, no_block: bool) -> Answer:
+    """Stop units and start them on the same machines.
+
+    The cluster carries out a rolling restart, even if this command is interrupted.  It stops at an instance that does
+    not become healthy again.  A template, like api@, stands for its instances that are started.
+    """
+    return _change(session, unit_verbs.RESTART_ROLLING if rolling else unit_verbs.RESTART, units, no_block)
 
 
 @unit.command("destroy")

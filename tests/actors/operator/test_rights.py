@@ -122,6 +122,7 @@ def test_the_name_of_an_instance_makes_no_operator_root() -> None:
     [
         *(PROCESS + f"{line}\n" for line in ("User=%i", "Group=%i", "SupplementaryGroups=web %I", "Group=%%%i")),
         CONTAINER + "GroupAdd=%i\n",
+        PROCESS + "[X-Argosy]\nService=%i\n",
     ],
 )
 def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored: str) -> None:

@@ -1,0 +1,51 @@
+"""Turns the next step of a rolling restart into a transaction; the actor of rollouts writes it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.kv import TXN_OPERATIONS_MAX
+from brain.store import Item
+from fleet.deploy import restart
+from fleet.deploy.restart import RESTARTS, Member, RestartRecord
+from fleet.deploy.rollout import Policy, Target
+from fleet.records import Desired, key_of
+from fleet.scheduling import dependencies
+from fleet.unitfile import names
+
+from .leader_actor import Transaction
+from .stored_units import StoredUnits
+
+
+def advance(
+    name: str, item: Item, stored: StoredUnits, state_of: Callable[[str], Target], now: float
+) -> Transaction | None:
+    """The next step of the rolling restart in ``item``; None while there is nothing to write."""
+    record = RestartRecord.load(item.value)
+    is_template = names.parse(name).is_template
+    units = stored.launched(stored.instances(name) if is_template else record.units)
+    specs = [spec for unit in stored.launched(record.units)[:1] if (spec := stored.spec(unit)) is not None]
+    unavailable = specs[0].max_unavailable if specs and is_template else 1
+    deadline = (specs[0].update if specs else Policy()).deadline
+    group = {unit: Member(stored[unit].record.run_id, state_of(unit)) for unit in units}
+    after, chosen = restart.step(record, group, unavailable, deadline, round(now, 3))
+    if after == record:
+        return None
+    changed = _with_dependents(stored, list(chosen))
+    if len(changed) >= TXN_OPERATIONS_MAX:
+        why = f"{chosen[0]} has more dependent units than one step can restart ({TXN_OPERATIONS_MAX - 1})"
+        after, changed = replace(record, failure=why), []
+    key = key_of(RESTARTS, name)
+    steps = [step for unit in changed if (step := stored.change(unit, Desired.LAUNCHED, again=True)) is not None]
+    steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
+    return [commands.modified_at(key, item.mod), *map(stored.guard, changed)], steps
+
+
+def _with_dependents(stored: StoredUnits, units: list[str]) -> list[str]:
+    """These units, and those that any restart of them includes."""
+    if not units or not stored.are_related(units):
+        return units
+    return units + stored.launched(dependencies.plan("restart", units, stored.related(), stored.spec).restart)

@@ -1,0 +1,116 @@
+"""The command that begins a rolling restart and waits for it; the leader carries it out."""
+
+from __future__ import annotations
+
+from brain import commands
+from brain.commands import Compare, Operation
+from fleet.deploy.restart import RESTARTS, RestartRecord
+from fleet.records import ROLLOUTS, RolloutRecord, key_of
+from fleet.unitfile import names
+from fleet.version import RESTARTS_IN_STEPS
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...leader.stored_units import StoredUnits
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from ..verbs.unit import ChangeArguments
+from .edits import EDIT_TRIES, is_timer, parts, unit_names
+from .explanations import in_short
+from .listings import UnitRow, rows
+
+#: The most templates in one command: their restarts begin in one transaction.
+TEMPLATES_MAX = 100
+
+
+async def restart_rolling(call: Call, args: ChangeArguments) -> list[UnitRow]:
+    """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
+    fleet = call.fleet
+    if older := fleet.older_machines(RESTARTS_IN_STEPS):
+        raise Failed(f"--rolling needs Argosy {RESTARTS_IN_STEPS} on every machine; upgrade {', '.join(older[:5])}")
+    for _ in range(EDIT_TRIES):
+        await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
+        await call.actor.events_taken()
+        groups = _groups(fleet, args.units)
+        if revision := await call.transaction(*_begin(fleet, groups, call.wall())):
+            break
+    else:
+        raise Failed("too many concurrent changes to the same units; nothing was changed")
+    await fleet.catch_up(RESTARTS, revision)
+    if not args.no_block:
+        await fleet.until(lambda: _is_over(fleet, groups) or None, args.within, lambda: _why_not(fleet, groups))
+    found: list[UnitRow] = []
+    for part in parts([unit for units in groups.values() for unit in units if fleet.unit(unit) is not None]):
+        found += rows(fleet, part)
+        await call.actor.sleep(0)
+    return found
+
+
+def _groups(fleet: FleetMirror, texts: list[str]) -> dict[str, list[str]]:
+    """The launched units that a command names, by the name of their restart."""
+    known = fleet.stored_units()
+    named: list[str] = []
+    for unit in unit_names(known, texts, paths=True):
+        is_template = names.parse(unit).is_template
+        units = known.instances(unit) if is_template else [unit]
+        _check(fleet, known, unit, units)
+        named += known.launched(units)
+    groups: dict[str, list[str]] = {}
+    for unit in sorted(set(named)):
+        groups.setdefault(names.parse(unit).template, []).append(unit)
+    if len(groups) > TEMPLATES_MAX:
+        raise BadRequest(f"templates_max: a command restarts the instances of at most {TEMPLATES_MAX} templates")
+    return {template or units[0]: units for template, units in groups.items()}
+
+
+def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) -> None:
+    """Refuse a unit, or a template with these instances, that cannot be restarted in steps."""
+    if name not in known and not set(units).intersection(known):
+        raise Missing(f"unknown unit {name}")
+    if is_timer(name):
+        raise BadRequest(f"{name} is a timer: restart it without --rolling")
+    if not (launched := known.launched(units)):
+        raise Failed(f"{name} is not started; 'argosy unit start' starts it")
+    if (spec := known.spec(launched[0])) is not None and spec.is_global:
+        raise BadRequest(f"{name} is global: 'argosy unit update' with a changed file restarts it machine by machine")
+    for owner in {name, names.parse(name).template} - {""}:
+        rollout = fleet.find(RolloutRecord, ROLLOUTS, owner)
+        if rollout is not None and not rollout.phase.is_over:
+            raise Failed(f"{owner} is being rolled out ({rollout.phase}); see 'argosy unit rollout {owner}'")
+
+
+def _begin(fleet: FleetMirror, groups: dict[str, list[str]], now: float) -> tuple[list[Compare], list[Operation]]:
+    """The transaction that begins the restarts; one that is under way gets the further units."""
+    known = fleet.stored_units()
+    guards, steps = [], []
+    for name, units in groups.items():
+        key, active = key_of(RESTARTS, name), fleet.find(RestartRecord, RESTARTS, name)
+        record = RestartRecord({unit: known[unit].record.run_id for unit in units}, (), round(now, 3))
+        if active is not None and not active.failure:
+            restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)
+            record = RestartRecord(active.waiting | record.waiting, restarted, record.since)
+        guards.append(commands.modified_at(key, fleet.items(RESTARTS)[key].mod if active is not None else 0))
+        steps.append(commands.put(key, record.dump()))
+    return guards, steps
+
+
+def _records(fleet: FleetMirror, groups: dict[str, list[str]]) -> list[RestartRecord]:
+    return [record for name in groups if (record := fleet.find(RestartRecord, RESTARTS, name)) is not None]
+
+
+def _is_over(fleet: FleetMirror, groups: dict[str, list[str]]) -> bool:
+    records = _records(fleet, groups)
+    for record in records:
+        if record.failure:
+            raise Failed(f"the restart was stopped, because {record.failure}; not restarted: {_some(record)}")
+    return not records
+
+
+def _why_not(fleet: FleetMirror, groups: dict[str, list[str]]) -> str:
+    record = _records(fleet, groups)[0]
+    now = in_short(fleet, record.restarted[0]) if record.restarted else "waiting for other instances to be healthy"
+    return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
+
+
+def _some(record: RestartRecord) -> str:
+    units = list(record.waiting)
+    return ", ".join(units[:5]) + (f" and {len(units) - 5} more" if len(units) > 5 else "") or "none"

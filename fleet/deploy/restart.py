@@ -1,0 +1,71 @@
+"""Rolling restarts: which units are restarted next, so that no more of a group are down than it allows.
+
+A group is the instances of a template, or the other units that one command names.  Pure, as ``rollout.py`` is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ..records import Record, RunId
+from .rollout import Target
+
+#: :class:`RestartRecord` by template, or by the first of the other units.
+RESTARTS = b"/_argosy/restarts/"
+#: The most units that one step restarts: they and their dependents are changed in one transaction.
+STEP_UNITS_MAX = 20
+
+
+class RestartRecord(Record, frozen=True):
+    """A rolling restart.  It is deleted when it has succeeded."""
+
+    waiting: dict[str, RunId]  # the units that are still to be restarted, each with the run that must end
+    restarted: tuple[str, ...]  # those that are not healthy again yet
+    since: float  # the last progress, in seconds since 1970
+    failure: str = ""  # why nothing more is restarted
+
+    @property
+    def units(self) -> list[str]:
+        """The units that it is not done with."""
+        return [*self.restarted, *self.waiting]
+
+
+class Member(NamedTuple):
+    """A launched unit of the group."""
+
+    run: RunId
+    state: Target
+
+
+class Step(NamedTuple):
+    """The units to restart, and the record afterwards; None once all are healthy again."""
+
+    record: RestartRecord | None
+    restart: tuple[str, ...] = ()
+
+
+def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, deadline: float, now: float) -> Step:
+    """Decide what comes next.  ``unavailable``: how many may be down; ``deadline``: seconds to wait for progress.
+
+    A unit that was stopped, restarted or changed by somebody else is left alone.  One that is down already is restarted
+    at once, because it serves nobody.
+    """
+    waiting = {unit: run for unit, run in record.waiting.items() if unit in group and group[unit].run == run}
+    down = {unit: member.state for unit, member in group.items() if not member.state.well}
+    restarted = tuple(unit for unit in record.restarted if unit in down)
+    if not waiting and not restarted:
+        return Step(None)
+    if failed := [unit for unit in restarted if down[unit].failed]:
+        return Step(RestartRecord(waiting, restarted, now, f"{failed[0]} has failed: {down[failed[0]].reason}"))
+    healthy = [unit for unit in waiting if unit not in down]
+    chosen = (*(unit for unit in waiting if unit in down), *healthy[: max(0, unavailable - len(down))])[:STEP_UNITS_MAX]
+    left = {unit: run for unit, run in waiting.items() if unit not in chosen}
+    if (left, restarted) != (record.waiting, record.restarted):
+        return Step(RestartRecord(left, (*restarted, *chosen), now), chosen)
+    if now - record.since > deadline:
+        unit = (*restarted, *down)[0]
+        return Step(replace(record, failure=f"{unit} is not healthy after {deadline:g} s: {down[unit].reason}"))
+    return Step(record)
