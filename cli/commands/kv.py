@@ -139,7 +139,7 @@ def kv_watch_exec(
 @click.argument("template", type=click.Path(exists=True, dir_okay=False))
 @click.argument("out", type=click.Path(dir_okay=False))
 @click.option("--check", default="", help="A command that must accept the new file; {} stands for its name.")
-@click.option("--exec", "execute", default="", help="A command to run after the file has changed.")
+@click.option("--exec", "execute", default="", help="A command to run after each change, at most every 0.4 s.")
 @click.option("--once", is_flag=True, help="Write the file and end.")
 @click.option("--splay", default=0.0, help="Seconds to wait for more changes before the file is written.")
 @pass_session

@@ -25,6 +25,8 @@ from .keys import RETRY_S, KeySource, SourceError, keys_of
 
 #: Seconds for which a revision below the last one seen is attributed to a host that is still replaying its log.
 OLDER_S_MAX = 10.0
+#: Seconds from one run of ``--exec`` to the next: HAProxy ignores a signal to reload while it is still reloading.
+EXEC_PAUSE_S = 0.4
 
 
 class RenderError(Exception):
@@ -152,6 +154,8 @@ def render(
             try:
                 if renderer.update(check, execute):
                     print(f"{out}: written at revision {renderer.revision}", flush=True)
+                    if execute and not once:
+                        time.sleep(EXEC_PAUSE_S)
             except RenderError as error:  # a later value may fix it
                 warn(str(error))
                 if once:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import signal
 import socket
 import subprocess
 import sys
@@ -132,12 +131,13 @@ def own_balancer(cluster: Cluster) -> Iterator[int]:
         port = free.getsockname()[1]
     template, config = cluster.home / "haproxy.cfg.j2", cluster.home / "haproxy.cfg"
     template.write_text(BALANCER.replace("PORT", str(port)))
-    render = ("kv", "render", str(template), str(config))
-    cluster.ok(*render, "--once")
-    with process(HAPROXY, "-W", "-db", "-q", "-f", config, home=cluster.home) as proxy:
-        wait_until("HAProxy answers", lambda: post(port) == "1")
-        reload = f"kill -{signal.SIGUSR2.value} {proxy.pid}"
-        with process(argosy_command(), "--context", cluster.context, *render, "--exec", reload, home=cluster.home):
+    pid_file = cluster.home / "haproxy.pid"
+    reload = f"sh -c 'test ! -e {pid_file} || kill -USR2 $(cat {pid_file})'"
+    render = (argosy_command(), "--context", cluster.context, "kv", "render", template, config, "--exec", reload)
+    with process(*render, home=cluster.home):
+        wait_until("the configuration is written", config.exists)
+        with process(HAPROXY, "-W", "-db", "-q", "-f", config, "-p", pid_file, home=cluster.home):
+            wait_until("HAProxy answers", lambda: post(port) == "1")
             yield port
 
 
