@@ -152,10 +152,11 @@ def render(
     while True:
         try:
             try:
+                began = time.monotonic()
                 if renderer.update(check, execute):
                     print(f"{out}: written at revision {renderer.revision}", flush=True)
                     if execute and not once:
-                        time.sleep(EXEC_PAUSE_S)
+                        time.sleep(max(0.0, began + EXEC_PAUSE_S - time.monotonic()))
             except RenderError as error:  # a later value may fix it
                 warn(str(error))
                 if once:

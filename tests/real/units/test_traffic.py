@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -11,12 +12,11 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException
-from pathlib import Path
 
 import pytest
 
 from ...waiting import PATIENCE_S, wait_until
-from ..cluster import STAYS, Cluster, argosy_command, environment, running
+from ..cluster import STAYS, Cluster, argosy_command, environment, running, signal_process
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin") or ""
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not HAPROXY, reason="needs HAProxy: apt-get install haproxy")]
@@ -43,8 +43,10 @@ Update=monitor 0
 {stays}
 {more}
 """
-#: Nothing but what HAProxy requires.
-BALANCER = """defaults
+#: HAProxy's defaults; through the socket, a new process takes over the listener.
+BALANCER = """global
+    stats socket unix@admin mode 600 level admin expose-fd listeners
+defaults
     mode http
     timeout connect 1m
     timeout client 1m
@@ -66,11 +68,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def write(cluster: Cluster, version: int, more: str) -> str:
-    text = UNIT.format(version=version, python=sys.executable, server=cluster.home / "server.py", stays=STAYS, more=more)
+    text = UNIT.format(
+        version=version, python=sys.executable, server=cluster.home / "server.py", stays=STAYS, more=more
+    )
     return str(cluster.write_unit("api@.service", text))
 
 
-def post(port: int, seconds: float = 0.05) -> str:
+def post(port: int, seconds: float = 0.0) -> str:
     """The version that has answered after this time, or else the error."""
     try:
         with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
@@ -82,16 +86,16 @@ def post(port: int, seconds: float = 0.05) -> str:
 
 
 @contextmanager
-def steady_posts(*ports: int) -> Iterator[Counter[str]]:
-    """Keep four requests open; counts the results of :func:`post` at the end."""
+def steady_posts(port: int, *durations: float) -> Iterator[Counter[str]]:
+    """Keep a request of each duration open; counts the results of :func:`post` at the end."""
     answers: list[str] = []
     is_over = threading.Event()
 
-    def send(port: int) -> None:
+    def send(seconds: float) -> None:
         while not is_over.is_set():
-            answers.append(post(port))
+            answers.append(post(port, seconds))
 
-    threads = [threading.Thread(target=send, args=(ports[number % len(ports)],)) for number in range(4)]
+    threads = [threading.Thread(target=send, args=(seconds,)) for seconds in durations]
     counts: Counter[str] = Counter()
     for thread in threads:
         thread.start()
@@ -112,40 +116,52 @@ def stop_in_every_way(cluster: Cluster, more: str) -> None:
     cluster.start("api@")
     cluster.ok("machine", "undrain", machine)
     cluster.ok("unit", "scale", "api@", "1")
-    wait_until("the second instance is gone", lambda: not any(row["unit"] == "api@2.service" for row in cluster.units()))
-
-
-@contextmanager
-def process(*argv: str | Path, home: Path) -> Iterator[subprocess.Popen[bytes]]:
-    with subprocess.Popen(argv, env=environment(home)) as started:
-        try:
-            yield started
-        finally:
-            started.terminate()
+    wait_until(
+        "the second instance is gone", lambda: not any(row["unit"] == "api@2.service" for row in cluster.units())
+    )
 
 
 @contextmanager
 def own_balancer(cluster: Cluster) -> Iterator[int]:
-    """HAProxy, reloaded by ``kv render`` whenever the announcements change; yields its port."""
+    """HAProxy, started and reloaded by ``kv render`` as the manual shows it; yields its port."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    template, config = cluster.home / "haproxy.cfg.j2", cluster.home / "haproxy.cfg"
-    template.write_text(BALANCER.replace("PORT", str(port)))
-    pid_file = cluster.home / "haproxy.pid"
-    reload = f"sh -c 'test ! -e {pid_file} || kill -USR2 $(cat {pid_file})'"
-    render = (argosy_command(), "--context", cluster.context, "kv", "render", template, config, "--exec", reload)
-    with process(*render, home=cluster.home):
-        wait_until("the configuration is written", config.exists)
-        with process(HAPROXY, "-W", "-db", "-q", "-f", config, "-p", pid_file, home=cluster.home):
+    home = cluster.home
+    (home / "haproxy.cfg.j2").write_text(BALANCER.replace("PORT", str(port)))
+    reload = f"sh -c '{HAPROXY} -D -f haproxy.cfg -p pid $(test -e pid && echo -x admin -sf $(cat pid))'"
+    render = ["--context", str(cluster.context), "kv", "render", "haproxy.cfg.j2", "haproxy.cfg", "--exec", reload]
+    with subprocess.Popen([argosy_command(), *render], env=environment(home), cwd=home) as follower:
+        try:
             wait_until("HAProxy answers", lambda: post(port) == "1")
             yield port
+        finally:
+            follower.terminate()
+            if (home / "pid").exists():
+                signal_process(int((home / "pid").read_text()), signal.SIGTERM)
 
 
 def test_behind_a_balancer_that_follows_the_announcements(cluster: Cluster) -> None:
     more = "Announce=/services/api\nWithdrawDelay=4s"  # on a busy machine a reload may take longer than the default
     cluster.ok("unit", "submit", write(cluster, 1, more))
     cluster.start("api@")
-    with own_balancer(cluster) as port, steady_posts(port) as counts:
+    with own_balancer(cluster) as port, steady_posts(port, 0.02, 0.02, 0.05, 0.1) as counts:
         stop_in_every_way(cluster, more)
+    cluster.destroy_all()
+    assert set(counts) == {"1", "2"}, counts
+
+
+def test_through_the_ingress(cluster: Cluster) -> None:
+    """No delay is set: the confirmations alone keep requests from failing, also one that lasts for seconds."""
+    more = f"Route={HOST},tls=none"
+    ports = [8000 + cluster.offset + number for number in (1, 2)]
+    cluster.ok("ingress", "enable")
+    cluster.ok("unit", "submit", write(cluster, 1, more))
+    cluster.start("api@")
+    wait_until("both ingresses answer", lambda: all(post(port) == "1" for port in ports))
+    machine = cluster.row("api@1")["machine"]
+    stays = ports[1] if machine == "m1" else ports[0]  # a drain stops the ingress of its machine
+    with steady_posts(stays, 0.02, 0.02, 0.02, 3.0) as counts:
+        stop_in_every_way(cluster, more)
+    cluster.ok("ingress", "disable")
     cluster.destroy_all()
     assert set(counts) == {"1", "2"}, counts
