@@ -28,8 +28,8 @@ def example_folder() -> Path:
     return found
 
 
-def submit(stage: Stage, session: ClientSession, in_containers: bool = False) -> None:
-    """Submit the unit files as an installer would: with its own paths in place."""
+def example_file(name: str) -> UnitFile:
+    """A unit file as an installer would submit it: with its own paths in place."""
     here = example_folder()
     substitutions = {
         "@PICTURE@": str(here),
@@ -37,14 +37,16 @@ def submit(stage: Stage, session: ClientSession, in_containers: bool = False) ->
         "@PYTHON@": sys.executable,
         "@PATH@": f"{_programs()}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     }
-    files = []
-    for name in (
-        ("containers/api@.container", "containers/lb@.container") if in_containers else ("api@.service", "lb@.service")
-    ):
-        content = (here / name).read_text()
-        for placeholder, value in substitutions.items():
-            content = content.replace(placeholder, value.translate(_ESCAPES))
-        files.append(UnitFile(Path(name).name, content, str(here / name)))
+    content = (here / name).read_text()
+    for placeholder, value in substitutions.items():
+        content = content.replace(placeholder, value.translate(_ESCAPES))
+    return UnitFile(Path(name).name, content, str(here / name))
+
+
+def submit(stage: Stage, session: ClientSession, in_containers: bool = False) -> None:
+    """Submit and start the API servers and the load balancers."""
+    form = "containers/{}@.container" if in_containers else "{}@.service"
+    files = [example_file(form.format(name)) for name in ("api", "lb")]
     session.call(unit_verbs.SUBMIT(files=files, replace=True))
     begun = time.monotonic()
     session.call(unit_verbs.START(units=APIS, within=STEP_S), STEP_S + 10)

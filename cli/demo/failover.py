@@ -19,6 +19,7 @@ from transport.local import SOCKET_NAME
 from ..provision import local_cluster
 from ..session import ClientSession
 from . import engine as containers
+from . import route
 from .application import APIS, LBS, example_folder, lb_ports, submit
 from .etcd import DemoEtcd, EtcdFailed
 from .stage import MACHINES, STEP_S, DemoFailed, Stage, failed, play
@@ -71,7 +72,12 @@ def _run(folder: Path, offset: int, once: bool, engine: str, etcd: DemoEtcd | No
         for home in local_cluster.homes(folder):
             (home / "off").unlink(missing_ok=True)
 
-    return play(folder, offset, once, create, lambda stage, session: _play(stage, session, folder, engine, etcd))
+    def steps(stage: Stage, session: ClientSession) -> None:
+        route.remove_earlier(session)
+        _play(stage, session, folder, engine, etcd)
+        route.serve_a_route(stage, session, offset)
+
+    return play(folder, offset, once, create, steps)
 
 
 def _play(stage: Stage, session: ClientSession, folder: Path, engine: str, etcd: DemoEtcd | None) -> None:

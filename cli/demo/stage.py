@@ -24,6 +24,8 @@ from ..provision import local_cluster
 from ..session import ClientSession
 
 MACHINES = 3
+#: The route of the example; browsers and curl take every name below localhost for loopback.
+SHOP_HOST = "shop.localhost"
 #: The longest wait for one step, in seconds; generous, so that a slow machine passes too.
 STEP_S = 180.0
 
@@ -152,6 +154,9 @@ def stay(session: ClientSession, folder: Path, offset: int) -> None:
     for row in rows:
         if row["unit"].startswith("lb@"):
             print(f"  http://127.0.0.1:{row['ports']['http']}/   the page, through {row['unit']} on {row['machine']}")
+    if any(row["unit"].startswith("shop@") for row in rows):
+        port = local_cluster.INGRESS_HTTPS + 1 + offset
+        print(f"  https://{SHOP_HOST}:{port}/   the page, through the ingress ('argosy certificate authority' signs it)")
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/   the machines and their units, live")
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/v2/keys/services?recursive=true   the store")
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/metrics   metrics")

@@ -4,10 +4,31 @@ from __future__ import annotations
 
 import http.client
 import json
+import socket
+import ssl
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
+
+
+def fetch(port: int, tls: tuple[str, ssl.SSLContext] | None = None) -> dict[str, Any]:
+    """The page behind a port of loopback; ``tls``: the host name to ask for over HTTPS, and whom to trust."""
+    connection = http.client.HTTPConnection(tls[0] if tls is not None else "127.0.0.1", port, timeout=6)
+    try:
+        if tls is not None:
+            plain = socket.create_connection(("127.0.0.1", port), connection.timeout)
+            connection.sock = tls[1].wrap_socket(plain, server_hostname=tls[0])
+        connection.request("GET", "/")
+        reply = connection.getresponse()
+        body = reply.read()
+        if reply.status != 200:
+            raise ValueError(f"HTTP {reply.status}")
+        page: dict[str, Any] = json.loads(body)
+        return page
+    finally:
+        connection.close()
 
 
 @dataclass(slots=True)
@@ -15,6 +36,7 @@ class Traffic:
     """Sends requests to both load balancers in turn, continuously, and counts failures."""
 
     ports: list[int]
+    get: Callable[[int], dict[str, Any]] = fetch
     good: int = 0
     failed: int = 0
     slowest_s: float = 0.0
@@ -42,7 +64,7 @@ class Traffic:
             ports = list(self.ports)
             for port in ports[turn % 2 :] + ports[: turn % 2]:
                 try:
-                    body = fetch(port)
+                    body = self.get(port)
                     self.good += 1
                     self.served_by[body["unit"]] = self.served_by.get(body["unit"], 0) + 1
                     break
@@ -52,18 +74,3 @@ class Traffic:
                 self.failed += 1
             self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
             time.sleep(0.01)
-
-
-def fetch(port: int) -> dict[str, Any]:
-    """The page behind a port."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=6)
-    try:
-        connection.request("GET", "/")
-        reply = connection.getresponse()
-        body = reply.read()
-        if reply.status != 200:
-            raise ValueError(f"HTTP {reply.status}")
-        page: dict[str, Any] = json.loads(body)
-        return page
-    finally:
-        connection.close()
