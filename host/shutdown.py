@@ -6,9 +6,11 @@ import asyncio
 import logging
 import shlex
 
+from actors.ingress.messages import INGRESS, KeepServing
 from actors.machine import PrepareRestart
 from actors.replica.messages import ReplicaStatus, Status, TransferLeadership
 from kernel.actor import Ref
+from kernel.system import System
 
 from .addresses import ask
 
@@ -18,6 +20,8 @@ logger = logging.getLogger("argosy.host")
 REBOOT_AGAIN_S = 30.0
 #: Seconds that preparing a restart may take, and the transfer of leadership.
 PREPARE_S, TRANSFER_S = 3.0, 1.0
+#: Seconds that the ingress may take to bind its records to the lease of the restart.
+SERVING_S = 1.0
 #: Seconds between two polls for the leader during the transfer.
 TRANSFER_CHECK_S = 0.01
 #: Seconds that systemd's answer may take.
@@ -64,6 +68,15 @@ async def prepare_restart(machine: Ref) -> None:
         logger.warning("the machine's lease could not be kept for the restart: %s", error or "no answer in time")
     else:
         logger.info("the machine's lease is %s", "kept for the restart" if is_kept else "not held")
+
+
+async def keep_serving(system: System) -> None:
+    """Let stopping units wait for this machine's ingress during the restart, too: HAProxy still sends them requests."""
+    if (ingress := system.find(INGRESS)) is not None:
+        try:
+            await asyncio.wait_for(ask(ingress, KeepServing()), SERVING_S)
+        except Exception as error:
+            logger.info("stopping units will not wait for this ingress: %s", error or "no answer in time")
 
 
 async def transfer_leadership(raft: Ref) -> None:

@@ -41,7 +41,7 @@ def serve_a_route(stage: Stage, session: ClientSession, offset: int) -> None:
     file = example_file(TEMPLATE)
     session.call(unit_verbs.SUBMIT(files=[file]))
     session.call(unit_verbs.START(units=SHOPS, within=STEP_S), STEP_S + 10)
-    authority = ssl.create_default_context(cadata=session.call(certificate_verbs.AUTHORITY()))
+    authority = ssl.create_default_context(cadata=session.call(certificate_verbs.AUTHORITY())["certificate"])
     ports = [local_cluster.INGRESS_HTTPS + number + offset for number in range(1, MACHINES + 1)]
     secure = partial(fetch, tls=(SHOP_HOST, authority))
     stage.await_("the route", lambda: all(len({secure(port)["unit"] for _ in SHOPS}) == len(SHOPS) for port in ports))

@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import NamedTuple
 
 from kernel.host_port import join_host_port
 
+from .address import Address
 from .proxy import Layout, Server, short_digest
 from .routes import CHALLENGES, ROUTES_MAX, host_of
 
@@ -43,13 +43,6 @@ _CHECKS = (
 )
 #: The host name and path of a request, with a final slash so that only whole segments match.
 _LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
-
-
-class Address(NamedTuple):
-    """Where the proxy listens; an empty host stands for all addresses."""
-
-    host: str
-    port: int
 
 
 @dataclass(frozen=True, slots=True)

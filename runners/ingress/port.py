@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 
 from fleet.ingress import haproxy
+from fleet.ingress.address import Address
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Wanted
 
 from ..units.credentials import Credentials
@@ -22,7 +23,7 @@ _COLUMNS = ("pxname", "scur", "stot", "act", *(f"hrsp_{digit}xx" for digit in ra
 class HaproxyPort(Proxy):
     """``base`` is the machine's directory."""
 
-    def __init__(self, base: Path, http: haproxy.Address, https: haproxy.Address) -> None:
+    def __init__(self, base: Path, http: Address, https: Address) -> None:
         self._files = Files(Credentials(base))
         self._addresses = http, https
         self._changes = ThreadPoolExecutor(1, "ingress")

@@ -10,7 +10,8 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
-from fleet.ingress.haproxy import Address, Machine
+from fleet.ingress.address import Address
+from fleet.ingress.haproxy import Machine
 from fleet.ingress.proxy import ProxyError
 from fleet.ingress.unit import PROGRAM
 from fleet.unitfile.execution import SEARCH_PATH

@@ -19,7 +19,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from fleet.ingress.haproxy import Address, Machine
+from fleet.ingress.address import Address
+from fleet.ingress.haproxy import Machine
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
 from fleet.ingress.records import UNIT
 from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file

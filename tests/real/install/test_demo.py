@@ -49,6 +49,7 @@ def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
     assert "every step held" in done.stdout
     assert "not one failed" in done.stdout
     assert "the quorum is back; no unit was restarted or moved" in done.stdout
+    assert "every machine serves it over HTTPS" in done.stdout and "none failed" in done.stdout
     assert "\x1b[" not in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []
 
