@@ -82,7 +82,7 @@ def test_every_machine_serves_a_route_over_https_with_the_authority_of_the_clust
         ("secure.test", "shop", "internal", 2),
         ("shop.test", "shop", "none", 2),
     ]
-    counted = 'argosy_ingress_requests_total{route="secure.test",code="2xx"} 1'
+    counted = 'argosy_ingress_requests_total{code="2xx",route="secure.test"} 1'
     wait_until("the metrics", lambda: counted in shop.http(1, "GET", "/metrics").text)
 
 
