@@ -24,6 +24,9 @@ from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
 from .ingress.certificate_manager import CertificateManager
+from .ingress.ingress import Ingress
+from .ingress.messages import INGRESS
+from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
@@ -130,6 +133,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
+    if ports.proxy is not None:
+        system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
@@ -169,6 +174,8 @@ def _start(
 def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None:
     """Start the actors that run units and install updates, on a machine with a vote or without."""
     system, raft = actors.system, actors.raft
+    if ports.proxy is not None:  # before the machine, whose units look for it
+        system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:
         parts = ports.network, ports.bridge, ports.containers

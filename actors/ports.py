@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fleet.ingress.issuer import Issuer
+from fleet.ingress.proxy import Proxy
 from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
@@ -39,3 +40,5 @@ class Ports:
     bridge: Bridge | None = None
     #: None where only the store runs
     issuer: Issuer | None = None
+    #: None on a machine that cannot run an ingress
+    proxy: Proxy | None = None

@@ -35,6 +35,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "secret": ("commands.secret", "secret"),
     "registry": ("commands.secret", "registry"),
     "certificate": ("commands.certificate", "certificate"),
+    "ingress": ("commands.ingress", "ingress"),
     "access": ("commands.access", "access"),
     "events": ("commands.overview", "events"),
     "top": ("commands.overview", "top"),
@@ -44,7 +45,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 #: The same, as the help lists them.
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "unit volume secret certificate registry kv",
+    "Run services": "unit volume secret ingress certificate registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, fields
 from typing import Any
 
 from fleet import unit_identity
+from fleet.ingress.address import Address
 from fleet.unitfile.syntax import nearest
 from kernel.documents import load_toml
 from kernel.host_port import join_host_port, split_host_port
@@ -59,6 +60,8 @@ class HostConfig:
     role: str = _option("voter (default) or agent, which keeps no copy of the store.", "voter")
     advertise: str = _option("The address that this machine's units are announced with.")
     insecure: bool = _option("Let the network reach HTTP and gRPC without TLS.", False)
+    ingress_http: str = _option("[ADDRESS]:PORT on which the ingress serves HTTP; default: :80.", ":80")
+    ingress_https: str = _option("The same for HTTPS; default: :443.", ":443")
     engine: str = _option("The address of the Docker Engine, for containers.", "unix:///var/run/docker.sock")
     store: str = _option(
         "etcd://HOST:PORT[,HOST:PORT...][/PREFIX]: an etcd that keeps the log and votes; default: the hosts do."
@@ -251,6 +254,16 @@ def _check_store(config: HostConfig, problems: list[str]) -> None:
         )
 
 
+def _check_ingress(config: HostConfig, problems: list[str]) -> None:
+    for flag, text in (("--ingress-http", config.ingress_http), ("--ingress-https", config.ingress_https)):
+        try:
+            Address.parse(text)
+        except ValueError as error:
+            problems.append(f"{flag}: {error}")
+    if config.ingress_http == config.ingress_https:
+        problems.append("--ingress-http and --ingress-https must differ")
+
+
 def _address_towards(member: str) -> str:
     """This machine's address as a member of the cluster sees it; nothing is sent."""
     try:
@@ -280,6 +293,7 @@ def _check(config: HostConfig, problems: list[str]) -> None:
         hint = nearest(config.supervisor, SUPERVISORS)
         problems.append(f"--supervisor: {config.supervisor!r} is not one of {', '.join(SUPERVISORS)}{hint}")
     _check_store(config, problems)
+    _check_ingress(config, problems)
     if config.bootstrap and config.join:
         problems.append("--bootstrap and --join exclude each other")
     if config.token and not config.join:

@@ -8,9 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from actors.ports import Ports
+from fleet.ingress.address import Address
 from runners.boot import SLOTS
 from runners.containers.port import Containers
 from runners.ingress.issuer import HostIssuer
+from runners.ingress.port import HaproxyPort
 from runners.machine.clock import RealClock, RealRng
 from runners.network.port import HostNetwork
 from runners.processes.supervisor import make_processes
@@ -55,6 +57,7 @@ class HostPorts:
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
+        self._proxy = HaproxyPort(folder, Address.parse(config.ingress_http), Address.parse(config.ingress_https))
         address = network_address(config)
         self._network = HostNetwork(folder, machine, address, config.engine) if address else None
 
@@ -73,12 +76,14 @@ class HostPorts:
             volumes=self._volumes,
             etcd=self._etcd,
             issuer=HostIssuer(),
+            proxy=self._proxy,
             network=self._network,
         )
 
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        self._proxy.close()
         if self._network is not None:
             self._network.close()
         if self._etcd is not None:

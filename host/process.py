@@ -44,7 +44,7 @@ from .listeners import listen_addresses, published, resolve
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .ports import HostPorts, keyring_file
 from .self_check import SelfCheck
-from .shutdown import is_machine_stopping, prepare_restart, reboot, transfer_leadership
+from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, transfer_leadership
 from .store_only import StoreOnly
 from .system_check import SystemCheck
 
@@ -103,6 +103,7 @@ class HostProcess:
             task.cancel()
         if self._keeps_units and self.actors.machine is not None and not await is_machine_stopping():
             await prepare_restart(self.actors.machine)
+            await keep_serving(self.actors.system)
         if not self._is_agent and self.ended.done() and self.ended.result() is None:
             await transfer_leadership(self.actors.raft)
         self.actors.system.stop()

@@ -152,6 +152,12 @@ CATALOGUE = {
         Metric(
             "gauge", "argosy_update_bad_versions", "Versions that did not work here, by how that was found.", ("found",)
         ),
+        Metric("gauge", "argosy_ingress_up", "1 while HAProxy answers, on a machine that should run it."),
+        Metric("counter", "argosy_ingress_requests", "Requests by route and class of status.", ("route", "code")),
+        Metric("counter", "argosy_ingress_unrouted_requests", "Requests that matched no route."),
+        Metric("gauge", "argosy_ingress_instances", "Instances that get the requests of a route.", ("route",)),
+        Metric("gauge", "argosy_ingress_connections", "Open connections of clients."),
+        Metric("counter", "argosy_ingress_reloads", "Reloads of HAProxy; each resets the counts of requests."),
         Metric("histogram", "etcd_network_peer_round_trip_time_seconds", "Round trip time.", ("To",)),
         Metric("gauge", "etcd_server_has_leader", "Whether a leader exists."),
         Metric("gauge", "etcd_server_is_leader", "Whether this member leads."),

@@ -17,6 +17,7 @@ from .commands import (
     explanations,
     identity,
     images,
+    ingress,
     keys,
     listings,
     locks,
@@ -48,6 +49,7 @@ from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, unit, volume
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
+from .verbs import ingress as ingress_verbs
 from .verbs import network as network_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
@@ -175,6 +177,10 @@ _ROWS = (
     _define(certificate.REMOVE, ADMINISTER, certificates.remove),
     _define(certificate.RENEW, ADMINISTER, certificates.renew),
     _define(certificate.AUTHORITY, ADMINISTER, certificates.authority, only_shows=lambda args: not args.replace),
+    # the ingress
+    _define(ingress_verbs.ENABLE, ADMINISTER, ingress.enable),
+    _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),
+    _define(ingress_verbs.LIST, LOOK, ingress.list_routes),
     # locks, keys and actors
     _define(lock.STATUS, LOOK, locks.show),
     _define(lock.ACQUIRE, ADMINISTER, locks.acquire),

@@ -156,7 +156,9 @@ def stay(session: ClientSession, folder: Path, offset: int) -> None:
             print(f"  http://127.0.0.1:{row['ports']['http']}/   the page, through {row['unit']} on {row['machine']}")
     if any(row["unit"].startswith("shop@") for row in rows):
         port = local_cluster.INGRESS_HTTPS + 1 + offset
-        print(f"  https://{SHOP_HOST}:{port}/   the page, through the ingress ('argosy certificate authority' signs it)")
+        print(
+            f"  https://{SHOP_HOST}:{port}/   the page, through the ingress ('argosy certificate authority' signs it)"
+        )
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/   the machines and their units, live")
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/v2/keys/services?recursive=true   the store")
     print(f"  http://127.0.0.1:{local_cluster.HTTP + 1 + offset}/metrics   metrics")
