@@ -73,7 +73,11 @@ class Control:
 
     def processes(self) -> Processes:
         """Ask the master for its processes."""
-        answer = self._exchange(MASTER_SOCKET, "show proc")
+        try:
+            answer = self._exchange(MASTER_SOCKET, "show proc")
+        except NotRunning:
+            self.ask("show version")  # the master closes its socket during a reload, but a worker's stays open
+            answer = ""
         master = _MASTER.search(answer)
         if master is None:
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")

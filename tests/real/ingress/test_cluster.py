@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -45,7 +46,7 @@ def directory(cluster: Cluster, machine: str) -> Path:
 
 
 def workers(cluster: Cluster) -> list[int]:
-    return [Control(directory(cluster, name)).processes().worker for name in cluster.names()]
+    return [wait_until("HAProxy", partial(_worker, cluster, name)) for name in cluster.names()]
 
 
 def await_instances(cluster: Cluster, host: str, count: int) -> None:
