@@ -8,7 +8,6 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, fields, is_dataclass
-from functools import cache
 from typing import Any
 
 import msgspec
@@ -92,9 +91,13 @@ def _sizes(path: str, value: Any) -> Iterator[tuple[str, int]]:
         yield path, len(value)
 
 
-@cache
-def list_keys() -> dict[ListKey, frozenset[str]]:
-    """The keys that accumulate entries, each with the collections of the spec that it grows."""
+#: The keys that accumulate entries, each with the collections of the spec that it grows.
+ListKeys = dict[ListKey, frozenset[str]]
+
+
+@pytest.fixture(scope="module")
+def list_keys() -> ListKeys:
+    """They are found before ``compared_words`` replaces strings, which not every key takes."""
     tables = [
         *(("u.service", SERVICE, section, table) for section, table in keys.KEYS.items()),
         *(("u.timer", TIMER, section, table) for section, table in timer.KEYS.items()),
@@ -149,9 +152,9 @@ def is_accepted(unit: str, text: str) -> bool:
 
 
 @pytest.mark.thorough
-def test_the_keys_with_lists_are_found() -> None:
+def test_the_keys_with_lists_are_found(list_keys: ListKeys) -> None:
     """Each list of a spec is grown by some key, unless it cannot be long."""
-    grown = set().union(*list_keys().values())
+    grown = set().union(*list_keys.values())
     lists = {f".{name}" for name, kind in UnitSpec.__annotations__.items() if str(kind).startswith(("list", "dict"))}
     assert lists - grown == {".directory_modes", ".native", ".shared_volumes"}
     assert {".container.publish", ".container.environment", ".container.secrets", ".calendars"} <= grown
@@ -160,7 +163,7 @@ def test_the_keys_with_lists_are_found() -> None:
 @pytest.mark.thorough
 @pytest.mark.usefixtures("compared_words")
 @pytest.mark.parametrize("section", [*keys.KEYS, "Timer", "Container"])
-def test_ten_times_the_entries_cost_ten_times_the_work(section: str) -> None:
+def test_ten_times_the_entries_cost_ten_times_the_work(section: str, list_keys: ListKeys) -> None:
     @settings(max_examples=2, deadline=None, derandomize=True, database=None)
     @given(size=st.integers(5, 15), per_line=st.sampled_from([1, 1_000]))
     def check(one: ListKey, size: int, per_line: int) -> None:
@@ -175,15 +178,15 @@ def test_ten_times_the_entries_cost_ten_times_the_work(section: str) -> None:
 
         assert growth(prepare, size) < TOLERANCE, one
 
-    found = [one for one in list_keys() if one.section == section]
+    found = [one for one in list_keys if one.section == section]
     assert found
     for one in found:
         check(one)
 
 
 @pytest.mark.thorough
-def test_every_list_has_a_limit() -> None:
-    for one in list_keys():
+def test_every_list_has_a_limit(list_keys: ListKeys) -> None:
+    for one in list_keys:
         [problem] = parser.verify(one.unit, one.text(limits.ENTRIES_MAX + 1))[0]
         assert (problem.key, problem.text.partition(":")[0]) == (one.key, "entries_max")
 
