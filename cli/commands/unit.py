@@ -15,7 +15,7 @@ from fleet.unitfile import names
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, USAGE, ClientSession, print_json
+from ..session import FAILED, USAGE, ClientSession, print_json, warn
 from ..units.arguments import as_name, resolve
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
@@ -153,7 +153,8 @@ def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], n
 
     named = resolve(units)
     for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-        session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))
+        for warning in session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))["warnings"]:
+            warn(warning)  # at once: it may be why the start fails
     known = [one.name for one in named]
     answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
     return Answer(answer, Table(answer, show.UNIT_COLUMNS))

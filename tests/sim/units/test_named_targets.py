@@ -164,3 +164,8 @@ def test_removing_a_machine_says_which_one(group: str) -> None:
         shell.world.run(15)
         lost = shell.ask("machine.show", {"machine": "m3"})["id"]
         assert shell.ok(group, "remove", lost) == f"m3 ({lost}): removed\n"
+
+
+def test_starting_a_file_shows_its_warnings(shell: Shell, tmp_path: Path) -> None:
+    (tmp_path / "odd.service").write_text(SERVICE + "[X-Other]\nKey=1\n")
+    assert "[X-Other] is not used here" in shell.run("unit", "start", "./odd.service", cwd=tmp_path).stderr
