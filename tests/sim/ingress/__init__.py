@@ -1,0 +1,1 @@
+"""Tests of the ingress and its certificates in the simulator."""
