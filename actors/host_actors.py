@@ -37,6 +37,8 @@ from .lock_manager import LockManager
 from .machine import Identity, Machine
 from .network.attachments import ATTACHMENTS, Attachments
 from .network.overlay import NETWORK_ACTOR, NetworkManager
+from .network.service_names import ServiceNames
+from .network.service_records import ServiceRecords
 from .network.subnets import SubnetAllocator
 from .operator.call import Authority
 from .operator.control import Control
@@ -135,6 +137,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)
+    system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
@@ -182,6 +185,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(Attachments, identity.id, *parts, raft, name=ATTACHMENTS, limit=LIMIT)
     actors.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
     actors.updater = system.spawn(Updater, identity, ports, raft, actors.router, name="updater", limit=LIMIT)
+    if ports.names is not None:
+        system.spawn(ServiceNames, ports, raft, actors.desk is not None, name="names", limit=LIMIT)
     if ports.volumes is not None:
         system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, actors.router, name=WORKER, limit=LIMIT)
     if ports.network is not None:

@@ -45,10 +45,16 @@ class Mirror:
         prefix: bytes,
         on_reset: Callable[[dict[bytes, Item]], None],
         on_change: Callable[[bytes, Item | None, Item | None], None],
+        is_single: bool = False,
+        may_start_stale: bool = False,
     ) -> None:
+        """``is_single``: only the key ``prefix`` itself.  ``may_start_stale``: on a voter, the first copy is that of
+        its own replica, which needs no quorum; events then bring it up to date.
+        """
         self._owner = owner
         self.prefix = prefix
-        self._end = prefix_end(prefix)
+        self._end = prefix + b"\0" if is_single else prefix_end(prefix)
+        self._may_start_stale = may_start_stale
         self._on_reset = on_reset
         self._on_change = on_change
         self.items: dict[bytes, Item] = {}
@@ -105,7 +111,7 @@ class Mirror:
         while attempt == self._attempt:
             # linearizable: a peer that has just restarted holds an old store until it has heard from the
             # leader, and a stale copy would miss placements on this machine, or show removed ones
-            request = Range(key, self._end, revision, page, linearizable=True)
+            request = Range(key, self._end, revision, page, linearizable=self.ready or not self._may_start_stale)
             current, found = await self._owner.ask(self._owner.raft_ref, request, 6.0)
             revision = revision or current
             items.update(found)
@@ -152,9 +158,12 @@ class StoreClient(Actor):
         prefix: bytes,
         on_reset: Callable[[dict[bytes, Item]], None] = lambda items: None,
         on_change: Callable[[bytes, Item | None, Item | None], None] = lambda key, item, before: None,
+        *,
+        is_single: bool = False,
+        may_start_stale: bool = False,
     ) -> Mirror:
         """Keep a copy of all keys with a prefix; see :class:`Mirror`."""
-        mirror = Mirror(self, prefix, on_reset, on_change)
+        mirror = Mirror(self, prefix, on_reset, on_change, is_single, may_start_stale)
         self._mirrors.append(mirror)
         self.system.subscribe(ReplicaUp, self.actor_ref)
         return mirror

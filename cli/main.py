@@ -27,6 +27,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "cluster": ("commands.cluster", "cluster"),
     "machine": ("commands.machine", "machine"),
     "unit": ("commands.unit", "unit"),
+    "service": ("commands.service", "service"),
     "kv": ("commands.kv", "kv"),
     "lock": ("commands.lock", "lock"),
     "actor": ("commands.actor", "actor"),
@@ -45,7 +46,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 #: The same, as the help lists them.
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "unit volume secret ingress certificate registry kv",
+    "Run services": "unit service volume secret ingress certificate registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",

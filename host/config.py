@@ -8,6 +8,7 @@ import shlex
 import socket
 from collections.abc import Callable
 from dataclasses import dataclass, field, fields
+from ipaddress import ip_address
 from typing import Any
 
 from fleet import unit_identity
@@ -63,6 +64,11 @@ class HostConfig:
     ingress_http: str = _option("[ADDRESS]:PORT on which the ingress serves HTTP; default: :80.", ":80")
     ingress_https: str = _option("The same for HTTPS; default: :443.", ":443")
     engine: str = _option("The address of the Docker Engine, for containers.", "unix:///var/run/docker.sock")
+    dns: str = _option("A loopback ADDRESS:PORT at which the resolver answers for services, besides the bridge.")
+    dns_forward: list[str] = field(
+        default_factory=list,
+        metadata={"help": "IP[:PORT] of a DNS server for other names, or none; default: the machine's; repeatable."},
+    )
     store: str = _option(
         "etcd://HOST:PORT[,HOST:PORT...][/PREFIX]: an etcd that keeps the log and votes; default: the hosts do."
     )
@@ -97,6 +103,16 @@ class HostConfig:
         return self.name, self.transport, f"http://{self.client[0]}" if self.client else ""
 
     @property
+    def dns_address(self) -> tuple[str, int] | None:
+        """The address of ``--dns``."""
+        return _dns_server(self.dns) if self.dns else None
+
+    @property
+    def dns_forwarders(self) -> tuple[tuple[str, int], ...] | None:
+        """The servers of ``--dns-forward``; None for the default.  Raises ``ValueError``."""
+        return tuple(_dns_server(text) for text in self.dns_forward if text != "none") if self.dns_forward else None
+
+    @property
     def store_endpoints(self) -> tuple[str, ...]:
         """The addresses of etcd's members; empty if the hosts keep the log."""
         addresses = self.store.removeprefix("etcd://").partition("/")[0]
@@ -123,6 +139,16 @@ def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
         problems.append(f"{what}: {text!r} is not HOST:PORT or INTERFACE:PORT")
         return "", 0
     return host, port
+
+
+def _dns_server(text: str) -> tuple[str, int]:
+    try:
+        return str(ip_address(text)), 53
+    except ValueError:
+        host, port = split_host_port(text)
+    if not port:
+        raise ValueError("no port")
+    return str(ip_address(host)), port
 
 
 def read_file(path: str, warn: Callable[[str], None] | None = None) -> tuple[dict[str, Any], list[str]]:
@@ -264,6 +290,21 @@ def _check_ingress(config: HostConfig, problems: list[str]) -> None:
         problems.append("--ingress-http and --ingress-https must differ")
 
 
+def _check_dns(config: HostConfig, problems: list[str]) -> None:
+    for text in config.dns_forward:
+        try:
+            if config.dns_forward != ["none"]:
+                _dns_server(text)
+        except ValueError:
+            problems.append(f"--dns-forward: {text!r} is not an IP address with an optional port, or 'none' alone")
+    try:
+        is_local = not config.dns or ip_address(_dns_server(config.dns)[0]).is_loopback
+    except ValueError:
+        is_local = False
+    if not is_local:
+        problems.append(f"--dns: {config.dns!r} is not a loopback address and port, like 127.0.0.1:5301")
+
+
 def _address_towards(member: str) -> str:
     """This machine's address as a member of the cluster sees it; nothing is sent."""
     try:
@@ -294,6 +335,7 @@ def _check(config: HostConfig, problems: list[str]) -> None:
         problems.append(f"--supervisor: {config.supervisor!r} is not one of {', '.join(SUPERVISORS)}{hint}")
     _check_store(config, problems)
     _check_ingress(config, problems)
+    _check_dns(config, problems)
     if config.bootstrap and config.join:
         problems.append("--bootstrap and --join exclude each other")
     if config.token and not config.join:

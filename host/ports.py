@@ -14,6 +14,7 @@ from runners.containers.port import Containers
 from runners.ingress.issuer import HostIssuer
 from runners.ingress.port import HaproxyPort
 from runners.machine.clock import RealClock, RealRng
+from runners.network.names import HostNames
 from runners.network.port import HostNetwork
 from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
@@ -60,6 +61,9 @@ class HostPorts:
         self._proxy = HaproxyPort(folder, Address.parse(config.ingress_http), Address.parse(config.ingress_https))
         address = network_address(config)
         self._network = HostNetwork(folder, machine, address, config.engine) if address else None
+        self._names: HostNames | None = None
+        if address or config.dns:
+            self._names = HostNames(folder, self._network, config.dns_address, config.dns_forwarders)
 
     def for_actors(self, rng: RealRng, net: TcpNet, keyring: SealedFile | None) -> Ports:
         """All ports, including those that the host opens earlier."""
@@ -78,12 +82,15 @@ class HostPorts:
             issuer=HostIssuer(),
             proxy=self._proxy,
             network=self._network,
+            names=self._names,
         )
 
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
         self._proxy.close()
+        if self._names is not None:
+            self._names.close()
         if self._network is not None:
             self._network.close()
         if self._etcd is not None:

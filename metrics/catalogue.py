@@ -168,6 +168,11 @@ CATALOGUE = {
         Metric("gauge", "etcd_mvcc_db_total_size_in_bytes", "Size of the store."),
         Metric("counter", "etcd_server_proposals_failed", "Failed proposals."),
         Metric("histogram", "etcd_disk_wal_fsync_duration_seconds", "Time to write a batch of the log durably."),
+        Metric("gauge", "argosy_services_followed", "Services that this machine keeps up to date."),
+        Metric("gauge", "argosy_services_unavailable", "Followed services without a healthy instance."),
+        Metric("counter", "argosy_service_updates", "Changes of followed services that this machine has applied."),
+        Metric("counter", "argosy_service_connections_reset", "Connections to lost machines that were reset."),
+        Metric("counter", "argosy_dns_queries", "Queries to this machine's resolver, by outcome.", ("outcome",)),
         Metric("counter", "grpc_server_started", "gRPC calls that began.", ("grpc_service", "grpc_method")),
         Metric(
             "counter", "grpc_server_handled", "gRPC calls that ended.", ("grpc_service", "grpc_method", "grpc_code")

@@ -175,6 +175,8 @@ def test_no_file_is_unused() -> None:
         "cli.main",
         "cli.etcd",
         "runners.shim.__main__",
+        "runners.resolver.__main__",
+        "runners.sim.names",
         "runners.systemd.__main__",
         "runners.container_guard",
         "runners.sim.network",

@@ -35,6 +35,7 @@ from .commands import (
     rollouts,
     scaling,
     secrets,
+    services,
     sessions,
     store,
     units,
@@ -46,7 +47,7 @@ from .commands import (
 )
 from .verb import A, Verb
 from .verbs import access as access_verbs
-from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, unit, volume
+from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
 from .verbs import ingress as ingress_verbs
@@ -111,6 +112,8 @@ _ROWS = (
     _define(machine.METADATA, ADMINISTER, machines.set_metadata),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
+    # services
+    _define(service.LIST, LOOK, services.list_services),
     # volumes
     _define(volume.LIST, LOOK, volumes.list_volumes),
     _define(volume.FORGET, ADMINISTER, volumes.forget),

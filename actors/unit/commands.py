@@ -12,7 +12,7 @@ from fleet.service_types import Run
 from fleet.unitfile import execution
 from fleet.unitfile.environment import WARNINGS_MAX, Reader, read, read_legacy
 from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Instance, Processes, Session
+from fleet.workloads import Instance, Process, Processes, Session
 
 from .drivers import FIRST_START, CommandContext, driver_of
 from .hooks.hook import Hook
@@ -49,6 +49,7 @@ class Commands:
         command = driver.command(service, action, self._context(self._environment(service.spec, warnings), warnings))
         for hook in self._hooks:
             command = hook.complete(service.spec, command) if isinstance(command, ContainerRun) else command
+        command = self._complete(command) if isinstance(command, Process) else command
         for warning in warnings if action.step == FIRST_START else ():
             logger.warning("%s: %s", self._unit, warning)
         self._workload.handle.run(action.step, command)
@@ -68,7 +69,13 @@ class Commands:
         if size is not None:
             environment.setdefault("TERM", "xterm-256color")
         command = driver_of(spec).session_command(name, argv, self._context(environment, []))
+        command = self._complete(command) if isinstance(command, Process) else command
         return self._workload.handle.enter(name, command, size, on_news)
+
+    def _complete(self, process: Process) -> Process:
+        for hook in self._hooks:
+            process = hook.complete_process(process)
+        return process
 
     def _context(self, environment: dict[str, str], warnings: list[str]) -> CommandContext:
         read_files = partial(self._read_files, warnings)

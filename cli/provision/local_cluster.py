@@ -29,7 +29,7 @@ from ..session import TIMED_OUT, ClientSession, default_context, die
 MACHINES_MAX = 99
 #: Seconds between polls of the host processes.
 WATCH_S = 0.2
-HTTP, GRPC, TRANSPORT = 4000, 2378, 7000
+HTTP, GRPC, TRANSPORT, DNS = 4000, 2378, 7000, 5300
 INGRESS_HTTP, INGRESS_HTTPS = 8000, 8400
 #: A file in the folder of a cluster that only demos have used, and that the next one may therefore replace.
 DEMO_MARK = "made-by-demo"
@@ -170,15 +170,16 @@ def launch(home: Path) -> subprocess.Popen[bytes]:
             stdout=log,
             stderr=log,
             start_new_session=True,
-            env={**_clean_environment(), "PYTHONHASHSEED": "0", **_ingress_addresses(home), **more},
+            env={**_clean_environment(), "PYTHONHASHSEED": "0", **_newer_addresses(home), **more},
             cwd="/",
         )
 
 
-def _ingress_addresses(home: Path) -> dict[str, str]:
+def _newer_addresses(home: Path) -> dict[str, str]:
     """These settings are variables, not keys of ``host.toml``: a machine may return to a version that lacks them."""
     offset = json.loads((home.parent / "cluster.json").read_text())["offset"] + int(home.name.removeprefix("m"))
     return {
+        "ARGOSY_DNS": f"127.0.0.1:{DNS + offset}",
         "ARGOSY_INGRESS_HTTP": f"127.0.0.1:{INGRESS_HTTP + offset}",
         "ARGOSY_INGRESS_HTTPS": f"127.0.0.1:{INGRESS_HTTPS + offset}",
     }

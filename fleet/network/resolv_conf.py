@@ -18,6 +18,8 @@ class ResolvConf:
     servers: tuple[str, ...] = ()
     search: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
+    #: the engine's network modes in which a container can reach these servers
+    modes: tuple[str, ...] = ("host", "default", "bridge")
 
     @classmethod
     def parse(cls, text: str) -> ResolvConf:
@@ -35,9 +37,13 @@ class ResolvConf:
                 options += words
         return cls(tuple(servers[:SERVERS_MAX]), tuple(search), tuple(options))
 
-    def through(self, resolver: str) -> ResolvConf:
-        """These settings for a client that asks Argosy's resolver at this address instead."""
-        return ResolvConf((resolver,), tuple(dict.fromkeys((DOMAIN, *self.search))), self.options)
+    def through(self, resolver: str, has_docker0: bool = True) -> ResolvConf:
+        """These settings for a client that asks Argosy's resolver at this address instead.
+
+        The resolver does not serve the engine's default bridge if that has another name.
+        """
+        search = tuple(dict.fromkeys((DOMAIN, *self.search)))
+        return ResolvConf((resolver,), search, self.options, self.modes if has_docker0 else ("host",))
 
     def text(self) -> str:
         """The content of a resolv.conf."""
@@ -49,11 +55,10 @@ class ResolvConf:
     def host_config(self, own: Mapping[str, object]) -> dict[str, list[str]]:
         """What to add to a container's ``HostConfig``, which is ``own`` so far.
 
-        A container keeps the servers that its file names.  One that has no network, or that of another container,
-        gets nothing: the engine would refuse it.
+        A container keeps the servers that its file names.  So does one in a network that somebody has created in the
+        engine, which need not have a way to this machine.
         """
-        mode = str(own.get("NetworkMode", ""))
-        if own.get("Dns") or mode == "none" or mode.startswith("container:"):
+        if own.get("Dns") or own.get("NetworkMode", "default") not in self.modes:
             return {}
         wanted = {"Dns": list(self.servers), "DnsSearch": list(self.search)}
         return {key: value for key, value in wanted.items() if not own.get(key)}

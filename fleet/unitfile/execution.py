@@ -48,6 +48,7 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     access: str = "none"
     directories: tuple[tuple[str, str, int, bool], ...] = ()  # root, name, mode, whether the unit's user owns it
     cgroup: ControlGroup | None = None
+    resolv_conf: str = ""  # a file that the process sees as /etc/resolv.conf
     kill_signal: int = int(signal.SIGTERM)  # used by the fence, which stops the unit without the host process
 
 

@@ -11,6 +11,7 @@ import stat
 from typing import NoReturn
 
 from .groups import Group
+from .resolver import use_resolv_conf
 
 #: Exit statuses of a process that could not be set up (systemd.exec(5)).
 CHDIR, LIMITS, EXEC, STDOUT, GROUP, USER, CGROUP, DIRECTORY = 200, 205, 203, 209, 216, 217, 219, 233
@@ -167,6 +168,15 @@ def set_streams(command: dict, output: int) -> None:
             os.dup2(os.open(path, os.O_WRONLY | os.O_CREAT | flags, 0o644), number)
 
 
+def set_resolver(command: dict) -> None:
+    """A unit that cannot have the names of services still runs, as it would without the private network."""
+    try:
+        if command.get("resolv_conf"):
+            use_resolv_conf(libc, command["resolv_conf"])
+    except OSError as error:
+        os.write(2, f"argosy: names of services do not resolve: /etc/resolv.conf: {error.strerror}\n".encode())
+
+
 def open_pipe(path: str, flags: int) -> int:
     """Open an end of a session's pipe; it is neither created nor waited for if the other end is gone."""
     pipe = os.open(path, flags | os.O_NONBLOCK)
@@ -232,6 +242,7 @@ def become(command: dict, parent: int, group: Group | None, output: int, error_w
         make_directories(command, owner)
         status = STDOUT
         set_streams(command, output)
+        set_resolver(command)
         environment = command["env"]
         status = GROUP
         if owner is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import re
 from dataclasses import dataclass, field
 
@@ -28,6 +29,9 @@ _LIMITS = {"memory_max": "MemoryMax", "memory_high": "MemoryHigh", "memory_swap_
 _NO_RATE_LIMIT = ("LogRateLimitBurst", "100000000")
 #: Seconds that a manual start waits for Argosy's.
 GATE_S_MAX = 300
+#: Programs that mount file systems, as a word of a command or of a script in it.
+_MOUNTS = re.compile(r"(?<![\w.-])(u?mount(\.\w+)?|fusermount3?)(?![\w./=-])")
+_OWN_WORLD = ("RootDirectory", "RootImage", "NetworkNamespacePath")
 #: Control characters; systemd ends a line at some of them.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 #: Characters of an EnvironmentFile= that need a backslash in double quotes.
@@ -112,6 +116,7 @@ def text(command: Process, context: ServiceContext) -> str:
         *_streams(setup),
         *([] if any(key.startswith("LogRateLimit") for key, _ in native.keys) else [_NO_RATE_LIMIT]),
         *_resources(setup),
+        *_resolver(command),
         *_passed_on(command),
         *(("LoadCredential", _plain(credential)) for credential in context.credentials),
     ]
@@ -165,6 +170,20 @@ def _passed_on(command: Process) -> list[tuple[str, str]]:
         for key, value in command.native.keys
         if not (is_session and key.startswith(("StandardInput", "TTY", "Utmp")))
     ]
+
+
+def _resolver(command: Process) -> list[tuple[str, str]]:
+    """Mounts the unit's resolv.conf, unless that would hide from the machine what the command mounts.
+
+    It also stays out of a unit that has a root or a network of its own.
+    """
+    is_apart = any(key in _OWN_WORLD for key, _ in command.native.keys)
+    if not command.setup.resolv_conf or is_apart or not os.path.exists("/etc/resolv.conf"):
+        return []
+    if not command.setup.user and any(_MOUNTS.search(word) for word in command.argv):
+        return []
+    source = command.setup.resolv_conf.replace("\\", "\\\\").replace('"', '\\"')
+    return [("BindReadOnlyPaths", _plain(f'-"{source}":/etc/resolv.conf'))]
 
 
 def _forking(command: Process, context: ServiceContext) -> list[tuple[str, str]]:

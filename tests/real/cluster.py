@@ -31,7 +31,7 @@ from ..answers import Answer
 from ..waiting import PATIENCE_S, wait_until
 from .booted import is_booted
 
-_LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT)
+_LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT, local_cluster.DNS)
 #: Offsets keep every port below the system's ephemeral range.
 _OFFSETS = [
     offset

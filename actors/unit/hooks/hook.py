@@ -8,6 +8,7 @@ from typing import ClassVar, Protocol, TypeVar
 from fleet.container.arguments import ContainerRun
 from fleet.recovery import Notes
 from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import Process
 
 from ..context import UnitContext
 from ..drivers import Driver, driver_of
@@ -65,6 +66,10 @@ class Hook:
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
         """Add what the hook has prepared to the request that creates a container; may raise as :meth:`prepare`."""
         return run
+
+    def complete_process(self, process: Process) -> Process:
+        """Add to a command that runs on the machine, also for a container's unit or an operator's session."""
+        return process
 
     def adopt(self, notes: Notes) -> None:
         """Restore the hook's state from the notes that the shim or container has kept.

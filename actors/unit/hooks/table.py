@@ -5,6 +5,7 @@ from __future__ import annotations
 from .directories import DirectoriesHook
 from .hook import Hook
 from .ingress import IngressHook
+from .names import NamesHook
 from .network import NetworkHook
 from .ports import PortsHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
@@ -19,4 +20,5 @@ HOOKS: tuple[type[Hook], ...] = (
     ContainerSecretsHook,
     IngressHook,
     NetworkHook,
+    NamesHook,
 )

@@ -1,0 +1,266 @@
+"""Keeps a machine's table of services: for its resolver, and for the translation of virtual addresses.
+
+A machine follows a service from the first query for its name, or the first packet for its address, until the service
+is gone or the machine reboots: a program may keep an address forever.  An entry is replaced only by what the store
+says, so a host that has no quorum keeps the table that its predecessor saved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+
+from brain.store import Item
+from fleet.network.attachments import Attached
+from fleet.network.names_port import Demand
+from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
+from fleet.network.port import NetworkState, TableLost
+from fleet.network.services import ADDRESSES, SERVICES, AddressRecord, is_name
+from fleet.network.translation import TABLE
+from fleet.records import key_of, name_in
+from kernel.actor import Ref, handles
+from metrics.sample import Sample
+
+from ..ports import Ports
+from ..replica.messages import Range
+from ..store_client import Mirror, StoreClient
+from .departures import Departures
+from .followed import FollowedNetwork, FollowedService, NotRead
+from .translator import Translator
+
+#: Services that one machine follows; and names and addresses that it looks for without having found them.
+FOLLOWED_MAX, SOUGHT_MAX = 4_096, 256
+#: In a cluster with at most so many services, voters follow all: a first lookup then needs no host process.
+SMALL_CLUSTER_SERVICES = 256
+#: Seconds for which a name that does not exist stays followed.
+ABSENT_S = 10.0
+#: Seconds before the kernel's table is loaded again after an error, and for a read of the store.
+RETRY_S, READ_S = 2.0, 3.0
+
+
+class ServiceNames(StoreClient):
+    """The services and networks that this machine uses."""
+
+    def __init__(self, ports: Ports, raft_ref: Ref, is_voter: bool) -> None:
+        super().__init__(raft_ref)
+        assert ports.names is not None
+        self._names, self._table = ports.names, ports.names.table
+        self._is_voter = is_voter
+        self._state = NetworkState(is_known=ports.network is None)
+        self._translator = Translator(self, ports.network) if ports.network is not None else None
+        self._departures = Departures(self, ports.names)
+        self._clients = self._table.scope.clients
+        self._services: dict[str, FollowedService] = {}
+        self._networks: dict[str, FollowedNetwork] = {}
+        self._all: Mirror | None = None  # the records of all services, on a voter
+        self._sought: dict[str, None] = {}  # followed names that the table lacks, the oldest first
+        self._addresses: set[str] = set()  # whose names are being read
+        self._stale_services: set[str] = set()
+        self._stale_networks: set[str] = set()
+        self._is_due = self._is_applying = False
+        self._updates = 0
+
+    def on_start(self) -> None:
+        """Continue with the saved table."""
+        self.system.subscribe(NetworkState, self.actor_ref, replay=True)
+        self.system.subscribe(Attached, self.actor_ref, replay=True)
+        self.system.subscribe(TableLost, self.actor_ref)
+        self._serve()
+        if self._state.is_known:
+            self._follow_table()
+
+    def metrics(self) -> Iterator[Sample]:
+        """The table, and the resolver's queries."""
+        services = self._table.services.values()
+        yield Sample("argosy_services_followed", len(services))
+        yield Sample("argosy_services_unavailable", sum(not service.serving for service in services))
+        yield Sample("argosy_service_updates", self._updates)
+        yield Sample("argosy_service_connections_reset", self._departures.resets)
+        for outcome, count in self._names.queries.items():
+            yield Sample("argosy_dns_queries", count, (outcome,))
+
+    # -- what the machine needs --------------------------------------------------------------------
+
+    @handles(NetworkState)
+    def _on_network(self, state: NetworkState) -> None:
+        before, self._state = self._state, state
+        self._serve()
+        if state.is_known and (not before.is_known or (state.config, state.subnet) != (before.config, before.subnet)):
+            self._on_table_lost(TableLost(TABLE))
+            self._follow_table()
+
+    @handles(Attached)
+    def _on_attached(self, message: Attached) -> None:
+        self._clients = {
+            container.address: Client(
+                tuple(one.name for one in container.networks), container.is_internal, container.dns
+            )
+            for container in message.containers
+        }
+        self._follow_networks()
+
+    @handles(TableLost)
+    def _on_table_lost(self, message: TableLost) -> None:
+        if message.table == TABLE and self._translator is not None:
+            self._translator.is_loaded = False
+            self._schedule()
+
+    def _serve(self) -> None:
+        report = partial(self.system.problems.report, "resolver")
+        self._names.serve(Demand(self.in_turn(self._on_name), self.in_turn(self._on_address), self.in_turn(report)))
+
+    def _on_name(self, name: str) -> None:
+        if not is_name(name):
+            return
+        if name not in self._services and len(self._sought) >= SOUGHT_MAX:
+            self._give_up(next(iter(self._sought)))
+        self._follow(name)
+        if name not in self._table.services and name in self._services:
+            self._seek(name)
+
+    async def _on_address(self, address: str) -> None:
+        if address in self._addresses or len(self._addresses) >= SOUGHT_MAX:
+            return
+        self._addresses.add(address)
+        with suppress(Exception):  # the kernel reports the address again
+            _, found = await self.ask(self.raft_ref, Range(key_of(ADDRESSES, address)), READ_S)
+            for _, item in found:
+                self._on_name(AddressRecord.load(item.value).name)
+        self._addresses.discard(address)
+
+    # -- following ---------------------------------------------------------------------------------
+
+    def _follow_table(self) -> None:
+        """Read everything that the table has, under the current configuration."""
+        for name in sorted({*self._table.services, *self._services}):
+            self._follow(name)
+        self._follow_networks()
+        if self._is_voter and self._state.config is not None and self._all is None:
+            self._all = self.mirror(SERVICES, lambda items: self._follow_all(), self._on_record)
+
+    def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        if self._is_small and item is not None:
+            self._follow(name_in(SERVICES, key))
+        elif not self._table.scope.is_complete:  # the cluster may have become small
+            self._follow_all()
+        self._schedule()
+
+    def _follow_all(self) -> None:
+        for key in self._all.items if self._all is not None and self._is_small else ():
+            self._follow(name_in(SERVICES, key))
+        self._schedule()
+
+    @property
+    def _is_small(self) -> bool:
+        return self._all is not None and self._all.ready and len(self._all.items) <= SMALL_CLUSTER_SERVICES
+
+    def _follow(self, name: str) -> None:
+        if name not in self._services:
+            is_full = len(self._services) - len(self._sought) >= FOLLOWED_MAX
+            text = f"too many services: a machine can use {FOLLOWED_MAX}, and the names of further ones do not resolve"
+            self.system.problems.report("services-max", text if is_full else "")
+            if is_full:
+                return
+            is_new = name not in self._table.services
+            self._services[name] = FollowedService(self, is_new, partial(self._mark, self._stale_services, name))
+        self._mark(self._stale_services, name)
+
+    def _seek(self, name: str) -> None:
+        if name not in self._sought:
+            self._sought[name] = None
+            self.after(ABSENT_S, partial(self._give_up, name))
+
+    def _give_up(self, name: str) -> None:
+        """Stop following a name that has not turned out to exist."""
+        if name in self._sought:
+            del self._sought[name]
+            if self._all is None or key_of(SERVICES, name) not in self._all.items:
+                self._services.pop(name).stop()
+
+    def _follow_networks(self) -> None:
+        wanted = {network for client in self._clients.values() for network in client.networks}
+        for network in sorted(self._networks.keys() - wanted):
+            self._networks.pop(network).stop()
+        for network in sorted(wanted - self._networks.keys()):
+            mark = partial(self._mark, self._stale_networks, network)
+            self._networks[network] = FollowedNetwork(self, network not in self._table.networks, mark)
+        self._stale_networks |= wanted | self._table.networks.keys()
+        self._schedule()
+
+    # -- applying ----------------------------------------------------------------------------------
+
+    def _mark(self, stale: set[str], name: str) -> None:
+        stale.add(name)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            if not self._is_applying:
+                self.after(0.0, self._apply)
+
+    async def _apply(self) -> None:
+        """Bring the kernel up to date, then the resolver: it gives out no address before that works."""
+        self._is_applying = True
+        while self._is_due and self._state.is_known:
+            self._is_due = False
+            networks = self._read_networks()
+            services = self._read_services()
+            await self._translate(services)
+            changed = [
+                (self._table.services[name], new) for name, new in services.items() if name in self._table.services
+            ]
+            scope = self._scope(services)
+            if services or networks or scope != self._table.scope:
+                self._names.update(Change(scope if scope != self._table.scope else None, services, networks))
+            self._departures.note(changed)
+        self._is_due = self._is_applying = False
+
+    def _read_services(self) -> dict[str, Service | None]:
+        """The entries that differ from the table's; one for a name that does not exist answers the resolver."""
+        stale, found = sorted(self._stale_services & self._services.keys()), {}
+        self._stale_services.clear()
+        for name in stale:
+            with suppress(NotRead):
+                service = self._services[name].entry(name, self._state.config)
+                if service is None:
+                    self._seek(name)
+                else:
+                    self._sought.pop(name, None)
+                if service is None or service != self._table.services.get(name):
+                    found[name] = service
+        self._updates += len(found)
+        return found
+
+    def _read_networks(self) -> dict[str, NetworkNames | None]:
+        stale, found = sorted(self._stale_networks), {}
+        self._stale_networks.clear()
+        for network in stale:
+            with suppress(NotRead):
+                names = self._networks[network].entry(network) if network in self._networks else None
+                if names != self._table.networks.get(network):
+                    found[network] = names
+                for services in names.services.values() if names is not None else ():
+                    for name in sorted(set(services) - self._services.keys()):
+                        self._follow(name)
+        return found
+
+    async def _translate(self, services: dict[str, Service | None]) -> None:
+        translator = self._translator
+        if translator is None or not self._state.is_ready or (translator.is_loaded and not services):
+            return
+        error = await translator.apply(self._state, self._table.services, services)
+        self.system.problems.report("services", f"virtual addresses do not work: {error}" if error else "")
+        if error:
+            self.after(RETRY_S, self._schedule)
+
+    def _scope(self, added: dict[str, Service | None]) -> Scope:
+        config, is_complete = self._state.config, self._is_voter and self._table.scope.is_complete
+        if self._all is not None and self._all.ready:
+            names = (name_in(SERVICES, key) for key in self._all.items)
+            is_complete = self._is_small and all(name in self._table.services or added.get(name) for name in names)
+        ranges = (config.container_range, config.service_range) if config is not None else ()
+        return Scope(
+            self._state.subnet or self._table.scope.subnet, ranges, self._clients, is_complete and bool(ranges)
+        )

@@ -1,0 +1,179 @@
+"""Gives services their virtual addresses and aliases, on the Raft leader.
+
+The records follow from the stored unit files, not from what runs: a name resolves while its service has no instance.
+Nothing is read or written while the cluster has no private network.
+"""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address, IPv4Network
+from typing import ClassVar
+
+from brain import commands
+from brain.commands import Operation
+from brain.store import Item
+from fleet.network import services
+from fleet.network.records import CONFIG, NetworkConfig
+from fleet.network.services import (
+    ADDRESSES,
+    ALIASES,
+    SERVICES,
+    AddressRecord,
+    Alias,
+    AliasRecord,
+    Claim,
+    Claims,
+    ServiceRecord,
+)
+from fleet.records import UNITS, key_of, name_in
+from fleet.unitfile import parser
+from kernel.actor import Ref
+
+from ..leader.leader_actor import LeaderActor, NotWritten
+from ..leader.stored_units import unit_record
+from ..ports import Ports
+
+#: Files that are read in one turn, and names that are written in one transaction.
+BATCH_MAX = 32
+#: Seconds before a failed write is tried again.
+RETRY_S = 0.5
+_PROBLEM = "service-addresses"
+
+
+class ServiceRecords(LeaderActor):
+    """Keeps the records of ``fleet/network/services.py`` equal to what the unit files ask for."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG,)
+
+    def __init__(self, ports: Ports, raft_ref: Ref) -> None:
+        super().__init__(ports, raft_ref)
+        self._claims = Claims()
+        self._unread: set[bytes] = set()  # keys of units
+        self._names: set[str] = set()  # whose records may be out of date
+        self._aliases: set[Alias] = set()
+        self._homeless: set[str] = set()  # names for which the range has no address
+        self._is_due = False
+
+    def on_lead(self) -> None:
+        """Only the leader knows whether the range is full."""
+        self.system.problems.clear(_PROBLEM)
+
+    def on_mirror_ready(self) -> None:
+        """Check every record."""
+        for prefix in (UNITS, SERVICES, ADDRESSES, ALIASES):
+            self.follow(prefix, CONFIG in self.items(CONFIG))
+        self._claims, self._unread, self._homeless = Claims(), set(self.items(UNITS)), set()
+        self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
+        self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
+        self._schedule(0.0)
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """Check the records that depend on a unit; all of them if the range may have changed."""
+        if key == CONFIG:
+            self.on_mirror_ready()
+        elif key.startswith(UNITS):
+            self._unread.add(key)
+            self._schedule(0.0)
+
+    def _schedule(self, seconds: float) -> None:
+        if not self._is_due:
+            self._is_due = True
+            self.after(seconds, self._step)
+
+    async def _step(self) -> None:
+        """Read some files, or else write some records.  None is deleted before all files are read."""
+        self._is_due = False
+        if not self.may_decide or CONFIG not in self.items(CONFIG):
+            return
+        self._read_files()
+        pause = 0.0 if self._unread or await self._write_records() else RETRY_S
+        if self._unread or self._names or self._aliases:
+            self._schedule(pause)
+
+    def _read_files(self) -> None:
+        parsed = 0
+        while self._unread and parsed < BATCH_MAX:
+            key = self._unread.pop()
+            unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
+            claim = None
+            if item is not None and services.MAY_SERVE.search(item.value):
+                parsed += 1
+                claim = _claim(unit, unit_record(item.value).content)
+            names, aliases = self._claims.replace(unit, claim)
+            self._names |= names
+            self._aliases |= aliases
+
+    async def _write_records(self) -> bool:
+        """False if they must be tried again."""
+        names, aliases = sorted(self._names)[:BATCH_MAX], sorted(self._aliases)[:BATCH_MAX]
+        aliases = [] if len(names) < len(self._names) else aliases  # an alias never precedes its service
+        self._names.difference_update(names)
+        self._aliases.difference_update(aliases)
+        chosen: set[str] = set()
+        changes = [change for name in names for change in self._service_changes(name, chosen)]
+        changes += [change for alias in aliases for change in self._alias_changes(alias)]
+        self._report()
+        try:
+            # a transaction that timed out may still be applied: the guards keep an address from being given twice
+            guards = [commands.created_at(key_of(ADDRESSES, address), 0) for address in sorted(chosen)]
+            guards += [self._unchanged(key_of(SERVICES, name)) for name in names]
+            is_written = not changes or await self.decide(guards, changes)
+        except NotWritten:
+            is_written = False
+        if not is_written:
+            self._names.update(names)
+            self._aliases.update(aliases)
+        return is_written
+
+    def _unchanged(self, key: bytes) -> commands.Compare:
+        item = self.items(SERVICES).get(key)
+        return commands.modified_at(key, item.mod if item is not None else 0)
+
+    def _service_changes(self, name: str, chosen: set[str]) -> list[Operation]:
+        """``chosen``: the addresses that this transaction gives away."""
+        key, service = key_of(SERVICES, name), self._claims.service(name)
+        item = self.items(SERVICES).get(key)
+        stored = ServiceRecord.load(item.value) if item is not None else None
+        addresses = IPv4Network(NetworkConfig.load(self.items(CONFIG)[CONFIG].value).service_range)
+        self._homeless.discard(name)
+        if stored is not None and service and IPv4Address(stored.address) in addresses:
+            return (
+                [] if stored.service == service else [commands.put(key, ServiceRecord(service, stored.address).dump())]
+            )
+        if stored is not None:  # a new address, if it needs one, follows in the next transaction
+            self._names |= {name, *self._homeless}
+            return [commands.delete(key), commands.delete(key_of(ADDRESSES, stored.address))]
+        if not service:
+            return []
+        taken = self.items(ADDRESSES)
+        if len(taken) + len(chosen) >= addresses.num_addresses - 2:
+            self._homeless.add(name)
+            return []
+        address = services.free_address(name, addresses, lambda one: one in chosen or key_of(ADDRESSES, one) in taken)
+        chosen.add(address)
+        record = ServiceRecord(service, address)
+        return [commands.put(key, record.dump()), commands.put(key_of(ADDRESSES, address), AddressRecord(name).dump())]
+
+    def _alias_changes(self, alias: Alias) -> list[Operation]:
+        key, names = key_of(ALIASES, *alias), self._claims.names_with(alias)
+        item, value = self.items(ALIASES).get(key), AliasRecord(names).dump()
+        if not names:
+            return [commands.delete(key)] if item is not None else []
+        return [commands.put(key, value)] if item is None or item.value != value else []
+
+    def _report(self) -> None:
+        text = "service range full: some services have no address and no name; destroy units that are no longer needed"
+        self.system.problems.report(_PROBLEM, text if self._homeless else "")
+
+
+def _claim(unit: str, content: str) -> Claim | None:
+    try:
+        spec = parser.load_shared(unit, content)
+        name = spec.name
+        has_own_aliases = name.instance and spec.container is not None and spec.container.private_networks
+        sibling = (
+            parser.load_shared(f"{name.prefix}@{name.instance}0{name.suffix}", content) if has_own_aliases else None
+        )
+    except ValueError:  # a timer, or a file that another version has accepted
+        return None
+    return services.claim_of(spec, sibling)

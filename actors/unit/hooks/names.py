@@ -1,0 +1,46 @@
+"""The name server of a unit's processes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+
+from fleet.network.port import NetworkError
+from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import Process
+
+from ..drivers import ProcessDriver
+from .hook import Hook, Waiter
+
+#: Seconds that a start waits for the private network of a machine that has just booted; it then runs without names.
+NETWORK_WAIT_S = 5.0
+
+
+class NamesHook(Hook):
+    """Gives each command the machine's resolver, except one with the prefix ``+``, which sees the machine as it is."""
+
+    driver = ProcessDriver
+
+    async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
+        network, turns = self.context.ports.network, self.context.turns
+        deadline = turns.now() + NETWORK_WAIT_S
+
+        async def settled() -> None:
+            state = network.state if network is not None else None
+            is_coming = state is not None and not state.is_ready and (state.config is not None or not state.is_known)
+            if state is not None and is_coming and turns.now() < deadline:
+                raise NetworkError(state.reason)
+
+        if network is not None:
+            await waiter.retry(settled, "it waits for the private network")
+
+    def complete_process(self, process: Process) -> Process:
+        names = self.context.ports.names
+        if names is None or (process.native.privileged and not process.native.confined):
+            return process
+        try:
+            path = names.resolv_conf_file()
+        except OSError as error:
+            return replace(process, warnings=[*process.warnings, f"names of services do not resolve: {error}"])
+        return replace(process, setup=msgspec.structs.replace(process.setup, resolv_conf=path)) if path else process

@@ -1,0 +1,134 @@
+"""What a DNS name means to a client, according to a machine's table."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network, ip_address
+from typing import NamedTuple
+
+from .names_table import Client, Instance, Service, Table
+from .resolv_conf import DOMAIN
+from .services import is_name
+
+#: ``instances.db.internal`` has the addresses of the instances.
+INSTANCES = "instances"
+#: Every resolver answers this name, with 127.0.0.1; no service can have it.
+PROBE = f"_probe._argosy.{DOMAIN}"
+_SUFFIX, _REVERSE = f".{DOMAIN}", ".in-addr.arpa"
+#: What may precede the name of a service: a port as in RFC 2782, all instances, or the address of one.
+_PREFIX = re.compile(
+    rf"(?:_(?P<port>[^.]+)\._(?P<protocol>tcp|udp)|(?P<label>{INSTANCES}|\d+(?:-\d+){{3}}|[0-9a-f]{{4}}(?:-[0-9a-f]{{4}}){{7}}))\."
+)
+
+
+class Target(NamedTuple):
+    """The content of an SRV record, and the address of its host; that is empty if the host is not in the domain."""
+
+    host: str
+    port: int
+    address: str
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The records of a name."""
+
+    addresses: tuple[str, ...] = ()
+    targets: tuple[Target, ...] = ()
+    #: whether the addresses are virtual, so that clients may keep them
+    is_stable: bool = False
+    #: the services whose changes can change the records
+    services: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """The table lacks a service that the answer depends on, or a network of the client if ``service`` is empty."""
+
+    service: str = ""
+    #: whether the name may belong to somebody else, if there is no such service
+    may_be_foreign: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Absent:
+    """The name does not exist."""
+
+
+@dataclass(frozen=True, slots=True)
+class Foreign:
+    """The name is not Argosy's."""
+
+
+Meaning = Found | Unknown | Absent | Foreign
+
+
+def look_up(table: Table, client: Client, name: str) -> Meaning:
+    """The meaning of a name in lower case, without the final dot.  Aliases in the client's networks come first."""
+    if name in (PROBE, DOMAIN):
+        return Found(("127.0.0.1",) if name == PROBE else ())
+    if name.endswith(_REVERSE):
+        return Absent() if _is_private(table, name.removesuffix(_REVERSE)) else Foreign()
+    is_qualified = name.endswith(_SUFFIX)
+    prefix = _PREFIX.match(name.removesuffix(_SUFFIX)) if is_qualified else None
+    base = name.removesuffix(_SUFFIX)[prefix.end() if prefix else 0 :]
+    is_local = is_qualified or "." not in name
+    if not is_name(base):
+        return Foreign()
+    if is_local and any(network not in table.networks for network in client.networks):
+        return Unknown()
+    networks = [table.networks[network] for network in client.networks if network in table.networks]
+    if names := [service for network in networks for service in network.services.get(base, ())]:
+        missing = [service for service in names if service not in table.services]
+        return Unknown(missing[0]) if missing else _records({one: table.services[one] for one in names}, prefix)
+    if addresses := [address for network in networks for address in network.addresses.get(base, ())]:
+        return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
+    if not is_local:
+        return Foreign()
+    return _records({base: table.services[base]}, prefix) if base in table.services else Unknown(base, True)
+
+
+def _is_private(table: Table, reversed_address: str) -> bool:
+    try:
+        address = IPv4Address(".".join(reversed(reversed_address.split("."))))
+    except ValueError:
+        return False
+    return any(address in IPv4Network(addresses) for addresses in table.scope.ranges)
+
+
+def _records(services: dict[str, Service], prefix: re.Match[str] | None) -> Found | Absent:
+    names = tuple(services)
+    instances = [(name, instance) for name, service in services.items() for instance in service.serving]
+    if prefix is not None and prefix["port"]:
+        targets = [
+            _target(name, instance, port.target)
+            for name, instance in instances
+            for port in instance.ports
+            if port.protocol == prefix["protocol"] and prefix["port"] in (port.name.lower(), str(port.number))
+        ]
+        return Found((), tuple(targets), services=names)
+    if prefix is not None and prefix["label"] != INSTANCES:
+        every = (instance.address for service in services.values() for instance in service.instances)
+        address = next((address for address in every if _label(address) == prefix["label"]), "")
+        return Found((address,), services=names) if address else Absent()
+    targets = [_target(name, one, one.ports[0].target if one.ports else 0) for name, one in instances]
+    usable = [service for service in services.values() if service.serving] or list(services.values())
+    virtual = tuple(service.address for service in usable if service.address and prefix is None)
+    own = tuple(dict.fromkeys(target.address for target in targets if target.address))
+    return Found(virtual or own, tuple(targets), bool(virtual) and len(services) == 1, names)
+
+
+def _target(service: str, instance: Instance, port: int) -> Target:
+    label = _label(instance.address)
+    return (
+        Target(f"{label}.{service}{_SUFFIX}", port, instance.address) if label else Target(instance.address, port, "")
+    )
+
+
+def _label(address: str) -> str:
+    """An IP address as a label; empty for a host name."""
+    try:
+        return "" if "%" in address else re.sub("[.:]", "-", ip_address(address).exploded)
+    except ValueError:
+        return ""

@@ -1,0 +1,104 @@
+"""What one machine knows about services: the table from which its resolver answers and its kernel translates.
+
+The host process sends it to the resolver, and saves it for its own successor.  Both may be of another version.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from ..records import Record
+
+
+class ServicePort(NamedTuple):
+    """A port of a service, and the port of one instance to which it leads."""
+
+    name: str  # empty if Port= does not name it
+    protocol: str
+    number: int  # at the virtual address
+    target: int
+
+
+class Instance(Record, frozen=True, omit_defaults=True):
+    """A healthy instance of a service."""
+
+    machine: str
+    address: str  # with the private network, an IPv4 address
+    ports: tuple[ServicePort, ...] = ()
+    has_own_address: bool = False  # all ports of the service lead to it, not only those listed
+    is_withdrawn: bool = False  # it gets no new connections
+
+
+class Service(Record, frozen=True, omit_defaults=True):
+    """A service that this machine follows."""
+
+    address: str = ""  # the virtual one; empty without the private network
+    instances: tuple[Instance, ...] = ()
+
+    @property
+    def serving(self) -> list[Instance]:
+        """The instances that get new connections."""
+        return [instance for instance in self.instances if not instance.is_withdrawn]
+
+
+class NetworkNames(Record, frozen=True, omit_defaults=True):
+    """The names within the network of a ``.network`` file."""
+
+    services: dict[str, tuple[str, ...]] = {}  # by alias
+    addresses: dict[str, tuple[str, ...]] = {}  # of single containers, by alias
+
+
+class Client(Record, frozen=True, omit_defaults=True):
+    """A container on this machine's bridge, as the source of queries."""
+
+    networks: tuple[str, ...] = ()
+    is_internal: bool = False  # it must not reach the outside, not even through DNS
+    servers: tuple[str, ...] = ()  # those of DNS=, which replace the machine's
+
+
+class Scope(Record, frozen=True, omit_defaults=True):
+    """Whom the resolver serves, and how much the table covers."""
+
+    subnet: str = ""  # of this machine's containers
+    ranges: tuple[str, ...] = ()  # of the private network
+    clients: dict[str, Client] = {}  # by address
+    is_complete: bool = False  # a service that is not in the table does not exist
+
+
+class Change(Record, frozen=True, omit_defaults=True):
+    """New entries for a table; None stands for a service or network that does not exist, or is no longer followed."""
+
+    scope: Scope | None = None
+    services: dict[str, Service | None] = {}
+    networks: dict[str, NetworkNames | None] = {}
+    replaces_all: bool = False
+
+
+class Table(msgspec.Struct):
+    """The services and networks that a machine follows, by name."""
+
+    scope: Scope = Scope()
+    services: dict[str, Service] = {}
+    networks: dict[str, NetworkNames] = {}
+
+    def apply(self, change: Change) -> None:
+        """Bring the table up to date."""
+        if change.replaces_all:
+            self.services, self.networks = {}, {}
+        self.scope = change.scope or self.scope
+        for name, service in change.services.items():
+            if service is None:
+                self.services.pop(name, None)
+            else:
+                self.services[name] = service
+        for name, network in change.networks.items():
+            if network is None:
+                self.networks.pop(name, None)
+            else:
+                self.networks[name] = network
+
+    def as_change(self) -> Change:
+        """The change that makes any table a copy of this one."""
+        return Change(self.scope, dict(self.services), dict(self.networks), replaces_all=True)

@@ -1,0 +1,82 @@
+"""``python -m runners.resolver DIRECTORY SETTINGS FD...``, with a UDP and a TCP socket for each listener.
+
+This process is the resolver's guard.  It holds the sockets and replaces the child that serves them, so that queries
+wait for the next one instead of being lost.  Neither keeps any privilege.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+import socket
+import sys
+import time
+
+import dns.rdata
+import uvloop
+
+from ..machine import priority
+from ..shim.child import PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG
+from .protocol import SOCKET_FILE, Settings
+from .server import Server
+
+#: The user and group ``nobody``.
+NOBODY = 65534
+#: The least time between two starts of the child, in seconds.
+RESTART_S = 0.2
+
+
+def main() -> None:
+    """Detach; the caller's child exits with 0 once the control socket listens."""
+    folder, settings = sys.argv[1], Settings.load(sys.argv[2].encode())
+    sockets = [socket.socket(fileno=int(number)) for number in sys.argv[3:]]
+    directory = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    control = _listen(directory)
+    # without privileges, these modules may be out of reach
+    dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
+    priority.reset()  # that of the host process: any container can keep the resolver busy
+    libc = ctypes.CDLL(None)
+    libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+    if os.getuid() == 0:
+        os.setgroups([])
+        os.setgid(NOBODY)
+        os.setuid(NOBODY)
+    if os.fork():
+        os._exit(0)
+    null = os.open(os.devnull, os.O_RDWR)
+    for stream in (0, 1, 2):
+        os.dup2(null, stream)
+    while True:
+        began, guard = time.monotonic(), os.getpid()
+        if not (child := os.fork()):
+            libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # the host process then replaces both
+            os._exit(_serve(Server(settings, directory), control, sockets) if os.getppid() == guard else 1)
+        if os.waitpid(child, 0)[1] == 0:
+            return
+        time.sleep(max(began + RESTART_S - time.monotonic(), 0.0))
+
+
+def _listen(directory: int) -> socket.socket:
+    """The socket for the host process, which no other user can open."""
+    path = f"/proc/self/fd/{directory}/{SOCKET_FILE}"  # the path of a socket is limited to 107 bytes
+    if os.path.exists(path):
+        os.unlink(path)
+    control = socket.socket(socket.AF_UNIX)
+    os.umask(0o077)
+    control.bind(path)
+    control.listen()
+    return control
+
+
+def _serve(server: Server, control: socket.socket, sockets: list[socket.socket]) -> int:
+    """Returns the child's exit status."""
+    try:
+        uvloop.new_event_loop().run_until_complete(server.run(control, sockets))
+    except BaseException:  # the child must never return into the guard's loop
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    main()

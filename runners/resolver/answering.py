@@ -1,0 +1,105 @@
+"""Decides the answer to a query: from the table, after asking the host process, or from another server."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from ipaddress import IPv4Network, ip_address
+
+from dns.rcode import Rcode
+
+from fleet.network.lookup import Absent, Foreign, Found, Meaning, Unknown, look_up
+from fleet.network.names_table import Change, Client, Table
+
+from .cache import AnswerCache
+from .forwarding import Forwarder
+from .host_link import HostLink
+from .messages import Query, code_of
+from .protocol import OUTCOMES, Address, Listener, Settings
+
+#: Seconds that a query waits for the host process, and one from an unknown container for its networks.
+HOST_S, CLIENT_S = 2.0, 1.0
+#: Seconds that other servers have to answer; and for a name that a service could have, which they seldom know.
+FORWARD_S, FORWARD_LOCAL_S = 4.0, 1.0
+_ANYBODY = Client()
+
+
+class Answering:
+    """The answers of one resolver, for clients that may ask."""
+
+    def __init__(self, settings: Settings, table: Table) -> None:
+        self.cache = AnswerCache()
+        self.host = HostLink(settings, table, self._on_change)
+        self.queries = dict.fromkeys(OUTCOMES, 0)
+        self._table = table
+        self._forwarder = Forwarder([listener.address for listener in settings.listeners])
+
+    def _on_change(self, change: Change) -> None:
+        if change.scope is not None or change.networks:
+            self.cache.clear()
+        for service in change.services:
+            self.cache.drop(service)
+
+    def at_once(self, source: str, query: Query) -> bytes:
+        """The answer, if the table has it; otherwise nothing."""
+        found = None if self._is_stranger(source) else self._meaning(source, query)
+        if not isinstance(found, Found):
+            return b""
+        reply = self._counted("answered", query.answer(found))
+        if not query.is_tcp:
+            self.cache.add(source, query.data, reply, found.services)
+        return reply
+
+    async def later(self, listener: Listener, source: str, query: Query) -> bytes:
+        """The answer to any query."""
+        began = time.monotonic()
+        while self._is_stranger(source) and await self.host.wait("", began + CLIENT_S):
+            pass
+        meaning = self._meaning(source, query)
+        while isinstance(meaning, Unknown) and not self._is_absent(meaning):
+            if not await self.host.wait(meaning.service, began + HOST_S):
+                break
+            meaning = self._meaning(source, query)
+        if isinstance(meaning, Found):
+            return self._counted("answered", query.answer(meaning))
+        servers = self._servers(listener, source)
+        if isinstance(meaning, Foreign):
+            if not servers:
+                return self._counted("refused", query.error(Rcode.REFUSED))
+            reply = await self._forwarder.ask(source, servers, query, FORWARD_S)
+            return self._counted("forwarded", reply) if reply else self._counted("failed", query.error(Rcode.SERVFAIL))
+        is_absent = isinstance(meaning, Absent) or self._is_absent(meaning)
+        if isinstance(meaning, Unknown) and meaning.may_be_foreign:  # companies and clouds use .internal too
+            reply = await self._forwarder.ask(source, servers, query, FORWARD_LOCAL_S)
+            if reply and code_of(reply) == Rcode.NOERROR:
+                return self._counted("forwarded", reply)
+        if is_absent:
+            return self._counted("nxdomain", query.error(Rcode.NXDOMAIN))
+        return self._counted("failed", query.error(Rcode.SERVFAIL))
+
+    def _counted(self, outcome: str, reply: bytes) -> bytes:
+        self.queries[outcome] += 1
+        return reply
+
+    def _meaning(self, source: str, query: Query) -> Meaning:
+        return look_up(self._table, self._table.scope.clients.get(source, _ANYBODY), query.name)
+
+    def _is_absent(self, unknown: Unknown) -> bool:
+        return bool(unknown.service) and self.host.is_absent(unknown.service)
+
+    def _is_stranger(self, source: str) -> bool:
+        """Whether a query comes from a container on the bridge that the table does not list yet."""
+        scope = self._table.scope
+        if not scope.subnet or source in scope.clients:
+            return False
+        address, subnet = ip_address(source), IPv4Network(scope.subnet)
+        return address in subnet and address not in (subnet[1], subnet[-2])  # the bridge, and the probe
+
+    def _servers(self, listener: Listener, source: str) -> Sequence[Address]:
+        """Where a client's queries for other names go."""
+        client = self._table.scope.clients.get(source, _ANYBODY)
+        if client.is_internal:
+            return ()
+        if client.servers:  # a loopback address would be the machine's here, not the container's
+            return [(server, 53) for server in client.servers if not ip_address(server).is_loopback]
+        return self._forwarder.machine_servers() if listener.forwarders is None else listener.forwarders

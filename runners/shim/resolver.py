@@ -1,0 +1,47 @@
+"""Gives a process its own /etc/resolv.conf, between fork and exec; the machine's stays as it is."""
+
+import ctypes
+import os
+
+RESOLV_CONF = "/etc/resolv.conf"
+#: From linux/sched.h and linux/mount.h; move_mount(2) has this number on all architectures that Argosy supports.
+CLONE_NEWNS = 0x20000
+MS_RDONLY, MS_REMOUNT, MS_BIND, MS_PRIVATE, MS_SLAVE = 1, 32, 4096, 1 << 18, 1 << 19
+SYS_MOVE_MOUNT, MOVE_MOUNT_EMPTY_PATHS, MOVE_MOUNT_SET_GROUP = 429, 0x44, 0x100
+
+
+def use_resolv_conf(libc: ctypes.CDLL, path: str) -> None:
+    """Mount a file over /etc/resolv.conf in a new mount namespace; raises ``OSError``.
+
+    Other mounts propagate between the unit and the machine as if there were no namespace.  For that, the file system
+    that holds resolv.conf leaves its peer group for the one mount, and then joins it again (Linux 5.15).
+    """
+
+    def call(result: int) -> None:
+        if result:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+    def mount(source: str, target: str, flags: int) -> None:
+        call(libc.mount(os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(flags), None))
+
+    target = os.path.realpath(RESOLV_CONF, strict=True)
+    holder = _mount_point_of(target)
+    original = os.open(holder, os.O_PATH | os.O_CLOEXEC)
+    call(libc.unshare(CLONE_NEWNS))
+    copy = os.open(holder, os.O_PATH | os.O_CLOEXEC)
+    can_rejoin = [int(part) for part in os.uname().release.replace("-", ".").split(".")[:2]] >= [5, 15]
+    mount("", holder, MS_PRIVATE if can_rejoin else MS_SLAVE)
+    mount(path, target, MS_BIND)
+    mount("", target, MS_BIND | MS_REMOUNT | MS_RDONLY)
+    if can_rejoin and holder != target:
+        flags = MOVE_MOUNT_EMPTY_PATHS | MOVE_MOUNT_SET_GROUP  # this fails if the original is private too
+        libc.syscall(ctypes.c_long(SYS_MOVE_MOUNT), original, b"", copy, b"", flags)
+
+
+def _mount_point_of(path: str) -> str:
+    """The mount that a path is on; a bind mount within one file system counts too."""
+    with open("/proc/self/mountinfo", errors="surrogateescape") as file:
+        points = {line.split(" ")[4] for line in file}
+    while path != "/" and path not in points:
+        path = os.path.dirname(path)
+    return path

@@ -1,0 +1,1 @@
+"""The resolver as a process, alone and in a local cluster."""

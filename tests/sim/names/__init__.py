@@ -1,0 +1,1 @@
+"""The names of services in simulated fleets."""

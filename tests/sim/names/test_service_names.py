@@ -1,0 +1,229 @@
+"""Service records, and the tables of machines, under faults."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import pytest
+
+from actors.network import service_names
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.network.lookup import Found
+from fleet.network.names_port import Flows
+from fleet.network.records import CONFIG, Mode, NetworkConfig
+from fleet.network.services import ADDRESSES, SERVICES
+from fleet.network.translation import TABLE
+from kernel.sim import Faults, World
+from runners.sim.names import SimNames
+from runners.sim.network import SimNetwork
+
+from ..fleet import Fleet
+from ..stage import Stage
+
+PORT = "[X-Argosy]\nPort=http\n"
+
+
+def on(machine: str, more: str = "") -> str:
+    return f"[X-Fleet]\nMachineID={machine}\n{PORT}{more}"
+
+
+class Site(Stage):
+    """A fleet with the private network; the ports of a machine outlive its host process."""
+
+    def __init__(self, world: World, agents: int = 1, service_range: str = "10.160.0.0/16") -> None:
+        self.names: dict[str, SimNames] = {}
+        self.networks: dict[str, SimNetwork] = {}
+        super().__init__(world, 1, before=self._equip, agents=agents)
+        self.enable(service_range)
+        self.wait(lambda: all(network.state.is_ready for network in self.networks.values()))
+
+    def _equip(self, fleet: Fleet) -> None:
+        plain = fleet._ports
+        for number, machine in enumerate(fleet.machines):
+            self.names[machine.name], self.networks[machine.name] = SimNames(), SimNetwork(number)
+
+        def equipped(machine: Any) -> Any:
+            ports, identity, fatal = plain(machine)
+            network = self.networks[machine.name]
+            network.state = type(network.state)()
+            ports = replace(ports, names=self.names[machine.name], network=network)
+            return ports, replace(identity, manages_network=True), fatal
+
+        fleet._ports = equipped
+
+    def enable(self, service_range: str) -> None:
+        put = Propose(commands.put(CONFIG, NetworkConfig(Mode.ROUTES, "10.128.0.0/11", service_range).dump()))
+        self.fleet._until(lambda machine: machine.host.raft.ask(put, block=False), 30.0, "enable")
+
+    def run(self, **files: str) -> None:
+        self.put(**files)
+        self.do("unit.start", *files)
+
+    def addresses(self) -> dict[str, str | None]:
+        return {row["service"]: row["address"] for row in msgspec.to_builtins(self.fleet.do("service.list"))}
+
+    def resolve(self, machine: str, name: str, source: str = "") -> Found:
+        self.wait(lambda: isinstance(self.names[machine].look_up(name, source), Found))
+        found = self.names[machine].look_up(name, source)
+        assert isinstance(found, Found)
+        return found
+
+    def serving(self, machine: str, name: str) -> list[str]:
+        service = self.names[machine].table.services.get(name)
+        return sorted(instance.machine for instance in service.serving) if service else []
+
+    def keys(self, prefix: bytes) -> list[bytes]:
+        return [key for key in self.machine("m1").host.raft.view.store.live if key.startswith(prefix)]
+
+    def problems(self, machine: str) -> str:
+        return " ".join(self.machine(machine).host.system.problems.texts)
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with World(1, Faults()) as made:
+        yield made
+
+
+@pytest.fixture
+def large(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Voters behave as in a cluster with many services."""
+    monkeypatch.setattr(service_names, "SMALL_CLUSTER_SERVICES", 0)
+
+
+def test_an_address_outlives_instances_and_leaders(world: World) -> None:
+    site = Site(world)
+    site.put(db=PORT, plain="")
+    (address,) = site.resolve("a1", "db.internal").addresses
+    assert site.addresses() == {"db": address}, "it has an address before it has an instance"
+    site.do("unit.start", "db")
+    site.wait(lambda: site.serving("a1", "db"))
+    for name in ("m1", "m2", "m3"):
+        site.machine(name).crash()
+        world.run(8)
+        site.machine(name).start()
+        world.run(2)
+    assert site.addresses() == {"db": address}
+    site.do("unit.destroy", "db")
+    site.wait(lambda: not site.keys(SERVICES) and not site.keys(ADDRESSES) and not site.names["a1"].table.services)
+    revision = site.machine("m1").host.raft.view.store.revision
+    world.run(15)
+    assert site.machine("m1").host.raft.view.store.revision == revision, "an idle cluster writes nothing"
+
+
+def test_a_full_range_is_reported_and_a_new_one_is_used(world: World) -> None:
+    site = Site(world, 0, "10.160.0.0/30")
+    site.put(a=PORT, b=PORT, c=PORT)
+    site.wait(lambda: any("service range full" in site.problems(name) for name in site.names))
+    site.do("unit.destroy", next(name for name, address in site.addresses().items() if address))
+    site.wait(lambda: set(site.addresses().values()) == {"10.160.0.1", "10.160.0.2"})
+    assert not any("range full" in site.problems(name) for name in site.names)
+    site.enable("10.161.0.0/24")
+    site.wait(lambda: [(one or "")[:9] for one in site.addresses().values()] == ["10.161.0."] * 2)
+    site.wait(lambda: {one.address for one in site.names["m2"].table.services.values()} == {*site.addresses().values()})
+    assert len(site.keys(ADDRESSES)) == 2
+
+
+@pytest.mark.usefixtures("large")
+def test_only_machines_that_use_a_service_work_for_it(world: World) -> None:
+    site = Site(world, agents=6)
+    site.run(db=on("m1"), other=on("m1"))
+    for machine, name in (("a1", "db"), ("m2", "db"), ("a2", "other"), ("m3", "other")):
+        site.resolve(machine, name)
+    world.run(2)
+
+    def work() -> dict[str, tuple[int, int, int]]:
+        return {
+            name: (site.machine(name).host.system.find("names").actor_inbox.handled, len(names.changes), len(scripts))
+            for name, names in site.names.items()
+            for scripts in [site.networks[name].scripts[TABLE]]
+        }
+
+    before = work()
+    site.do("unit.stop", "db")
+    site.wait(lambda: not site.serving("a1", "db") and not site.serving("m2", "db"))
+    world.run(2)
+    assert {name for name, done in work().items() if done != before[name]} == {"a1", "m2"}
+    assert site.networks["a1"].scripts[TABLE][before["a1"][2] :] == [
+        f"flush chain ip {TABLE} service-{site.addresses()['db']}\n"
+    ]
+
+
+@pytest.mark.usefixtures("large")
+def test_without_a_quorum_a_voter_finds_new_names_and_all_keep_their_tables(world: World) -> None:
+    site = Site(world)
+    site.run(db=on("m1"), api=on("m1"))
+    site.resolve("a1", "db")
+    world.run(1)
+    for name in ("m2", "m3"):
+        site.machine(name).crash()
+    world.run(3)
+    assert site.resolve("m1", "api").targets
+    for machine, name in (("m1", "api"), ("a1", "db")):
+        service, scripts = site.names[machine].table.services[name], site.networks[machine].scripts[TABLE]
+        scripts.clear()
+        site.machine(machine).crash(power=False)
+        site.machine(machine).start()
+        world.run(5)
+        assert site.names[machine].table.services[name] == service
+        assert scripts and all(f"service-{service.address} tcp dport 80 dnat" in script for script in scripts)
+
+
+def test_voters_of_a_small_cluster_know_all_names_in_advance(world: World) -> None:
+    site = Site(world)
+    site.run(db=on("m1"))
+    site.wait(lambda: site.serving("m2", "db") and site.names["m2"].table.scope.is_complete)
+    assert not site.names["a1"].table.services and not site.names["a1"].table.scope.is_complete
+
+
+def test_connections_are_reset_for_a_lost_machine_only(world: World) -> None:
+    site = Site(world)
+    site.run(one=on("m2", "Service=db\nWithdrawDelay=2s\n"), two=on("m3", "Service=db\n"))
+    (address,) = site.resolve("a1", "db").addresses
+    site.wait(lambda: site.serving("a1", "db") == ["m2", "m3"])
+    lost = site.names["a1"].table.services["db"].instances[1].address
+    site.do("unit.stop", "one")
+    world.run(5)
+    assert (site.serving("a1", "db"), site.names["a1"].disconnected) == (["m3"], [])
+    site.machine("m3").crash()
+    site.wait(lambda: site.names["a1"].disconnected)
+    assert (site.serving("a1", "db"), site.names["a1"].disconnected) == ([], [Flows("tcp", address, lost)])
+
+
+def test_a_table_that_fails_or_is_lost_is_loaded_again(world: World) -> None:
+    site = Site(world)
+    network = site.networks["m2"]
+    network.failure = "nft failed"
+    site.run(db=on("m1"))
+    site.wait(lambda: "virtual addresses do not work: nft failed" in site.problems("m2"))
+    network.failure = ""
+    site.wait(lambda: not site.problems("m2"))
+    assert "delete table" in network.scripts[TABLE][-1] and "dnat to" in network.scripts[TABLE][-1]
+    network.flush()
+    site.wait(lambda: network.scripts[TABLE])
+    assert "dnat to" in network.scripts[TABLE][0]
+
+
+def test_names_that_do_not_exist_are_followed_only_briefly(world: World) -> None:
+    site = Site(world, 0)
+    watches = site.machine("m1").host.raft.actor_inbox.actor.watches
+    before = len(watches)
+    for number in range(service_names.SOUGHT_MAX + 50):
+        site.names["m1"].look_up(f"x{number}")
+    world.run(1)
+    assert len(watches) == before + service_names.SOUGHT_MAX
+    world.run(service_names.ABSENT_S)
+    assert len(watches) == before
+
+
+def test_a_packet_for_an_address_makes_a_machine_follow_its_service(world: World) -> None:
+    site = Site(world)
+    site.run(db=on("m1"))
+    demand = site.names["a1"].demand
+    assert demand is not None
+    demand.on_address(site.addresses()["db"] or "")
+    site.wait(lambda: site.serving("a1", "db"))
