@@ -306,3 +306,34 @@ groups:
           summary: >-
             Machines wait for lock group {{ $labels.group }}, held for {{ $value | humanizeDuration }}
           description: "'argosy lock status' names the holder and what it is doing."
+
+  - name: argosy-ingress
+    rules:
+      - alert: ArgosyIngressDown
+        expr: argosy_ingress_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "HAProxy does not answer on {{ $labels.instance }}"
+          description: "'argosy ingress list' names the cause; 'argosy unit logs argosy-ingress' has its messages."
+
+      - alert: ArgosyRouteWithoutInstances
+        expr: min by (cluster, route) (argosy_ingress_instances) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "An ingress has no instance for {{ $labels.route }}"
+          description: >-
+            Its requests get status 503. 'argosy ingress list' shows whether it has healthy instances; if it has,
+            an ingress cannot connect to them.
+
+      - alert: ArgosyRouteErrors
+        # The lower bound keeps a single error on a quiet route from counting.
+        expr: |-
+          sum by (cluster, route) (rate(argosy_ingress_requests_total{code="5xx"}[5m]))
+          / clamp_min(sum by (cluster, route) (rate(argosy_ingress_requests_total[5m])), 0.2) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests for {{ $labels.route }} fail"
+          description: "They get a status of 5xx, from the unit or from the ingress; 'argosy ingress list' names the service."

@@ -37,10 +37,8 @@ OLD_WORKERS_MAX = 100
 HTTPS_PORT = 443
 _SUCCESSOR_SOCKET = "successor.sock"
 #: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
-_CHECKS = (
-    "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3 "
-    "on-marked-down shutdown-sessions"
-)
+#: Not ``on-marked-down shutdown-sessions``: it also ends requests that would be tried on another instance.
+_CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
 #: The host name and path of a request, with a final slash so that only whole segments match.
 _LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
 

@@ -14,6 +14,8 @@ from .control import BACKENDS, SERVERS, Control
 Servers = Mapping[str, Mapping[str, Server]]
 #: Seconds between attempts to delete a server; HAProxy refuses that while it keeps idle connections to it.
 DELETE_AGAIN_S = 2.0
+#: Seconds that a server must have been down before its requests are ended: longer than an attempt to connect.
+UNREACHABLE_S = 3
 _NONE: Mapping[str, Server] = {}
 
 
@@ -75,7 +77,7 @@ class CurrentWorker:
         self._used[backend].add(name)
 
     def _drain(self, backend: str, name: str) -> None:
-        """Not the state ``maint``: like a failed check, it ends the open requests."""
+        """Not the state ``maint``, which would end the checks."""
         self._control.run(f"set server {backend}/{name} state drain")
         self._used[backend].discard(name)
         self._leaving[backend, name] = 0.0
@@ -92,7 +94,18 @@ class CurrentWorker:
                 del self._leaving[backend, name]
             else:
                 self._leaving[backend, name] = now + DELETE_AGAIN_S
-        return {name for _, name in busy.intersection(due)}
+        busy.intersection_update(due)
+        for backend in {backend for backend, _ in busy}:
+            self._abandon_unreachable(backend)
+        return {name for _, name in busy}
+
+    def _abandon_unreachable(self, backend: str) -> None:
+        """End the requests that wait for a lost machine.  One that refuses connections is alive, and ends them itself."""
+        rows = self._control.table(SERVERS, ("svname", "status", "lastchg", "last_chk"), backend)
+        for name, status, seconds, cause in rows:
+            is_lost = status.startswith("DOWN") and int(seconds) >= UNREACHABLE_S and "refused" not in cause
+            if is_lost and (backend, name) in self._leaving:
+                self._control.run(f"shutdown sessions server {backend}/{name}")
 
     def set_certificates(self, hosts: Mapping[str, str], pems: Mapping[str, bytes]) -> None:
         """Serve these files, each for its host name.  New ones come first, so that no name is ever without one."""

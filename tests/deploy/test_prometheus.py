@@ -18,13 +18,15 @@ from typing import Any
 import pytest
 import yaml
 
+from fleet.ingress.records import UNIT
+
 from ..real.cluster import Cluster, Writer, port_offset
-from ..waiting import wait_until
+from ..waiting import PATIENCE_S, wait_until
 from .prometheus import Prometheus, QueryError, running
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 DASHBOARD = DEPLOY / "grafana" / "argosy.json"
-ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes"]
+ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress"]
 #: Within this many seconds of the first scrape every query has data.
 DATA_S = 25.0
 #: What Grafana would fill in.
@@ -48,7 +50,7 @@ ExecStart=/usr/bin/env python3 -m http.server --bind 127.0.0.1 ${PORT}
 Restart=always
 
 [X-Argosy]
-Port=http
+Route=web.test
 HealthCheck=http://:PORT/
 HealthInterval=500ms
 """
@@ -59,9 +61,9 @@ ExecStart=/bin/sleep 100000
 
 
 def _needs(*programs: str) -> None:
-    missing = [name for name in programs if shutil.which(name) is None]
+    missing = [name for name in programs if not (shutil.which(name) or shutil.which(name, path="/usr/sbin"))]
     if missing:
-        pytest.skip(f"{', '.join(missing)} missing; as root: apt-get install prometheus")
+        pytest.skip(f"{', '.join(missing)} missing; as root: apt-get install prometheus haproxy")
 
 
 def test_promtool_accepts_configuration_and_rules() -> None:
@@ -97,6 +99,30 @@ def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path:
         "promql_expr_test": [
             {"expr": firing, "eval_time": "9m", "exp_samples": []},
             {"expr": firing, "eval_time": "15m", "exp_samples": raised},
+        ],
+    }
+    path = tmp_path / "test.yml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
+    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_not(tmp_path: Path) -> None:
+    _needs("promtool")
+    series = {("busy", "2xx"): "0+540x20", ("busy", "5xx"): "0+60x20", ("quiet", "2xx"): "0x20"}
+    series["quiet", "5xx"] = "0x5 1x2 2x12"
+    case = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f'argosy_ingress_requests_total{{cluster="c", route="{route}", code="{code}"}}', "values": values}
+            for (route, code), values in series.items()
+        ],
+        "promql_expr_test": [
+            {
+                "expr": 'count by (route) (ALERTS{alertname="ArgosyRouteErrors"})',
+                "eval_time": "10m",
+                "exp_samples": [{"labels": '{route="busy"}', "value": 1}],
+            }
         ],
     }
     path = tmp_path / "test.yml"
@@ -189,8 +215,8 @@ def _configuration(folder: Path, cluster: Cluster) -> Path:
 
 @pytest.fixture(scope="module")
 def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
-    """Three hosts with two units, a held lock, some writing, and Prometheus beside them."""
-    _needs("prometheus", "promtool")
+    """Three hosts with two units, an ingress, a held lock, some writing, and Prometheus beside them."""
+    _needs("prometheus", "promtool", "haproxy")
     folder = tmp_path_factory.mktemp("prometheus")
     with port_offset() as offset:
         cluster = Cluster(folder, offset)
@@ -199,6 +225,7 @@ def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
             cluster.submit("web@", WEB)
             cluster.submit("sleeper", SLEEPER)
             cluster.start("web@1", "sleeper")
+            cluster.ask("ingress.enable", PATIENCE_S + 5, within=PATIENCE_S)
             taken = cluster.ask("lock.acquire", group="", machine="m1", reason="test", wait=0)
             assert taken["granted"]
             ports = [cluster.client_port(n) for n in (1, 2, 3)]
@@ -332,7 +359,7 @@ def test_a_lost_machine_is_reported(watched: Watched) -> None:
     """Alerts fire, and the failover of its unit is timed. It runs last, because the machine stays off."""
     cluster, prometheus = watched.cluster, watched.prometheus
     leader = cluster.leader()
-    victim = next(row["machine"] for row in cluster.units() if row["machine"] != leader)
+    victim = next(row["machine"] for row in cluster.units() if row["machine"] != leader and row["unit"] != UNIT)
     cluster.local("kill", victim)
     wanted = {"ArgosyHostDown", "ArgosyQuorumMarginLost"}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import os
+import select
 import socket
 import ssl
 import subprocess
@@ -261,6 +262,30 @@ def test_a_dead_instance_is_avoided_without_any_help(ingress: Ingress) -> None:
     ingress.backend("dead").server_close()
     assert {get(ingress.http, "failover.test").seen["name"] for _ in range(6)} == {"alive"}
     wait_until("the checks to fail", lambda: ingress.statistics().routes["failover.test"].servers_up == 1)
+
+
+@pytest.mark.thorough
+def test_requests_that_wait_for_a_lost_instance_are_ended(ingress: Ingress) -> None:
+    """A socket with a full backlog drops new connections without an answer, as a lost machine does."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as silent:
+        ingress.routes["lost.test"] = False
+        ingress.servers["lost.test"] = frozenset({Server("lost", *silent.getsockname())})
+        ingress.apply()
+        with socket.create_connection(("127.0.0.1", ingress.http), PATIENCE_S) as client:
+            client.sendall(b"GET / HTTP/1.1\r\nHost: lost.test\r\n\r\n")
+            assert select.select([silent], [], [], PATIENCE_S)[0]
+            assert ingress.route("lost.test").busy == {"lost"}
+            wait_until("the request to be ended", lambda: not ingress.apply().busy)
+            assert client.recv(12) in (b"HTTP/1.1 502", b"HTTP/1.1 503")
+
+
+def test_an_instance_may_have_an_ipv6_address(ingress: Ingress) -> None:
+    ingress.routes["six.test"] = False
+    mapped = Server("six", "::ffff:127.0.0.1", ingress.backend("six").server_port)
+    for servers in ({mapped}, set(), {mapped}):  # by a reload, then through the runtime API
+        ingress.servers["six.test"] = frozenset(servers)
+        assert not ingress.apply().problem
+        assert get(ingress.http, "six.test").status == (200 if servers else 503)
 
 
 def test_names_of_machines_are_resolved_but_no_other_machine_is_on_loopback(ingress: Ingress) -> None:

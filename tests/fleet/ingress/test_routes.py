@@ -1,0 +1,144 @@
+"""``Route=`` in unit files, and where its requests go."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from fleet.ingress import claims, routes
+from fleet.ingress.claims import Claim
+from fleet.ingress.records import IngressConfig, RouteRecord, Tls
+from fleet.ingress.routes import Route
+from fleet.ingress.servers import target
+from fleet.ingress.settings import check_settings
+from fleet.ingress.table import RouteTable
+from fleet.records import EndpointRecord, NamedPort, PortMapping
+from fleet.unitfile import parser, readings
+from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.syntax import UnitFileError
+
+HEAD = "[Service]\nExecStart=/bin/serve\n[X-Argosy]\n"
+
+
+def spec(keys: str) -> UnitSpec:
+    return parser.load("shop@eu.service", readings.to_store("shop@eu.service", HEAD + keys)[0])[0]
+
+
+def test_routes_are_normalized_and_imply_a_port() -> None:
+    read = spec("Route=Shop.Test./API/,tls=acme %i.test\nRoute=10.0.0.1,tls=none,port=http\nHealthCheck=tcp://:PORT")
+    expected = Route("shop.test", "/API", "", Tls.ACME), Route("eu.test"), Route("10.0.0.1", "", "http", Tls.NONE)
+    assert (read.routes, read.ports) == (expected, [("http", 0)])
+    assert spec("Route=a.test,port=08080").ports == [("http", 8080)]
+    assert spec("Route=a.test\nPort=web").ports == [("web", 0)]
+    assert not spec("Route=a.test\nRoute=").routes
+
+
+@pytest.mark.parametrize(
+    ("value", "message"),
+    [
+        ("https://a.test", "is a URL"),
+        ("*.a.test", "wildcards"),
+        ("a.test:8080", "',port=' chooses"),
+        ("bücher.test", "xn--"),
+        ("10.0.0.1", "add ',tls=none'"),
+        ("a..test", "not a host name"),
+        ("/api", "not a host name"),
+        ("a.test/a/../b", "not a path"),
+        ("a.test//a", "not a path"),
+        ("a.test/*", "not a path"),
+        ("a.test/" + "a" * 200, "path_chars_max"),
+        ("a.test/.well-known/acme-challenge/x", "reserved"),
+        ("a.test,b.test", "one for each host name"),
+        ("a.test, tls=none", "without spaces"),
+        ("a.test,tls=yes", "acme, internal, none"),
+        ("a.test,port=65536", "from 1 to 65535"),
+        ("a.test,port=admin", "no such Port=; it has http"),
+        ("a.test A.test/", "given twice"),
+        ("%H.test", "the same on every machine"),
+        (" ".join(f"{number}.test" for number in range(101)), "unit_routes_max"),
+    ],
+    ids=lambda text: text[:24],
+)
+def test_a_bad_route_is_refused_with_its_line(value: str, message: str) -> None:
+    with pytest.raises(UnitFileError, match=rf":4\b.*Route.*{re.escape(message)}"):
+        spec(f"Route={value}")
+
+
+@given(st.text(" \t\n\0#;\"'\\$%{}[]()<>*!,/.aK\u212a", max_size=3), st.sampled_from(["{}a.test", "a.test/{}"]))
+def test_an_accepted_route_has_no_character_that_haproxy_interprets(text: str, form: str) -> None:
+    try:
+        name = routes.parse(form.replace("{}", text)).name
+    except ValueError:
+        return
+    assert re.fullmatch(r"[a-z.]+(/[aK./]*)?", name)
+
+
+def test_a_route_is_not_stored_beside_an_earlier_version() -> None:
+    with pytest.raises(UnitFileError, match="finish the upgrade first"):
+        readings.to_store("shop.service", HEAD + "Route=a.test", older=["m2"])
+
+
+def test_a_cluster_has_a_limited_number_of_routes() -> None:
+    held = [Claim(f"{number}.test", "shop", Tls.NONE, "shop.service") for number in range(routes.ROUTES_MAX)]
+    assert not claims.conflict(held, held[:1])
+    assert "routes_max" in claims.conflict(held, [held[0]._replace(route="more.test")])
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"machine_metadata": ("edge=yes\nExecStart=/bin/sh",)},
+        {"machine_metadata": ("edge=%H",)},
+        {"acme": "http://acme.test/directory"},
+        {"acme": "https://acme.test:x/"},
+        {"acme_email": "a@b.test, c@d.test"},
+        {"acme_authority": "text"},
+    ],
+)
+def test_bad_settings_are_refused(settings: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match=f"--{next(iter(settings)).replace('_', '-')}:"):
+        check_settings(IngressConfig(**settings))
+
+
+def endpoint(unit: str = "shop.service", **fields: Any) -> EndpointRecord:
+    return EndpointRecord("shop", unit, "m1", 1, "10.0.0.1", fields.pop("ports", ()), **fields)
+
+
+NAMED = (NamedPort("web", 3000), NamedPort("admin", 3001))
+PUBLISHED = (PortMapping(53, 53, "udp"), PortMapping(8080, 3000, "tcp"), PortMapping(9090, 0, "tcp"))
+
+
+@pytest.mark.parametrize(
+    ("fields", "port", "expected"),
+    [
+        ({"ports": NAMED}, "", ("10.0.0.1", 3000)),
+        ({"ports": NAMED}, "admin", ("10.0.0.1", 3001)),
+        ({"ports": NAMED}, "gone", None),
+        ({"ports": NAMED}, "9" * 5000, None),
+        ({"mappings": PUBLISHED}, "", ("10.0.0.1", 3000)),
+        ({"mappings": PUBLISHED}, "9090", None),
+        ({}, "", None),
+        ({"container_address": "10.128.0.3"}, "", ("10.128.0.3", 80)),
+        ({"container_address": "10.128.0.3", "mappings": PUBLISHED}, "9090", ("10.128.0.3", 9090)),
+        ({"container_address": "10.128.0.3", "mappings": PUBLISHED, "ports": NAMED}, "web", ("10.128.0.3", 8080)),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_the_port_of_an_instance(fields: dict[str, Any], port: str, expected: tuple[str, int] | None) -> None:
+    assert target(endpoint(**fields), port) == expected
+
+
+def test_a_change_of_one_endpoint_leaves_the_other_routes_untouched() -> None:
+    table = RouteTable("m1", False)
+    for name in ("a", "b"):
+        table.set_route(name, RouteRecord("shop"))
+        table.set_endpoint(name.encode(), endpoint(ports=NAMED, routes={name: ""}))
+    before = table.servers()
+    table.set_endpoint(b"a", endpoint(ports=NAMED, routes={"a": ""}, withdrawal=7))
+    after = table.servers()
+    assert (len(before["a"]), after["a"], list(table.withdrawn)) == (1, frozenset(), [b"a"])
+    assert after["b"] is before["b"]

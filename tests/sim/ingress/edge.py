@@ -1,0 +1,107 @@
+"""A simulated cluster whose machines have a proxy that only notes what it is told."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from actors.operator.access import FromToken
+from actors.operator.command import Command
+from actors.operator.commands import ingress
+from fleet.ingress.proxy import Applied, Done, ProxyError, Statistics, Wanted
+from fleet.ingress.records import ROUTES, RouteRecord
+from fleet.ingress.unit import unit_file
+from fleet.records import name_in
+from kernel.sim import World
+
+from ..fleet import Fleet
+from ..stage import Stage
+
+
+class SimProxy:
+    """Like HAProxy, it outlives the host process."""
+
+    directory = "/run/ingress"
+
+    def __init__(self) -> None:
+        self.wanted: Wanted | None = None
+        self.busy: frozenset[str] = frozenset()
+        self.error = ""
+        self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
+
+    def is_set_up(self) -> bool:
+        return self.wanted is not None
+
+    def prepare(self, wanted: Wanted | None, done: Done) -> None:
+        self.wanted = wanted or self.wanted
+        done(None, None if self.wanted else ProxyError("no quorum"))
+
+    def apply(self, wanted: Wanted, done: Done) -> None:
+        if self.error:
+            done(None, ProxyError(self.error))
+            return
+        if self.wanted is not None:
+            self.wanted = wanted
+            self.history.append({route: len(servers) for route, servers in wanted.servers.items()})
+        done(Applied(self.wanted is not None, self.busy), None)
+
+    def statistics(self, routes: tuple[str, ...], done: Done) -> None:
+        done(Statistics({}, 0, 0), None)
+
+    def remove(self) -> None:
+        self.wanted = None
+
+    def instances(self, route: str) -> frozenset[str]:
+        """Those that get the requests of a route."""
+        return frozenset(server.instance for server in (self.wanted.servers.get(route, ()) if self.wanted else ()))
+
+
+def file(name: str, keys: str, version: int = 1) -> dict[str, str]:
+    """A unit that does not run as root, with these lines of [X-Argosy]."""
+    head = f"[Service]\nExecStart=/bin/serve {version}\nUser=app\n[X-Argosy]\nUpdate=monitor 1s\n"
+    return {"name": f"{name}.service", "content": f"{head}{keys}\n"}
+
+
+class Edge(Stage):
+    """One voter, m1, and the agents a1, ..."""
+
+    def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch, size: int = 1, agents: int = 0) -> None:
+        self.proxies: dict[str, SimProxy] = {}
+        # simulated processes do not notify
+        monkeypatch.setattr(ingress, "unit_file", lambda pairs: unit_file(pairs).replace("=notify", "=exec"))
+        super().__init__(world, 1, size, self._add_proxies, agents)
+        self.fleet.books.everywhere.add(ingress.UNIT)
+        self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
+
+    def _add_proxies(self, fleet: Fleet) -> None:
+        ports_of = fleet._ports
+
+        def with_proxy(machine: Any) -> Any:
+            ports, *rest = ports_of(machine)
+            return replace(ports, proxy=self.proxies.setdefault(machine.name, SimProxy())), *rest
+
+        fleet._ports = with_proxy  # type: ignore[method-assign]
+
+    def send(self, verb: str, token: str = "", on: str = "m1", **args: Any) -> Any:
+        """Send a command once, and return its future."""
+        command = Command(verb, args)
+        return self.machine(on).host.control.ask(FromToken(token, "", command) if token else command, block=False)
+
+    def ask(self, verb: str, token: str = "", **args: Any) -> Any:
+        """The answer to a command; raises its refusal."""
+        answer = self.send(verb, token, **args)
+        self.wait(lambda: answer.done, 90)
+        if answer.error is not None:
+            raise answer.error
+        return answer.value
+
+    def stored(self, prefix: bytes) -> dict[bytes, Any]:
+        """The items below a prefix."""
+        live = self.machine("m1").host.raft.view.store.live
+        return {key: item for key, item in live.items() if key.startswith(prefix)}
+
+    def routes(self) -> dict[str, str]:
+        """The service of each published route."""
+        return {name_in(ROUTES, key): RouteRecord.load(item.value).service for key, item in self.stored(ROUTES).items()}
