@@ -30,7 +30,7 @@ from transport.router import Router
 from ..ports import Ports
 from ..replica.messages import Propose, Query, ReplicaStatus, Status
 from ..store_client import StoreClient
-from .access import Principal, matches
+from .access import Principal
 from .arguments import Arguments
 from .audit import Logged
 from .command import Command
@@ -98,10 +98,6 @@ class Call:
     def keeps_rights(self) -> bool:
         """Whether the caller may change what units run, but not as whom, where and with what."""
         return self._who is not None and self._who.access.role is not Role.ADMINISTRATOR
-
-    def may_operate(self, unit: str) -> bool:
-        """Whether a unit is one of the caller's."""
-        return self._who is None or not self.keeps_rights or matches(self._who.access.units, unit)
 
     def wall(self) -> float:
         """The Unix time."""

@@ -1,4 +1,4 @@
-"""Finds templates in which the name of an instance chooses its user, as with ``User=%i``, its network or service."""
+"""Finds templates in which the name of an instance chooses its user, as with ``User=%i``, network, service or route."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fleet.unitfile.dialect import dialect_of, unmarked
 from ..leader.stored_units import StoredUnits
 
 _IDENTITY_KEYS = frozenset(
-    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias", "Service")
+    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias", "Service", "Route")
 )
 #: A file whose network or pod is named after the instance.
 _OF_INSTANCE = re.compile(r"@\.(network|pod)\b")

@@ -114,7 +114,10 @@ def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_
     case = {
         "interval": "1m",
         "input_series": [
-            {"series": f'argosy_ingress_requests_total{{cluster="c", route="{route}", code="{code}"}}', "values": values}
+            {
+                "series": f'argosy_ingress_requests_total{{cluster="c", route="{route}", code="{code}"}}',
+                "values": values,
+            }
             for (route, code), values in series.items()
         ],
         "promql_expr_test": [

@@ -32,10 +32,11 @@ from ..waiting import PATIENCE_S, wait_until
 from .booted import is_booted
 
 _LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT, local_cluster.DNS)
+_LISTENED += (local_cluster.INGRESS_HTTP, local_cluster.INGRESS_HTTPS)
 #: Offsets keep every port below the system's ephemeral range.
 _OFFSETS = [
     offset
-    for offset in range(1000, 25_000, 20)
+    for offset in range(1000, 24_000, 20)
     # python-etcd's suite hard-codes ports 6001 to 6003 and 8001 to 8003, and may run beside other tests
     if not any(abs(base + offset - fixed) < 25 for base in _LISTENED for fixed in (6001, 8001))
 ]

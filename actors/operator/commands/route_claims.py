@@ -1,6 +1,7 @@
 """Checks the routes of unit files before they are stored, against those of all other units.
 
-Every transaction that adds a claim writes one key, and requires that it has not changed since the check.
+Every transaction that adds a claim writes one key, and requires that it has not changed since the check.  The role
+``operator`` adds no claims: ``actors/operator/rights.py`` lets it choose no route and no service.
 """
 
 from __future__ import annotations
@@ -11,16 +12,14 @@ from typing import NamedTuple
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
-from fleet.ingress.claims import MARK, Claim, claims_of, conflict, declared, family
+from fleet.ingress.claims import MARK, Claim, claims_of, conflict, family
 from fleet.ingress.records import CONFIG, LAST_CLAIM
-from fleet.ingress.routes import host_of
 from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutRecord, key_of, load_versions, name_in
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
 from ...ingress.route_keeper import stored_claims
 from ...leader.stored_units import StoredUnits, unit_record
-from ..access import Forbidden
 from ..call import Call
 from ..pace import Pace
 
@@ -99,47 +98,9 @@ async def reserve(
         return None
     snapshot = await call.read(_snapshot)
     held = [claim for claim in await _held(snapshot, pace) if claim.unit not in gone]
-    if call.keeps_rights:
-        _refuse_foreign_hosts(call, held, new, files)
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
-
-
-def _refuse_foreign_hosts(call: Call, held: list[Claim], new: list[Claim], files: Mapping[str, str]) -> None:
-    """An operator cannot change Route=, but chooses the names of instances, and with them what %i stands for."""
-    foreign = {host_of(claim.route): claim for claim in held if not call.may_operate(claim.unit)}
-    for claim in new:
-        other = foreign.get(host_of(claim.route))
-        if other is None or claim.unit in call.fleet.stored_units():
-            continue
-        if (claim.route, claim.tls) not in declared(family(claim.unit), files[claim.unit]).routes:
-            raise Forbidden(
-                f"{claim.unit} is new, and its name gives it Route={claim.route}, on a host name of {other.unit}, "
-                "which is not one of your units: an administrator starts it first"
-            )
-
-
-async def _refuse_foreign_services(call: Call, files: Mapping[str, str]) -> None:
-    """Keep an operator from joining the service of somebody else's units by the name of a new instance."""
-    if not call.keeps_rights:
-        return
-    pace, chosen = Pace(call.actor), dict[str, str]()
-    for unit, content in files.items():
-        if "%" in content and "@" in unit and not declared(family(unit), content).service:
-            chosen[declared(unit, content).service] = unit
-            await pace.spend(len(content))
-    chosen.pop("", None)
-    units = await call.read(lambda store: dict(store.range(UNITS, prefix_end(UNITS)))) if chosen else {}
-    for key, item in units.items():
-        other, content = name_in(UNITS, key), unit_record(item.value).content
-        if other.endswith(".service") and not call.may_operate(other):
-            if (service := declared(other, content).service) in chosen:
-                raise Forbidden(
-                    f"{chosen[service]} is new, and its name makes it a part of the service {service} of {other}, "
-                    "which is not one of your units: an administrator starts it first"
-                )
-            await pace.spend(len(content))
 
 
 async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:
@@ -151,7 +112,6 @@ async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Oper
             gone.add(unit)
         elif unit not in known or known[unit].record.hash != unit_record(value).hash:
             files[unit] = unit_record(value).content
-    await _refuse_foreign_services(call, {unit: content for unit, content in files.items() if unit not in known})
     return await reserve(call, files, gone | files.keys())
 
 

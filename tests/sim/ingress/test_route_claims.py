@@ -114,18 +114,21 @@ def test_an_instance_that_a_timer_creates_takes_no_route_away(edge: Edge) -> Non
 
 def test_an_operator_gets_no_route_and_no_service_of_others(edge: Edge) -> None:
     keys = {"path": "Route=shop.test/%i", "host": "Route=%i.test/admin", "part": "Service=%i", "own": "Route=own.test"}
-    edge.ask("unit.submit", files=[file(f"my-{name}@", text) for name, text in keys.items()])
+    timer = {"name": "my-tick@.timer", "content": "[Timer]\nOnActiveSec=1s\nUnit=my-path@%i.service\n"}
+    edge.ask("unit.submit", files=[timer, *(file(f"my-{name}@", text) for name, text in keys.items())])
     token = edge.ask("access.grant", name="ci", role="operator", units=["my-*"], ttl_s=600)["token"]
-    for unit in ("my-path@admin", "my-host@shop", "my-part@shop", "my-part@blog"):
-        with pytest.raises(Forbidden, match="not one of your units"):
+    for unit in ("my-path@admin", "my-host@shop", "my-part@shop", "my-tick@admin.timer"):
+        with pytest.raises(Forbidden, match="an administrator starts it first"):
             edge.ask("unit.start", token, units=[unit])
-    with pytest.raises(Forbidden, match="not one of your units"):
+    with pytest.raises(Forbidden, match="an administrator starts it first"):
         edge.ask("unit.submit", token, files=[file("my-host@shop", keys["host"])])
+    with pytest.raises(Forbidden, match="an administrator starts it first"):
+        edge.ask("unit.scale", token, unit="my-path@", count=1)
     for changed in ("Route=shop.test/admin", "Route=own.test\nService=shop"):
         with pytest.raises(Forbidden, match="only administrators change"):
             edge.ask("unit.update", token, files=[file("my-own@", changed)])
     for verb in ("ingress.enable", "ingress.disable"):
         with pytest.raises(Forbidden):
             edge.ask(verb, token)
-    edge.ask("unit.start", token, units=["my-host@preview", "my-part@mine", "my-own@1"])
+    edge.ask("unit.start", token, units=["my-own@1"])
     edge.ask("unit.update", token, files=[file("my-own@", keys["own"], version=2)])
