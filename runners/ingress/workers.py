@@ -100,7 +100,7 @@ class CurrentWorker:
         return {name for _, name in busy}
 
     def _abandon_unreachable(self, backend: str) -> None:
-        """End the requests that wait for a lost machine.  One that refuses connections is alive, and ends them itself."""
+        """End the requests that wait for a lost machine; one that refuses connections is alive."""
         rows = self._control.table(SERVERS, ("svname", "status", "lastchg", "last_chk"), backend)
         for name, status, seconds, cause in rows:
             is_lost = status.startswith("DOWN") and int(seconds) >= UNREACHABLE_S and "refused" not in cause
