@@ -93,6 +93,9 @@ lock release m1 --force
 lock history
 machine list
 machine show m1
+network enable
+network status
+network check
 cluster status
 cluster voters
 cluster history
@@ -180,8 +183,9 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
 
 
 def _equip(shell: Shell, folder: Path) -> None:
-    """Give the machines slots for releases, and the first one a certificate authority."""
+    """Give the machines slots for releases and a network, and the first one a certificate authority."""
     Publisher(shell.fleet, folder)
+    shell.fleet.add_networks()
     for machine in shell.fleet.machines:
         (folder / machine.name / "slots").mkdir(parents=True)
         machine.crash()

@@ -25,6 +25,7 @@ from brain.raft import Settings
 from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
+from runners.sim.network import SimNetwork
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
 from transport.router import agent_sender
@@ -113,6 +114,8 @@ class Fleet:
         #: makes the slots of a machine, and says which version its next start is of
         self.slots_of: Callable[[SimMachine], Any] | None = None
         self.has_engines = False
+        #: by machine; the host of one without an entry leaves its network alone
+        self.networks: dict[str, SimNetwork] = {}
         self._about = about or {}
         self.settings = PeerSettings(
             raft=Settings(), snapshot_entries=200, trailing_entries=50, segment_bytes=64 * 1024
@@ -147,6 +150,10 @@ class Fleet:
             if machine.name in self.agents:
                 machine.start()
 
+    def add_networks(self) -> None:
+        """Let every host change its machine's network, from its next start on."""
+        self.networks = {machine.name: SimNetwork(number) for number, machine in enumerate(self.machines, 1)}
+
     def join(self, name: str) -> None:
         """What a voter has decided when another machine joins."""
         change = ChangeConfig("add_learner", name, self.members[name])
@@ -174,6 +181,9 @@ class Fleet:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
         role = "agent" if machine.name in self.agents else "voter"
         identity = Identity(machine.name, machine.name, machine.name, "http://host", machine.name, {}, role, "sim")
+        if machine.name in self.networks:
+            ports = replace(ports, network=self.networks[machine.name])
+            identity = replace(identity, manages_network=True)
         identity = replace(identity, **self._about.get(machine.name, {}))
 
         def fatal(error: BaseException) -> None:

@@ -14,7 +14,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import docker
-import docker.errors
+
+from kernel.unix_http import UnixConnection
 
 from ...waiting import PATIENCE_S, wait_until
 from ..engine import SEARCH_PATH
@@ -177,8 +178,10 @@ class Machine:
         return docker.APIClient(f"unix://{self.process}/root/run/docker.sock", version="auto", timeout=PATIENCE_S)
 
     def _engine_answers(self) -> bool:
-        try:
-            self.engine().close()
-        except docker.errors.DockerException:
-            return False
-        return True
+        """Asked without the library, which leaks a socket for each connection that fails."""
+        with closing(UnixConnection(f"{self.process}/root/run/docker.sock", PATIENCE_S)) as connection:
+            try:
+                connection.request("GET", "/_ping")
+                return connection.getresponse().read() == b"OK"
+            except OSError:
+                return False

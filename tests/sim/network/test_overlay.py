@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,27 +13,21 @@ from actors.agent.rights import check_command
 from actors.machine import Identity
 from actors.operator.command import Command
 from actors.operator.commands import network_check
-from actors.ports import Ports
 from brain import commands
 from fleet.network.ranges import Route
 from fleet.network.records import CONFIG, NETWORK, PEERS, SUBNETS
-from kernel.sim import Faults, SimMachine, World
+from kernel.sim import Faults, World
 from runners.sim.network import SimNetwork, SimOverlay, simulated_peer
 
 from ..fleet import Fleet
 
 
 class Networked(Fleet):
-    """The voters m1, ... and the agents a1 and a2; the host of a machine without an entry leaves its network alone."""
+    """The voter m1 and the agents a1 and a2."""
 
-    def __init__(self, world: World, voters: int) -> None:
-        super().__init__(1, voters, world, agents=2)
-        self.networks = {machine.name: SimNetwork(number) for number, machine in enumerate(self.machines, 1)}
-
-    def _ports(self, machine: SimMachine) -> tuple[Ports, Identity, Callable[[BaseException], None]]:
-        ports, identity, fatal = super()._ports(machine)
-        network = self.networks.get(machine.name)
-        return replace(ports, network=network), replace(identity, manages_network=network is not None), fatal
+    def __init__(self, world: World) -> None:
+        super().__init__(1, 1, world, agents=2)
+        self.add_networks()
 
     def __getitem__(self, name: str) -> SimOverlay:
         return self.networks[name].overlay
@@ -68,7 +61,7 @@ class Networked(Fleet):
 @pytest.fixture
 def fleet() -> Iterator[Networked]:
     with World(1, Faults()) as world:
-        yield Networked(world, 1)
+        yield Networked(world)
 
 
 def test_enabling_gives_each_machine_a_subnet_and_then_writes_nothing(fleet: Networked) -> None:

@@ -1,0 +1,55 @@
+"""When a host may change its machine's network, and what it says about a machine that lacks something."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from fleet.network.port import NetworkError
+from fleet.network.ranges import DEFAULT_RANGES
+from fleet.network.records import Mode, NetworkConfig
+from host.config import HostConfig
+from host.network import network_address
+from runners.network import programs
+from runners.network.overlay import HostOverlay
+
+
+@pytest.mark.parametrize(
+    ("user", "config", "address"),
+    [
+        (0, HostConfig(transport="192.0.2.1:7001"), "192.0.2.1"),
+        (0, HostConfig(transport="[fd00:0::1]:7001"), "fd00::1"),
+        (1000, HostConfig(transport="192.0.2.1:7001"), ""),
+        (0, HostConfig(transport="192.0.2.1:7001", private_network=False), ""),
+        (0, HostConfig(transport="127.0.0.2:7001"), ""),
+        (0, HostConfig(transport="[::1]:7001"), ""),
+        (0, HostConfig(transport="0.0.0.0:7001"), ""),
+    ],
+)
+def test_only_root_with_a_real_address_may(
+    user: int, config: HostConfig, address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    assert network_address(config) == address
+
+
+def test_missing_programs_are_named_with_their_packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(programs, "find_program", lambda name: "")
+    overlay = HostOverlay(tmp_path, "0" * 32, "192.0.2.1", f"unix://{tmp_path}/engine", set())
+    survey = overlay.survey(NetworkConfig(Mode.WIREGUARD, *DEFAULT_RANGES[0]))
+    assert survey.missing == "ip, nft, wg are not installed; run: apt-get install iproute2 nftables wireguard-tools"
+    with pytest.raises(NetworkError, match="apt-get install nftables"):
+        programs.run_program(["nft", "list", "tables"])
+
+
+def test_a_key_lasts_and_damaged_files_are_replaced(tmp_path: Path) -> None:
+    def overlay() -> HostOverlay:
+        return HostOverlay(tmp_path, "0" * 32, "192.0.2.1", f"unix://{tmp_path}/engine", set())
+
+    first = overlay().identity()
+    assert overlay().identity() == first
+    for name in ("private-key", "plan.json"):
+        (tmp_path / "network" / name).write_bytes(b"\0damaged")
+    assert overlay().identity().public_key != first.public_key
+    assert overlay().saved_plan() is None
