@@ -18,8 +18,8 @@ from brain import commands
 from brain.store import Item
 from fleet.network.plan import Applied, Plan
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
-from fleet.network.ranges import DEFAULT_RANGES, subnets_of
-from fleet.network.records import CONFIG, PEERS, SUBNETS, Mode, NetworkConfig, PeerRecord, SubnetRecord
+from fleet.network.ranges import default_configs, subnets_of
+from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import refusal
 from fleet.records import MACHINES, key_of, name_in
 from kernel.actor import Ref, Timer, handles
@@ -105,8 +105,7 @@ class NetworkManager(StoreClient):
 
     async def _found(self) -> None:
         """Give a new cluster the network, if its first machine has an engine and all else that it needs."""
-        for ranges in DEFAULT_RANGES:
-            config = NetworkConfig(Mode.WIREGUARD, *ranges)
+        for config in default_configs([(await self._call(self._overlay.identity)).address]):
             survey = await self._call(partial(self._overlay.survey, config))
             if not survey.collision:
                 break

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from kernel.errors import BadRequest
 from kernel.host_port import PORT_MAX
 
-from .records import NetworkConfig
+from .records import Mode, NetworkConfig
 
 #: The prefix length of a machine's subnet.
 SUBNET_PREFIX = 24
@@ -24,6 +24,8 @@ DEFAULT_RANGES = (
 MTU_MIN, MTU_MAX = 576, 1420
 #: The blocks that are not routed on the internet (RFC 1918, RFC 6598, RFC 2544).
 _PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15")
+#: Google Cloud gives each region a part of it by default, and machines have no routes to the other parts.
+_REGIONS_BLOCK = "10.128.0.0/9"
 #: Routes with a shorter prefix stand for the default route, as the two halves that VPN clients add.
 _SPECIFIC_PREFIX = 8
 
@@ -54,6 +56,27 @@ def hardware_address(address: str) -> str:
 def subnets_of(container_range: str) -> tuple[str, ...]:
     """All subnets of a range, in ascending order."""
     return tuple(str(subnet) for subnet in IPv4Network(container_range).subnets(new_prefix=SUBNET_PREFIX))
+
+
+def default_configs(hosts: Iterable[str]) -> list[NetworkConfig]:
+    """The configurations to try for a cluster whose machines have these addresses or names, the best first."""
+    is_crowded = any(_is_within(host, _REGIONS_BLOCK) for host in hosts)
+    return [NetworkConfig(Mode.WIREGUARD, *ranges) for ranges in DEFAULT_RANGES[is_crowded:]]
+
+
+def address_collision(config: NetworkConfig, host: str) -> str:
+    """Why a machine with this address would be cut off by a configuration; empty if it would not."""
+    for kind, block in (("container", config.container_range), ("service", config.service_range)):
+        if _is_within(host, block):
+            return f"its address {host} is in the {kind} range {block}; choose another with --{kind}-range"
+    return ""
+
+
+def _is_within(host: str, block: str) -> bool:
+    try:
+        return IPv4Address(host) in IPv4Network(block)
+    except ValueError:  # a name, or IPv6
+        return False
 
 
 def check_config(config: NetworkConfig) -> None:

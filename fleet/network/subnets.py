@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from ipaddress import IPv4Network, ip_address
+from ipaddress import ip_address
 
-from .ranges import subnets_of
+from .ranges import address_collision, subnets_of
 from .records import NetworkConfig, PeerRecord, SubnetRecord
 
 #: 32 bytes in canonical base64, so that equal keys are equal texts.
@@ -35,8 +35,8 @@ def peer_problem(config: NetworkConfig, peer: PeerRecord) -> str:
     is_special = address.is_loopback or address.is_multicast or address.is_unspecified or address.is_reserved
     if is_special or str(address) != peer.address or "%" in peer.address:
         return "its address is not that of a single machine"
-    if any(address in IPv4Network(text) for text in (config.container_range, config.service_range)):
-        return f"its address {address} is inside a range of the network"
+    if overlap := address_collision(config, peer.address):
+        return overlap
     if not _PUBLIC_KEY.fullmatch(peer.public_key) or peer.public_key == _NO_KEY:
         return "its public key is not one of WireGuard"
     return ""

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -53,3 +57,18 @@ def test_a_key_lasts_and_damaged_files_are_replaced(tmp_path: Path) -> None:
         (tmp_path / "network" / name).write_bytes(b"\0damaged")
     assert overlay().identity().public_key != first.public_key
     assert overlay().saved_plan() is None
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+def test_an_engine_in_another_network_namespace_is_sent_nothing(tmp_path: Path) -> None:
+    """Its bridge would appear in a namespace that the host was not given."""
+    ask = "import sys; from runners.network.engine_network import *; EngineNetwork(sys.argv[1], 'wg').containers()"
+    with socket.socket(socket.AF_UNIX) as engine:
+        engine.bind(str(tmp_path / "engine"))
+        engine.listen()
+        words = ["unshare", "--net", sys.executable, "-c", ask, f"unix://{tmp_path}/engine"]
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+        assert "is not in this host's network" in done.stderr
+        with engine.accept()[0] as connection:
+            assert connection.recv(100) == b""

@@ -14,12 +14,13 @@ from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.network.plan import Survey
 from fleet.network.port import Overlay
-from fleet.network.ranges import DEFAULT_RANGES, check_config, subnets_of
-from fleet.network.records import CONFIG, PEERS, SUBNETS, Mode, NetworkConfig, PeerRecord, SubnetRecord
+from fleet.network.ranges import address_collision, check_config, default_configs, subnets_of
+from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import load_peer
 from fleet.records import MachineRecord, key_of
 from fleet.version import HAS_NETWORK, is_older
 from kernel.errors import BadRequest, Failed
+from kernel.host_port import host_of
 from kernel.problems import PROBLEM_CHARS_MAX
 
 from ...network.overlay import PROBLEM
@@ -144,7 +145,8 @@ async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
 async def _checked_config(call: Call, args: EnableArguments, before: NetworkConfig | None) -> NetworkConfig:
     """The configuration to store; a new one has the first default ranges that are free on all machines."""
     given = {name: value for name in NetworkConfig.__struct_fields__ if (value := getattr(args, name)) is not None}
-    bases = [before] if before is not None else [NetworkConfig(Mode.WIREGUARD, *ranges) for ranges in DEFAULT_RANGES]
+    hosts = {record.name: host_of(record.address) for record in call.fleet.machines().values()}
+    bases = [before] if before is not None else default_configs(hosts.values())
     refusals: list[BadRequest | Failed] = []
     for config in dict.fromkeys(replace(base, **given) for base in bases):
         try:
@@ -158,6 +160,7 @@ async def _checked_config(call: Call, args: EnableArguments, before: NetworkConf
             _refuse({name: _IN_USE for name, survey in surveys.items() if survey.containers})
         try:
             _refuse({name: survey.collision for name, survey in surveys.items()})
+            _refuse({name: address_collision(config, host) for name, host in hosts.items()})  # also those not asked
         except Failed as error:
             refusals.append(error)
         else:

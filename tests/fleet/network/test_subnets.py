@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleet.network.check import TARGETS_MAX, Observation, Result, Step, diagnose, pairs
-from fleet.network.ranges import DEFAULT_RANGES, Route, check_config, collision, subnets_of
+from fleet.network.ranges import DEFAULT_RANGES, Route, check_config, collision, default_configs, subnets_of
 from fleet.network.records import Mode, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import allocate, load_peer, refusal
 from kernel.errors import BadRequest
@@ -60,6 +60,11 @@ def test_a_collision_names_the_route_but_halves_of_a_default_route_are_none() ->
         CONFIG, [Route("10.0.0.0/8", "eth1")]
     )
     assert "--service-range" in collision(CONFIG, [Route("10.160.3.4", "eth0")])
+
+
+def test_defaults_avoid_the_regions_of_a_cloud() -> None:
+    assert default_configs(["10.0.0.1", "alpha.test", "fd00::1"])[0] == CONFIG
+    assert default_configs(["10.0.0.1", "10.182.0.2"])[0].container_range == "10.32.0.0/11"
 
 
 def test_5000_machines_get_distinct_subnets_and_keep_them() -> None:

@@ -23,10 +23,10 @@ from ..fleet import Fleet
 
 
 class Networked(Fleet):
-    """The voter m1 and the agents a1 and a2."""
+    """The voters m1, ... and the agents a1 and a2."""
 
-    def __init__(self, world: World) -> None:
-        super().__init__(1, 1, world, agents=2)
+    def __init__(self, world: World, voters: int) -> None:
+        super().__init__(1, voters, world, agents=2)
         self.add_networks()
 
     def __getitem__(self, name: str) -> SimOverlay:
@@ -61,7 +61,7 @@ class Networked(Fleet):
 @pytest.fixture
 def fleet() -> Iterator[Networked]:
     with World(1, Faults()) as world:
-        yield Networked(world)
+        yield Networked(world, 1)
 
 
 def test_enabling_gives_each_machine_a_subnet_and_then_writes_nothing(fleet: Networked) -> None:
@@ -95,6 +95,13 @@ def test_nothing_is_stored_if_a_machine_cannot_apply_it(fleet: Networked) -> Non
     assert "2 subnets, for 3 machines" in fleet.refusal("network.enable", container_range="10.9.0.0/23")
     assert fleet.stored() == set()
     assert {row["container_range"] for row in fleet.do("network.enable")} == {"10.32.0.0/11"}
+
+
+def test_a_range_must_not_cut_off_a_machine_that_takes_no_part(fleet: Networked) -> None:
+    del fleet.networks["a2"]
+    fleet._about["a2"] = {"address": "10.8.0.5:7001"}
+    fleet.ready()
+    assert "a2: its address 10.8.0.5 is in" in fleet.refusal("network.enable", container_range="10.8.0.0/16")
 
 
 def test_it_is_refused_while_an_agent_has_the_previous_version(
