@@ -71,7 +71,7 @@ def test_a_container_is_a_unit_like_any_other(cluster: Cluster, shared_engine: E
         cluster,
         "web",
         """Exec=sh -c 'trap "exit 0" TERM; httpd -f -p ${PORT} -h /www & wait'""",
-        own="Port=http\nHealthCheck=tcp://:PORT\nAnnounce=/services/web",
+        own="Port=http\nHealthCheck=tcp://:PORT\nAnnounce=/services/web\nWithdrawDelay=0",
     )
     cluster.start("web")
     row = cluster.row("web")

@@ -28,6 +28,7 @@ ExecStart=/usr/bin/env python3 -c 'import os,socket,time; s=socket.create_server
 [X-Argosy]
 Port=web
 Announce=/services/{name}
+WithdrawDelay=0
 LostAfter=1s
 """
 

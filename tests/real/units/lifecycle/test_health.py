@@ -18,7 +18,7 @@ def test_announced_while_healthy(cluster: Cluster, tmp_path: Path) -> None:
         "web@.service",
         service_file(
             f"ExecStart={UNIT} serve {flag}",
-            own="Port=http\nAnnounce=/services/web\nHealthCheck=http://:PORT/\n"
+            own="Port=http\nAnnounce=/services/web\nWithdrawDelay=0\nHealthCheck=http://:PORT/\n"
             "HealthInterval=100ms\nHealthRetries=2\nHealthTimeout=2s",
         ),
     )
@@ -65,7 +65,7 @@ def test_announcement_goes_with_the_process(cluster: Cluster, tmp_path: Path) ->
         service_file(
             f"ExecStart={UNIT} serve {tmp_path}",
             "Restart=no",
-            own="Port=http\nAnnounce=/services/web\nHealthCheck=tcp://:PORT\nHealthInterval=60s",
+            own="Port=http\nAnnounce=/services/web\nWithdrawDelay=0\nHealthCheck=tcp://:PORT\nHealthInterval=60s",
         ),
     )
     cluster.start("web@2")

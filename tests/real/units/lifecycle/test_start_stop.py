@@ -178,7 +178,7 @@ def test_a_unit_survives_its_shim_and_is_restarted_if_its_guard_dies_too(cluster
             f"ExecStart={UNIT} serve {tmp_path}",
             "Restart=always",
             "RestartSec=100ms",
-            own="Port=http\nAnnounce=/services/web\nHealthCheck=tcp://:PORT\nHealthInterval=100ms",
+            own="Port=http\nAnnounce=/services/web\nWithdrawDelay=0\nHealthCheck=tcp://:PORT\nHealthInterval=100ms",
         ),
     )
     cluster.start("web@3")
