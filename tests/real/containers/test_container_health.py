@@ -41,7 +41,7 @@ def file_of(cluster: Cluster, name: str, lines: str) -> Path:
     own = (
         f"{STAYS}\nPort=sql\nAnnounce=/services/{name}\nHealthCheck=tcp://:PORT\nHealthTimeout=60s\nHealthStartPeriod=0"
     )
-    text = f"[Container]\nImage={IMAGE}\nPull=never\nStopSignal=KILL\n{lines}\n[X-Argosy]\n{own}\nUpdate=monitor 0s, deadline 10s\n"
+    text = f"[Container]\nImage={IMAGE}\nPull=never\nStopSignal=KILL\n{lines}\n[X-Argosy]\n{own}\nWithdrawDelay=0\nUpdate=monitor 0s, deadline 10s\n"
     return cluster.write_unit(f"{name}.container", text)
 
 

@@ -22,6 +22,7 @@ http.server.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), H).serve_forever(
 [X-Argosy]
 Port=http
 Announce=/services/api
+WithdrawDelay=0
 HealthCheck=http://:PORT/
 HealthInterval=200ms
 HealthStartPeriod=1s
