@@ -58,6 +58,21 @@ class SimProxy:
         return frozenset(server.instance for server in (self.wanted.servers.get(route, ()) if self.wanted else ()))
 
 
+def add_proxies(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> dict[str, SimProxy]:
+    """Give each machine a proxy from its next start on; returns them by name."""
+    proxies, ports_of = {machine.name: SimProxy() for machine in fleet.machines}, fleet._ports
+
+    def with_proxy(machine: Any) -> Any:
+        ports, *rest = ports_of(machine)
+        return replace(ports, proxy=proxies[machine.name]), *rest
+
+    monkeypatch.setattr(fleet, "_ports", with_proxy)
+    # simulated processes do not notify
+    monkeypatch.setattr(ingress, "unit_file", lambda pairs: unit_file(pairs).replace("=notify", "=exec"))
+    fleet.books.everywhere.add(ingress.UNIT)
+    return proxies
+
+
 def file(name: str, keys: str, version: int = 1) -> dict[str, str]:
     """A unit that does not run as root, with these lines of [X-Argosy]."""
     head = f"[Service]\nExecStart=/bin/serve {version}\nUser=app\n[X-Argosy]\nUpdate=monitor 1s\n"
@@ -69,20 +84,8 @@ class Edge(Stage):
 
     def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch, size: int = 1, agents: int = 0) -> None:
         self.proxies: dict[str, SimProxy] = {}
-        # simulated processes do not notify
-        monkeypatch.setattr(ingress, "unit_file", lambda pairs: unit_file(pairs).replace("=notify", "=exec"))
-        super().__init__(world, 1, size, self._add_proxies, agents)
-        self.fleet.books.everywhere.add(ingress.UNIT)
+        super().__init__(world, 1, size, lambda fleet: self.proxies.update(add_proxies(fleet, monkeypatch)), agents)
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
-
-    def _add_proxies(self, fleet: Fleet) -> None:
-        ports_of = fleet._ports
-
-        def with_proxy(machine: Any) -> Any:
-            ports, *rest = ports_of(machine)
-            return replace(ports, proxy=self.proxies.setdefault(machine.name, SimProxy())), *rest
-
-        fleet._ports = with_proxy  # type: ignore[method-assign]
 
     def send(self, verb: str, token: str = "", on: str = "m1", **args: Any) -> Any:
         """Send a command once, and return its future."""
