@@ -7,12 +7,14 @@ import subprocess
 import threading
 from base64 import b64encode
 from collections.abc import Iterator
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
 import pytest
+from docker.errors import APIError
 
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, argosy_command, environment, running
@@ -32,8 +34,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, shared_engine: EngineHere)
 @pytest.fixture(autouse=True)
 def _no_units_are_left(cluster: Cluster, shared_engine: EngineHere) -> Iterator[None]:
     yield
-    cluster.destroy_all()
+    if units := [row["unit"] for row in cluster.units()]:
+        cluster.ask("unit.stop", units=units, no_block=True)
     client = shared_engine.client()
+    for left in client.containers():  # as the first process, sleep would ignore SIGTERM until the stop times out
+        with suppress(APIError):
+            client.kill(left["Id"])
+    cluster.destroy_all()
     wait_until("every container to be gone", lambda: not client.containers(all=True))
     client.close()
 
