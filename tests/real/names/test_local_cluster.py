@@ -6,12 +6,30 @@ from pathlib import Path
 
 import dns.message
 import dns.query
+import pytest
 from dns.rcode import Rcode
 
 from cli.provision.local_cluster import DNS
+from host.config import ConfigError, load
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, processes_of, running
+
+
+def test_the_settings_of_the_resolver() -> None:
+    def settings(**flags: object) -> tuple[object, object]:
+        config = load(None, {"data-dir": "/data", **flags})
+        return config.dns_address, config.dns_forwarders
+
+    assert settings() == (None, None)
+    assert settings(dns="[::1]:5301", dns_forward=["none"]) == (("::1", 5301), ())
+    assert settings(dns_forward=["2001:db8::1", "192.0.2.1:54"])[1] == (("2001:db8::1", 53), ("192.0.2.1", 54))
+    for address in ("0.0.0.0:53", "192.0.2.1:53", "localhost:53", "127.0.0.1:0", "127.0.0.1:x"):
+        with pytest.raises(ConfigError, match=r"--dns: .* is not a loopback address"):
+            settings(dns=address)
+    for servers in (["dns.test"], ["none", "192.0.2.1"], ["192.0.2.1:70000"]):
+        with pytest.raises(ConfigError, match=r"--dns-forward: .* is not an IP address"):
+            settings(dns_forward=servers)
 
 
 def test_names_lead_to_the_instances(tmp_path: Path) -> None:
@@ -40,9 +58,6 @@ def test_names_lead_to_the_instances(tmp_path: Path) -> None:
         ]
         cluster.destroy("api@1")
         wait_until("one instance", lambda: ports() == {second})
-        wait_until("the metric", lambda: 'argosy_dns_queries_total{outcome="refused"} 1' in metrics_of(cluster))
+        refused = 'argosy_dns_queries_total{outcome="refused"} 1'
+        wait_until("the metric", lambda: refused in cluster.http(1, "GET", "/metrics").text)
     assert not processes_of(cluster.dir)
-
-
-def metrics_of(cluster) -> str:
-    return cluster.http(1, "GET", "/metrics").text

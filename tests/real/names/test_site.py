@@ -5,15 +5,18 @@ The tests share one site, and the last one cuts the power of its agent.
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
+from ipaddress import IPv4Address
 
 import pytest
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS
-from ..network import images
+from ..network import clients, images
 from ..network.site import Site, missing, running_site
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
@@ -117,7 +120,8 @@ def test_containers_reach_every_kind_of_service(site: Site, client: str) -> None
 
 def test_a_process_reaches_services_and_the_machine_keeps_its_resolver(site: Site) -> None:
     for name, port in (("db", "8080"), ("api", "80"), ("plain", "8080"), ("old", "8080")):
-        assert site.ok("unit", "exec", "shell", "--", str(images.probe()), "get", name, port).split()[0] == name
+        done = site.argosy("unit", "exec", "shell", "--", str(images.probe()), "get", name, port)
+        assert (done.returncode, done.stdout.split()[:1]) == (0, [name]), done.stderr
     assert site[1].ok("cat", "/etc/resolv.conf").split() == ["nameserver", site.client.address]
 
 
@@ -133,8 +137,10 @@ def test_connections_take_turns_and_a_container_reaches_itself(site: Site) -> No
 
 
 def test_an_address_works_without_a_lookup(site: Site) -> None:
-    assert address_of(site, "shop-web") not in site[2].ok("nft", "list", "set", "ip", "argosy-services", "known")
-    assert site[2].ok(str(images.probe()), "get", address_of(site, "shop-web"), "8080").startswith("web")
+    address = address_of(site, "both")
+    assert address not in re.findall(r"[\d.]+", site[2].ok("nft", "list", "set", "ip", "argosy-services", "known"))
+    assert site[2].ok(str(images.probe()), "get", address, "8080").split()[0] in ("near", "far")
+    assert "refused" in site[2].run(str(images.probe()), "get", str(IPv4Address(address) + 1), "8080").stderr
 
 
 def test_a_service_without_instances_refuses_at_once(site: Site) -> None:
@@ -150,6 +156,23 @@ def test_the_resolver_does_not_answer_other_machines(site: Site) -> None:
     assert site[1].run(sys.executable, "-c", ask).returncode == 0
     for machine in (site.client, site[2]):
         assert "Timeout" in machine.run(sys.executable, "-c", ask).stderr
+
+
+def test_a_withdrawn_instance_keeps_its_connections_and_gets_no_new_ones(site: Site) -> None:
+    site.submit({"slow.service": files(site)["api.service"].replace("Port=http", "Port=http\nWithdrawDelay=1min")})
+    site.ok("unit", "start", "slow")
+    reach(site, "near", "slow", 80)
+    with closing(clients.connect(site.process_of("near"), f"{address_of(site, 'slow')}:80", "slow")) as connection:
+        assert clients.post(connection).startswith("api")
+        site.ok("unit", "stop", "--no-block", "slow")
+        wait_until("the refusal", lambda: "refused" in get(site, "near", "slow", 80)[0])
+        assert clients.post(connection).startswith("api")
+
+
+def test_the_table_returns_after_the_firewall_is_flushed(site: Site) -> None:
+    site[1].ok("nft", "delete", "table", "ip", "argosy-services")
+    wait_until("the table", lambda: site[1].run("nft", "list", "table", "ip", "argosy-services").returncode == 0)
+    assert get(site, "near", "db")[0] == "db"
 
 
 def test_names_work_without_the_host_process_and_the_quorum(site: Site) -> None:

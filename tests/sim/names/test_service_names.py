@@ -12,10 +12,12 @@ import pytest
 from actors.network import service_names
 from actors.replica.messages import Propose
 from brain import commands
+from fleet.container.section import PrivateNetwork
+from fleet.network.attachments import Attached, Attachment
 from fleet.network.lookup import Found
 from fleet.network.names_port import Flows
-from fleet.network.records import CONFIG, Mode, NetworkConfig
-from fleet.network.services import ADDRESSES, SERVICES
+from fleet.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
+from fleet.network.services import ADDRESSES, ALIASES, SERVICES
 from fleet.network.translation import TABLE
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames
@@ -56,8 +58,11 @@ class Site(Stage):
         fleet._ports = equipped
 
     def enable(self, service_range: str) -> None:
-        put = Propose(commands.put(CONFIG, NetworkConfig(Mode.ROUTES, "10.128.0.0/11", service_range).dump()))
-        self.fleet._until(lambda machine: machine.host.raft.ask(put, block=False), 30.0, "enable")
+        self.write(CONFIG, NetworkConfig(Mode.ROUTES, "10.128.0.0/11", service_range).dump())
+
+    def write(self, key: bytes, value: bytes) -> None:
+        put = Propose(commands.put(key, value))
+        self.fleet._until(lambda machine: machine.host.raft.ask(put, block=False), 30.0, "a write")
 
     def run(self, **files: str) -> None:
         self.put(**files)
@@ -113,6 +118,33 @@ def test_an_address_outlives_instances_and_leaders(world: World) -> None:
     revision = site.machine("m1").host.raft.view.store.revision
     world.run(15)
     assert site.machine("m1").host.raft.view.store.revision == revision, "an idle cluster writes nothing"
+
+
+def test_an_alias_leads_to_a_service_or_to_one_instance(world: World) -> None:
+    site = Site(world)
+    text = "[Container]\nImage=db\nNetwork=shop.network\nNetworkAlias=db\nNetworkAlias=node-%i\n"
+    site.fleet.do("unit.submit", files=[{"name": "shop-db@.container", "content": text}])
+    site.do("unit.load", "shop-db@1", no_block=True)
+    site.wait(lambda: site.keys(ALIASES))
+    (key,) = site.keys(ALIASES)
+    network, alias = key.removeprefix(ALIASES).decode().split("/")
+    assert alias == "db", "node-1 would lead to the other instances as soon as there are any"
+
+    client = Attachment("web.service", "10.128.3.2", (PrivateNetwork(network),))
+    site.machine("a1").host.system.publish(Attached((client,)))
+    for machine, address in (("m2", "10.128.1.2"), ("m1", "10.128.0.2")):  # it has moved from a lost machine
+        site.write(
+            MEMBERS + f"{network}/{machine}/shop-db@1.service".encode(), MemberRecord(address, ("node-1",)).dump()
+        )
+    world.run(0.5)
+    assert site.resolve("a1", "db", client.address).addresses == (site.addresses()["shop-db"],)
+    assert site.resolve("a1", "node-1", client.address).addresses == ("10.128.0.2",)
+    assert not isinstance(site.names["a1"].look_up("db"), Found)
+
+    site.do("unit.destroy", "shop-db@1")
+    site.wait(lambda: not site.keys(ALIASES))
+    site.machine("a1").host.system.publish(Attached(()))
+    site.wait(lambda: not site.names["a1"].table.networks)
 
 
 def test_a_full_range_is_reported_and_a_new_one_is_used(world: World) -> None:
