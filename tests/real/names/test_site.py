@@ -162,7 +162,7 @@ def test_a_withdrawn_instance_keeps_its_connections_and_gets_no_new_ones(site: S
     site.submit({"slow.service": files(site)["api.service"].replace("Port=http", "Port=http\nWithdrawDelay=1min")})
     site.ok("unit", "start", "slow")
     reach(site, "near", "slow", 80)
-    with closing(clients.connect(site.process_of("near"), f"{address_of(site, 'slow')}:80", "slow")) as connection:
+    with closing(clients.connect(site.process_of("near"), address_of(site, "slow"), "slow")) as connection:
         assert clients.post(connection).startswith("api")
         site.ok("unit", "stop", "--no-block", "slow")
         wait_until("the refusal", lambda: "refused" in get(site, "near", "slow", 80)[0])

@@ -16,12 +16,12 @@ from fleet.container.section import PrivateNetwork
 from fleet.network.attachments import Attached, Attachment
 from fleet.network.lookup import Found
 from fleet.network.names_port import Flows
+from fleet.network.port import NetworkState
 from fleet.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
 from fleet.network.services import ADDRESSES, ALIASES, SERVICES
 from fleet.network.translation import TABLE
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames
-from runners.sim.network import SimNetwork
 
 from ..fleet import Fleet
 from ..stage import Stage
@@ -37,23 +37,19 @@ class Site(Stage):
     """A fleet with the private network; the ports of a machine outlive its host process."""
 
     def __init__(self, world: World, agents: int = 1, service_range: str = "10.160.0.0/16") -> None:
-        self.names: dict[str, SimNames] = {}
-        self.networks: dict[str, SimNetwork] = {}
         super().__init__(world, 1, before=self._equip, agents=agents)
         self.enable(service_range)
         self.wait(lambda: all(network.state.is_ready for network in self.networks.values()))
 
     def _equip(self, fleet: Fleet) -> None:
-        plain = fleet._ports
-        for number, machine in enumerate(fleet.machines):
-            self.names[machine.name], self.networks[machine.name] = SimNames(), SimNetwork(number)
+        fleet.add_networks()
+        self.networks, plain = fleet.networks, fleet._ports
+        self.names = {name: SimNames() for name in self.networks}
 
         def equipped(machine: Any) -> Any:
             ports, identity, fatal = plain(machine)
-            network = self.networks[machine.name]
-            network.state = type(network.state)()
-            ports = replace(ports, names=self.names[machine.name], network=network)
-            return ports, replace(identity, manages_network=True), fatal
+            self.networks[machine.name].state = NetworkState()  # a new host process knows nothing
+            return replace(ports, names=self.names[machine.name]), identity, fatal
 
         fleet._ports = equipped
 
