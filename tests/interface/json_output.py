@@ -96,6 +96,7 @@ machine show m1
 network enable
 network status
 network check
+service list
 cluster status
 cluster voters
 cluster history

@@ -17,7 +17,20 @@ from ..cluster import Cluster
 
 OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manager", "updater", "control", "gateway")
 #: ``test_agents`` kills these one by one, with agents that need them; here they are killed all at once.
-MORE_ACTORS = ("certificates", "desk", "electorate", "relay", "secret-keys", "subnets", "volume-operations", "volumes")
+MORE_ACTORS = (
+    "certificates",
+    "desk",
+    "electorate",
+    "ingress",
+    "names",
+    "relay",
+    "routes",
+    "secret-keys",
+    "service-records",
+    "subnets",
+    "volume-operations",
+    "volumes",
+)
 
 
 @pytest.fixture(scope="module")
