@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from ...waiting import wait_until
+from ..cluster import run_argosy
 from . import images
 from .site import Site, missing, running_site
 
@@ -136,6 +138,36 @@ def test_the_rules_outlive_the_host_and_return_after_a_flush(site: Site) -> None
         wait_until(table, lambda: address in site[1].run("nft", "list", "table", family, table).stdout)
     assert get(site, "shop-web", address).startswith("shop-db")
     assert is_blocked(site, "blog-db", address)
+
+
+def test_the_engine_stands_in_on_a_local_cluster(site: Site, tmp_path: Path) -> None:
+    machine = site[2]
+
+    def argosy(*words: str) -> str:
+        done = run_argosy(tmp_path, *words, before=tuple(machine.command()))
+        assert done.returncode == 0, done.stderr + done.stdout
+        return done.stdout
+
+    def networks() -> str:
+        return machine.ok("docker", "network", "ls", "--quiet", "--filter", "label=argosy.stand-in")
+
+    files = {
+        "a.network": "[Network]\n",
+        "b.network": "[Network]\n",
+        "one.container": server("one", "m1", "Network=a.network", "Network=b.network:alias=db"),
+        "two.pod": "[Pod]\nNetwork=b.network\n[X-Fleet]\nMachineID=m2\n" + _KEEPS,
+        "two.container": server("two", "", "Pod=two.pod"),
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    argosy("up", "--machines", "2", "--port-offset", "1000", "--detach", "--dir", str(tmp_path / "local"))
+    try:
+        argosy("unit", "start", str(tmp_path / "one.container"), str(tmp_path / "two.container"))
+        assert get(site, "two", "db").startswith("one")
+        assert len(networks().split()) == 2
+    finally:
+        argosy("down", "--dir", str(tmp_path / "local"))
+    assert not networks()
 
 
 def test_a_pod_shares_its_network_and_moves_as_one(site: Site) -> None:
