@@ -31,6 +31,9 @@ OF_FILE = {"LATE": "late", "ONE": "11"}
 COMPANIONS = {
     "plain.volume": "[Volume]\n",
     "named.volume": '[Volume]\nVolumeName="own-name"\n',
+    "plain.network": "[Network]\n",
+    "named.network": '[Network]\nNetworkName="own-net"\n',
+    "each@.network": "[Network]\n",
     "app.image": "[Image]\nImage=r.example/from-file:1\n",
 }
 PLAIN = ["a", "B", "é", "\u00a0", "7", "-", "=", "#", "x;", "%%", "%n", "%i", "%p", "$$", "${ONE}", "${TWO}", "${LATE}"]
@@ -111,6 +114,8 @@ class Generator:
             "ReadOnly": lambda: quoted(one("yes", "True", "ON", "1", "no", "0")),
             "AddCapability": lambda: self._some(lambda: quoted(one("CAP_CHOWN", "cap_kill")), " "),
             "DNS": lambda: one("192.0.2.1", "192.0.2.${ONE}"),
+            "Network": lambda: one("plain", "named", "each@") + ".network" + one("", ":alias=x", ":alias=y,alias=%p"),
+            "NetworkAlias": lambda: one("db", "%p-${ONE}"),
             "Volume": lambda: f"{self._source()}:{self._target()}{one('', ':ro', ':Z')}",
             "Mount": lambda: self._some(self._mount, " "),
         }
@@ -133,7 +138,12 @@ def of_podman(unit: str, service: str) -> dict[str, Any]:
     for row in csv.reader(flags["--mount"]):
         options = {key: value for key, _, value in (option.partition("=") for option in row)}
         mounts.append((options["source"], options["dst"], "ro" in options))
+    networks: dict[str, set[str]] = defaultdict(set)
+    for name, _, listed in (network.partition(":") for network in flags["--network"]):
+        networks[name] |= {*flags["--name"], *flags["--hostname"], *flags["--network-alias"]}
+        networks[name] |= {*re.findall("alias=([^,]+)", listed)}
     return {
+        "networks": networks,
         "image": word,
         "command": list(words),
         **{name: dict(pair.split("=", 1) for pair in flags[f"--{name}"]) for name in ("env", "label", "sysctl")},
@@ -160,11 +170,14 @@ class _Files(dict[str, bytes]):
 def of_argosy(unit: str, path: Path) -> dict[str, Any]:
     """The same settings, in the request that creates the container."""
     files = _Files()
-    found = start(parser.load(unit, dialect.marked(FileReader().read(str(path)).merged()[0]))[0], files).create
+    spec = parser.load(unit, dialect.marked(FileReader().read(str(path)).merged()[0]))[0]
+    assert spec.container is not None
+    found = start(spec, files).create
     options = found["HostConfig"]
     mounts = [(*bind.split(":")[:2], bind.endswith(":ro")) for bind in options.get("Binds", ())]
     mounts += [(mount["Source"], mount["Target"], mount["ReadOnly"]) for mount in options.get("Mounts", ())]
     return {
+        "networks": {network.name: {*network.aliases} for network in spec.container.private_networks},
         "image": found["Image"],
         "command": found.get("Cmd", []),
         "env": dict(pair.split("=", 1) for pair in found["Env"]),

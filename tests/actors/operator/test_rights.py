@@ -121,13 +121,13 @@ def test_the_name_of_an_instance_makes_no_operator_root() -> None:
     "stored",
     [
         *(PROCESS + f"{line}\n" for line in ("User=%i", "Group=%i", "SupplementaryGroups=web %I", "Group=%%%i")),
-        CONTAINER + "GroupAdd=%i\n",
+        *(CONTAINER + f"{line}\n" for line in ("GroupAdd=%i", "Network=app@.network", "NetworkAlias=%i")),
         PROCESS + "[X-Argosy]\nService=%i\n",
     ],
 )
 def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored: str) -> None:
     for command in (asked("unit.start", units=["api@disk"]), asked("unit.scale", unit="api@", count=2)):
-        with pytest.raises(Forbidden, match=r"api@(disk|2).service is new, and its name chooses a user or group"):
+        with pytest.raises(Forbidden, match=r"api@(disk|2).service is new, and its name chooses a user"):
             run(*command, stored, {"api@1.service": stored})
     run(*asked("unit.start", units=["api@1"]), stored, {"api@1.service": stored})
     run(*asked("unit.scale", unit="api@", count=1), stored, {"api@1.service": stored})
