@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
@@ -36,8 +36,8 @@ ATTACHMENTS = "attachments"
 ATTACH_S_MAX, CHECK_S = 3.0, 0.01
 #: Seconds until a step that failed is repeated, and between two searches for the addresses of units that are gone.
 RETRY_S, SWEEP_S = 0.5, 30.0
-#: Records in one transaction.
-WRITES_MAX = 64
+#: Records in one transaction, and those that are kept decoded.
+WRITES_MAX, RECORDS_MAX = 64, 65_536
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Attachments(StoreClient):
     ) -> None:
         super().__init__(raft_ref)
         self._machine, self._network, self._bridge, self._containers = machine, network, bridge, containers
-        self._state = NetworkState()
+        self._state = network.state
         self._attached = {attachment.unit: attachment for attachment in bridge.saved.containers}
         self._last_address = bridge.saved.last_address
         self._followed: dict[str, Mirror] = {}
@@ -88,6 +88,8 @@ class Attachments(StoreClient):
     @handles(NetworkState)
     def _on_state(self, state: NetworkState) -> None:
         self._state = state
+        if state.is_ready:
+            self._begin("ports")
         self._begin("rules")
 
     @handles(TableLost)
@@ -95,6 +97,7 @@ class Attachments(StoreClient):
         if message.table == isolation.TABLE:
             self._script, self._admitted, self._unread = "", {}, set()
             self._begin("rules")
+        elif message.table == isolation.PORTS_TABLE:
             self._begin("ports")
 
     @handles(Attach)
@@ -189,6 +192,8 @@ class Attachments(StoreClient):
         del self._running[step]
 
     async def _restore_ports(self) -> None:
+        """The runner of containers fills this table; the network's port reports its loss once it has seen it."""
+        await self.outcome(partial(self._network.nft, isolation.PORTS_TABLE, isolation.ADD_PORTS_TABLE))
         await self.outcome(self._bridge.restore_ports)
 
     async def _write_records(self) -> None:
@@ -251,12 +256,16 @@ class Attachments(StoreClient):
 
     def _remote_members(self, name: str) -> set[str]:
         """The addresses of a network on other machines; about its own subnet, this machine knows better."""
-        found, own = set(), self._state.subnet.rpartition(".")[0] + "."
-        for item in self._followed[name].items.values():
-            try:
-                record = MemberRecord.load(item.value)
-            except msgspec.DecodeError:
-                continue
-            if attachments.is_valid(record) and not record.address.startswith(own):
-                found.add(record.address)
-        return found
+        own = self._state.subnet.rpartition(".")[0] + "."
+        addresses = (_address_in(item.value) for item in self._followed[name].items.values())
+        return {address for address in addresses if address and not address.startswith(own)}
+
+
+@lru_cache(RECORDS_MAX)
+def _address_in(value: bytes) -> str:
+    """The address of a member record; empty if the record is invalid."""
+    try:
+        record = MemberRecord.load(value)
+    except msgspec.DecodeError:
+        return ""
+    return record.address if attachments.is_valid(record) else ""

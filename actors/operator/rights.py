@@ -119,10 +119,11 @@ def _leaves_its_directory(instance: str) -> bool:
 
 
 def _check_new_instance(unit: str, known: StoredUnits) -> None:
-    """Raise :class:`Forbidden` if the name of an instance chooses a user or group, as with ``User=%i``."""
+    """Raise :class:`Forbidden` if the name of an instance chooses a user, group or network, as with ``User=%i``."""
     if setting := named_identity(unit, known):
         raise Forbidden(
-            f"{unit} is new, and its name chooses a user or group ({setting}): an administrator starts it first"
+            f"{unit} is new, and its name chooses a user, group or network ({setting}): "
+            "an administrator starts it first"
         )
 
 

@@ -19,6 +19,7 @@ from actors.operator.verbs import machine as machine_verbs
 from brain.protocol import EXTERNAL
 from kernel.documents import Value, dump_toml
 from runners import boot as launcher
+from runners.containers import engine_networks
 from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from transport import tls
@@ -256,6 +257,8 @@ def stop_cluster(folder: Path) -> None:
             _signal(pid, signal.SIGKILL)
         kill_marked(str(home))
         Credentials(home).clear()
+    for home in homes(folder):
+        engine_networks.remove_all(home)
 
 
 def down(folder: Path) -> None:

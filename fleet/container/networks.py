@@ -59,7 +59,8 @@ def join(spec: ContainerSpec, network: PrivateNetwork, options: str) -> str | No
 
 def complete(spec: ContainerSpec, default_name: str) -> list[tuple[str, str]]:
     """Give a container its names in each network, as Podman does; returns pairs of a key and a warning."""
-    own = [name.lower() for name in (spec.name or default_name, spec.hostname) if ALIAS.fullmatch(name.lower())]
+    given = {"ContainerName": (spec.name or default_name).lower(), "HostName": spec.hostname.lower()}
+    own = [name for key, name in given.items() if key not in spec.late_keys and ALIAS.fullmatch(name)]
     for network in spec.private_networks:
         network.aliases = list(dict.fromkeys(own + spec.aliases + network.aliases)) if network.has_names else []
     if spec.aliases and not spec.private_networks and not has_engine_names(spec):

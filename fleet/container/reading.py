@@ -242,6 +242,8 @@ class _Reader:
         warnings = networks.complete(inner, default_name)
         if self._is_pod:
             pods.hold(inner, default_name)
+            if not any((s.section, s.key) == ("Service", "Restart") for s in self._settings):
+                spec.restart = "on-failure"  # as in Quadlet
         elif inner.pod:
             self._check_member()
         inner.dns = inner.dns or list(dict.fromkeys(self._servers))

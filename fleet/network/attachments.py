@@ -115,7 +115,9 @@ def readiness(state: NetworkState | None, host: str) -> str:
     """
     if state is None:
         return READY if is_loopback(host) else FORBIDDEN
-    return DISABLED if state.config is None else READY if state.is_ready else BROKEN
+    if state.config is None:
+        return DISABLED
+    return READY if state.is_ready and not state.engine_problem else BROKEN
 
 
 def refusal(spec: UnitSpec, network: str) -> str:

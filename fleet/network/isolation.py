@@ -12,6 +12,8 @@ from ..records import Record
 from .records import BRIDGE, NetworkConfig
 
 TABLE, PORTS_TABLE = "argosy-isolation", "argosy-ports"
+#: Creates the table unless it exists.
+ADD_PORTS_TABLE = f"add table bridge {PORTS_TABLE}\n"
 
 
 def _replaced(family: str, table: str, body: str) -> str:

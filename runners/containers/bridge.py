@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -44,7 +45,8 @@ class MachineBridge(Bridge):
 
     def save(self, saved: SavedAttachments, done: Done) -> None:
         self.saved = saved
-        self._spawn(self._in_turn(self._saving, lambda: write_atomically(self._attachments_file, saved.dump()), done))
+        write = partial(write_atomically, self._attachments_file, saved.dump(), sync=True)
+        self._spawn(self._in_turn(self._saving, write, done))
 
     def restore_ports(self, done: Done) -> None:
         self._spawn(self._in_turn(self._starting, lambda: self._load(self._ports), done))

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from fleet import workloads
+from fleet.container import pods
 from fleet.container.arguments import ImageSource
 from fleet.workloads import Event
 
@@ -130,6 +131,8 @@ class Containers(workloads.Containers):
         task.add_done_callback(lambda finished: None if finished.cancelled() else done(finished.result()))
 
     async def _fetch(self, unit: str, source: ImageSource) -> str:
+        if source.image == pods.IMAGE:  # it is made when the pod starts
+            return ""
         try:
             await ImagePull(self._calls, unit).run(source, lambda: None)
         except (Refused, EngineUnavailable) as error:

@@ -28,6 +28,8 @@ _PREFIX = Path(__file__).parents[2] / ".cache/conda/podman"
 FILES = 100
 SERVICE = '[Service]\nEnvironment=ONE=1 "TWO=a b" DIR=/srv/d\nEnvironmentFile=/service.env\n'
 OF_FILE = {"LATE": "late", "ONE": "11"}
+#: A host name that only the machine knows, and that is therefore no name in a network.
+LATE_NAME = "h11"
 COMPANIONS = {
     "plain.volume": "[Volume]\n",
     "named.volume": '[Volume]\nVolumeName="own-name"\n',
@@ -115,7 +117,7 @@ class Generator:
             "AddCapability": lambda: self._some(lambda: quoted(one("CAP_CHOWN", "cap_kill")), " "),
             "DNS": lambda: one("192.0.2.1", "192.0.2.${ONE}"),
             "Network": lambda: one("plain", "named", "each@") + ".network" + one("", ":alias=x", ":alias=y,alias=%p"),
-            "NetworkAlias": lambda: one("db", "%p-${ONE}"),
+            "NetworkAlias": lambda: one("db", "%p-%i"),
             "Volume": lambda: f"{self._source()}:{self._target()}{one('', ':ro', ':Z')}",
             "Mount": lambda: self._some(self._mount, " "),
         }
@@ -140,7 +142,7 @@ def of_podman(unit: str, service: str) -> dict[str, Any]:
         mounts.append((options["source"], options["dst"], "ro" in options))
     networks: dict[str, set[str]] = defaultdict(set)
     for name, _, listed in (network.partition(":") for network in flags["--network"]):
-        networks[name] |= {*flags["--name"], *flags["--hostname"], *flags["--network-alias"]}
+        networks[name] |= {*flags["--name"], *flags["--hostname"], *flags["--network-alias"]} - {LATE_NAME}
         networks[name] |= {*re.findall("alias=([^,]+)", listed)}
     return {
         "networks": networks,

@@ -47,8 +47,8 @@ class NetworkHook(Hook):
                 raise NetworkError(state.reason)
             return ""
         actor = self.context.system.find(ATTACHMENTS)
-        if actor is None or not state.is_ready:
-            raise NetworkError(state.reason or "it is being set up")
+        if actor is None or not state.is_ready or state.engine_problem:
+            raise NetworkError(state.engine_problem or state.reason or "it is being set up")
         address: str = await turns.ask(actor, Attach(attachments.wanted_by(spec)), ATTACH_S_MAX + 2.0)
         return address
 

@@ -164,7 +164,7 @@ def test_a_pod_is_a_unit_with_the_ports_and_names() -> None:
     assert attachments.wanted_by(unit).networks == (PrivateNetwork("systemd-front", ["shop", "www"]),)
     assert (run.source.pull, run.create["Hostname"]) == ("never", "shop")
     assert list(run.create["HostConfig"]["PortBindings"]) == ["80/tcp"]
-    assert unit.volumes == ()
+    assert (unit.volumes, unit.restart) == ((), "on-failure")
     assert attachments.joins_bridge(pod()) and not attachments.joins_bridge(pod("Network=host"))
 
 

@@ -190,6 +190,11 @@ def test_a_pod_shares_its_network_and_moves_as_one(site: Site) -> None:
 
     home = check()
     assert get(site, "shop-web", "app", 81).startswith("back")
+    machine, holder = site.container("app-pod")
+    before = {site.container(unit)[1] for unit in members}
+    machine.ok("docker", "kill", holder)
+    wait_until("they run anew", lambda: before.isdisjoint(site.container(unit)[1] for unit in members))
+    assert check() == home
     site.ok("machine", "drain", home, "--no-block")
     wait_until("the pod has moved", lambda: all(site.container(unit)[0].name != home for unit in (*members, "app-pod")))
     assert check() != home

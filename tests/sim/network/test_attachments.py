@@ -67,7 +67,7 @@ class WithContainers(Networked):
     def where(self, unit: str) -> str:
         return "".join(sorted(self.books.running.get(f"{unit}.service", ())))
 
-    def members(self) -> list[str]:
+    def records(self) -> list[str]:
         return sorted(key.removeprefix(MEMBERS).decode() for key in self.store.live if key.startswith(MEMBERS))
 
     def scripts(self, machine: str) -> list[str]:
@@ -114,13 +114,13 @@ def test_only_machines_with_a_member_follow_a_network(fleet: WithContainers) -> 
     web = fleet.run("web", "a2", "shop")
     fleet.until(lambda: fleet.allows("a1", db, web))
     assert fleet.allows("a2", db, web) and len(fleet.scripts("m1")) == loaded
-    assert fleet.members() == ["systemd-shop/a1/db.service", "systemd-shop/a2/web.service"]
+    assert fleet.records() == ["systemd-shop/a1/db.service", "systemd-shop/a2/web.service"]
     revision = fleet.store.revision
     fleet.world.run(40)
     assert fleet.store.revision == revision
     fleet.do("unit.stop", units=["web"])
     fleet.until(lambda: not fleet.allows("a1", web) and not fleet.bridges["a2"].saved.networks)
-    assert fleet.members() == ["systemd-shop/a1/db.service"]
+    assert fleet.records() == ["systemd-shop/a1/db.service"]
 
 
 def test_a_container_waits_for_its_rules(fleet: WithContainers) -> None:
@@ -144,7 +144,7 @@ def test_an_address_is_reused_safely_while_another_machine_is_cut_off(
     monkeypatch.setattr(attachments, "next_address", lambda *_: web)
     assert fleet.run("blog", "a2", "blog") == web
     assert fleet.allows("a1", db, web) and not fleet.allows("a2", db, web)
-    assert "systemd-shop/a1/db.service" in fleet.members()
+    assert "systemd-shop/a1/db.service" in fleet.records()
 
 
 def test_a_restarted_host_keeps_the_rules_until_it_has_read_the_store(fleet: WithContainers) -> None:
@@ -177,7 +177,7 @@ def test_no_record_stays_of_a_unit_that_left_or_of_a_removed_machine(fleet: With
     fleet.do("unit.destroy", units=["db"], no_block=True)
     fleet.do("machine.remove", machine="a2")
     fleet.machine("a1").start()
-    fleet.until(lambda: not fleet.members())
+    fleet.until(lambda: not fleet.records())
 
 
 def test_an_agent_records_only_its_own_addresses_in_the_networks_of_its_units(fleet: WithContainers) -> None:
