@@ -131,6 +131,7 @@ def test_the_rules_outlive_the_host_and_return_after_a_flush(site: Site) -> None
     assert get(site, "shop-web", address).startswith("shop-db")
     assert is_blocked(site, "blog-db", address)
     site.start(1)
+    wait_until("both are ready", lambda: len(site.ready()) == 2)
     site.ok("unit", "restart", "blog-db")
     for family, table in (("ip", "argosy-isolation"), ("bridge", "argosy-ports")):
         site[1].ok("nft", "delete", "table", family, table)
