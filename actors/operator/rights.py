@@ -119,7 +119,7 @@ def _leaves_its_directory(instance: str) -> bool:
 
 
 def _check_new_instance(unit: str, known: StoredUnits) -> None:
-    """Raise :class:`Forbidden` if the name of an instance chooses a user, a network or the like, as with ``User=%i``."""
+    """Raise :class:`Forbidden` if the name of an instance chooses a user or the like, as with ``User=%i``."""
     if setting := named_identity(unit, known):
         raise Forbidden(
             f"{unit} is new, and its name chooses a user, group, network, service or route ({setting}): "
