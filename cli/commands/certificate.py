@@ -81,7 +81,8 @@ def certificate_add(session: ClientSession, files: tuple[str, ...], name: str, p
         issued = assemble(contents, time.time())
     except ValueError as error:
         die(str(error), USAGE)
-    added = session.call(certificate_verbs.ADD(pem=issued.pem, name=name), max(session.timeout, WAIT_S))
+    command = certificate_verbs.ADD(pem=issued.pem, name=name or issued.record.name, force=bool(name))
+    added = session.call(command, max(session.timeout, WAIT_S))
     use = f"serves {_some(added['serves'])}" if added["serves"] else "no route uses it yet"
     done = f"{added['certificate']}: {'replaced' if added['replaced'] else 'added'}"
     text = f"{done}, for {_some(added['hosts'])} until {day(added['not_after'])}; {use}"

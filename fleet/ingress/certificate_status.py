@@ -118,9 +118,9 @@ def _obstacle(inventory: Inventory, host: str) -> str:
     if not inventory.serving:
         return "no ingress is running to answer the ACME server; see argosy ingress list"
     order = inventory.order_of(host)
-    return (
-        f"{order.problem} (the leader's own check: {order.doubt})" if order.problem and order.doubt else order.problem
-    )
+    if order.problem and order.doubt and not order.outages:
+        return f"{order.problem}; the leader's own check: {order.doubt}"
+    return order.problem
 
 
 def _progress(inventory: Inventory, host: str) -> str:

@@ -43,7 +43,7 @@ from .secrets import KEYS_S
 
 #: Seconds to wait for the leader to create the authority, and between two reads.
 AUTHORITY_S, AGAIN_S = 20.0, 0.1
-_NAME = re.compile(r"[a-z0-9*_][a-z0-9._-]{0,252}\Z")
+_NAME = re.compile(r"[a-z0-9*_-][a-z0-9._-]{0,252}\Z")
 
 
 class _Stored:
@@ -125,7 +125,7 @@ async def add(call: Call, args: AddArguments) -> Added:
     old, serves = known.get(record.id), stored.served_by(record, record)
     if old is None and sum(other.source is Source.OPERATOR for other in known.values()) >= ADDED_MAX:
         raise Failed(f"certificates_max: {ADDED_MAX} certificates have been added already; remove one first")
-    if old is not None and not args.name:
+    if old is not None and not args.force:
         had = dict.fromkeys(stored.served_by(old))
         hosts = {host: tls for host, tls in stored.inventory.hosts().items() if host in had}
         if lost := sorted(hosts.keys() - choose(hosts, [record]).keys()):

@@ -7,10 +7,14 @@ from ..verb import Verb
 
 
 class AddArguments(Arguments, frozen=True):
-    """``pem``: a certificate, its chain and its key; ``name``: by default its first host name."""
+    """``pem``: a certificate, its chain and its key; ``name``: by default its first host name.
+
+    ``force``: replace a certificate of that name even if some of its routes lose it.
+    """
 
     pem: bytes
     name: str = ""
+    force: bool = False
 
 
 class CertificateArguments(Arguments, frozen=True):

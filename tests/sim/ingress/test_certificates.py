@@ -90,10 +90,10 @@ class Scene(Stage):
         assert isinstance(answer, Exception), answer
         return str(answer)
 
-    def add(self, *hosts: str, days: float = 90, name: str = "") -> Any:
+    def add(self, *hosts: str, days: float = 90, force: bool = False) -> Any:
         pair = pki.make(hosts[0], *hosts, days=(-1, days), now=self.fleet.machines[0].wall())
         return self.answer(
-            self.leader().host.control, Command("certificate.add", {"pem": pair.pem + pair.key_pem, "name": name})
+            self.leader().host.control, Command("certificate.add", {"pem": pair.pem + pair.key_pem, "force": force})
         )
 
     def stored(self, prefix: bytes) -> dict[bytes, bytes]:
@@ -267,7 +267,7 @@ def test_an_operators_wildcard_serves_until_it_expires_and_is_never_removed() ->
         assert s.add("*.shop.test", HOST)["serves"] == ["a.shop.test", "b.shop.test", HOST]
         s.expect({own: "valid"})
         assert "also serves shop.test, which this certificate does not cover" in str(s.add("*.shop.test"))
-        assert s.add("*.shop.test", name="*.shop.test", days=50)["replaced"]
+        assert s.add("*.shop.test", force=True, days=50)["replaced"]
         assert "cannot renew" in s.refused("certificate.reissue", name=own)
         s.skip(45 * DAY_S)
         s.expect({own: "ending", INTERNAL: "valid"})
