@@ -11,13 +11,10 @@ import pytest
 
 from actors.ingress.certificate_manager import PLAN_S_MAX
 from actors.operator.command import Command
-from actors.replica.messages import Propose
 from actors.unit.messages import ReadSecrets
-from brain import commands
 from fleet.ingress.certificates import ACCOUNT_KEY, AUTHORITY_KEY, BUNDLES, ORDERS
 from fleet.ingress.issuer import AcmeError, Window
 from fleet.ingress.orders import DAY_S, HOUR_S
-from fleet.ingress.records import CONFIG, SERVING, IngressConfig
 from fleet.records import SECRETS
 from kernel.sim import Faults, World
 
@@ -25,19 +22,22 @@ from ... import pki
 from ..acme import AcmeServer, SimIssuer
 from ..fleet import Fleet, FleetMachine
 from ..stage import Stage
+from .edge import add_proxies
 
 HOST, DIRECTORY = "shop.test", "https://acme.test/directory"
 ACME, INTERNAL = f"acme/{HOST}", f"internal/{HOST}"
 
 
 class Scene(Stage):
-    """The settings of an ingress are stored directly, so no proxy runs."""
+    """A cluster with simulated proxies and an ACME server."""
 
-    def __init__(self, world: World, size: int, agents: int) -> None:
+    def __init__(self, world: World, patch: pytest.MonkeyPatch, size: int, agents: int) -> None:
         self.server = AcmeServer()
-        super().__init__(world, 1, size, self._add_issuers, agents)
+        super().__init__(world, 1, size, lambda fleet: self._equip(fleet, patch), agents)
+        self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
 
-    def _add_issuers(self, fleet: Fleet) -> None:
+    def _equip(self, fleet: Fleet, patch: pytest.MonkeyPatch) -> None:
+        self.proxies = add_proxies(fleet, patch)
         ports_of = fleet._ports
 
         def with_issuer(machine: FleetMachine) -> Any:
@@ -45,12 +45,6 @@ class Scene(Stage):
             return replace(ports, issuer=SimIssuer(machine, self.server)), *rest
 
         fleet._ports = with_issuer
-
-    def enable(self, acme: str = "") -> None:
-        change = commands.txn(
-            [], [commands.put(CONFIG, IngressConfig(acme=acme).dump()), commands.put(SERVING + b"x", b"")]
-        )
-        self.fleet._until(lambda machine: machine.host.raft.ask(Propose(change), block=False), 30, "enable")
 
     def route(self, *routes: str) -> None:
         self.put(True, shop="[X-Argosy]\n" + "".join(f"Route={route}\n" for route in routes))
@@ -111,9 +105,9 @@ class Scene(Stage):
 
 @contextmanager
 def scene(acme: str = DIRECTORY, size: int = 1, agents: int = 0, seed: int = 1) -> Iterator[Scene]:
-    with World(seed, Faults()) as world:
-        made = Scene(world, size, agents)
-        made.enable(acme)
+    with World(seed, Faults()) as world, pytest.MonkeyPatch.context() as patch:
+        made = Scene(world, patch, size, agents)
+        made.fleet.do("ingress.enable", acme=acme)
         yield made
         assert not any(machine.failure for machine in made.fleet.machines)
 
@@ -291,8 +285,30 @@ def test_nothing_is_ordered_for_a_name_that_the_operator_covers() -> None:
         assert not s.server.requests
 
 
-def test_keys_are_encrypted_rotated_and_out_of_reach() -> None:
+def test_an_agent_gets_certificates_only_while_it_runs_the_ingress_and_never_the_other_keys() -> None:
     with scene(agents=1) as s:
+
+        def read(name: str) -> Any:
+            return s.answer(s.machine("a1").host.machine, ReadSecrets((name,)))
+
+        def held() -> bytes:
+            on_voter, on_agent = (s.proxies[name].wanted.certificates.get(HOST) for name in ("m1", "a1"))
+            return on_agent if on_agent == on_voter else b""
+
+        s.route(HOST)
+        s.expect({ACME: "valid"})
+        first = read(BUNDLES + ACME)[BUNDLES + ACME]
+        s.wait(lambda: held() == first)
+        s.fleet.do("certificate.reissue", name=HOST)
+        s.wait(lambda: held() and held() != first)
+        assert all("no unit on machine a1 uses" in str(read(name)) for name in (ACCOUNT_KEY, AUTHORITY_KEY))
+        s.fleet.do("machine.metadata", machine="m1", metadata={"edge": "yes"})
+        s.fleet.do("ingress.enable", machine_metadata=["edge=yes"])
+        s.wait(lambda: "no unit on machine a1 uses" in str(read(BUNDLES + ACME)))
+
+
+def test_keys_are_encrypted_and_rotated_and_no_unit_or_command_names_them() -> None:
+    with scene() as s:
         s.route(HOST)
         s.expect({ACME: "valid"})
         before = s.stored(SECRETS)
@@ -306,7 +322,6 @@ def test_keys_are_encrypted_rotated_and_out_of_reach() -> None:
                 "content": f"[Service]\nExecStart=/bin/cat\n[X-Argosy]\nSecret={name},target=k\n",
             }
             assert "letters, digits" in s.refused("unit.submit", files=[file])
-            assert "no unit on machine a1 uses" in str(s.answer(s.machine("a1").host.machine, ReadSecrets((name,))))
         read = ReadSecrets((BUNDLES + ACME,))
         bundle = s.answer(s.leader().host.machine, read)
         assert s.fleet.do("secret.rotate")["secrets"] == 3
