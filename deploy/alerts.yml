@@ -337,3 +337,44 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests for {{ $labels.route }} fail"
           description: "They get a status of 5xx, from the unit or from the ingress; 'argosy ingress list' names the service."
+
+  # Only the leader reports these; the labels leave out its name, so that an election does not restart an alert.
+  - name: argosy-certificates
+    rules:
+      - alert: ArgosyIngressCertificateFails
+        expr: max by (cluster, host) (last_over_time(argosy_ingress_certificate_problem[5m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate for {{ $labels.host }} cannot be obtained or renewed"
+          description: "'argosy certificate list' names the cause; 'argosy certificate renew' tries again."
+
+      - alert: ArgosyIngressCertificateEnds
+        # The second condition spares short-lived certificates, which are renewed with a third of their time left.
+        expr: |-
+          min by (cluster, source, name) (argosy_ingress_certificate_remaining_seconds) < 1209600
+          and
+          min by (cluster, source, name) (
+            argosy_ingress_certificate_remaining_seconds / argosy_ingress_certificate_lifetime_seconds
+          ) < 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.source }}/{{ $labels.name }} ends in {{ $value | humanizeDuration }}"
+          description: >-
+            Replace one of your own with 'argosy certificate add'. For any other, 'argosy certificate list' shows why
+            it is not renewed.
+
+      - alert: ArgosyIngressCertificateExpires
+        expr: |-
+          min by (cluster, source, name) (argosy_ingress_certificate_remaining_seconds) < 259200
+          and
+          min by (cluster, source, name) (
+            argosy_ingress_certificate_remaining_seconds / argosy_ingress_certificate_lifetime_seconds
+          ) < 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate {{ $labels.source }}/{{ $labels.name }} ends in {{ $value | humanizeDuration }}"
+          description: >-
+            Its routes may then get an internal certificate, which browsers reject; see 'argosy certificate list'.
