@@ -29,6 +29,8 @@ EXTENDS_LEASES = "0.2.0"
 OPERATES_VOLUMES = "0.3.0"
 #: The first version that reads the marker of a unit file's dialect.
 KNOWS_DIALECTS = "0.3.0"
+#: The first version that can run the ingress.
+HAS_INGRESS = "0.3.0"
 #: The first version with a private network.
 HAS_NETWORK = "0.3.0"
 #: The first version whose leader carries out rolling restarts.

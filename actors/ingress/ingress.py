@@ -20,7 +20,7 @@ from metrics.sample import Sample
 
 from ..local.identity import Identity
 from ..store_client import StoreClient
-from .messages import KeepServing, PrepareProxy, ReleaseProxy
+from .messages import CountInstances, KeepServing, PrepareProxy, ReleaseProxy
 from .presence import Presence
 from .sources import Sources
 
@@ -161,6 +161,12 @@ class Ingress(StoreClient):
         self.system.problems.report("ingress", f"ingress outdated: {problem}" if problem else "")
 
     # -- metrics ------------------------------------------------------------------------------
+
+    @handles(CountInstances)
+    async def _on_count_instances(self, _: CountInstances) -> dict[str, int]:
+        routes = tuple(self._sources.table.routes) if self._sources is not None else ()
+        statistics: Statistics = await self.outcome(partial(self._proxy.statistics, routes))
+        return {route: counts.servers_up for route, counts in statistics.routes.items()}
 
     async def _count(self, sources: Sources) -> None:
         while sources is self._sources:

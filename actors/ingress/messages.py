@@ -19,5 +19,10 @@ class ReleaseProxy:
 
 
 @dataclass(frozen=True, slots=True)
+class CountInstances:
+    """Answer: for each route that HAProxy has, the number of instances that it can connect to."""
+
+
+@dataclass(frozen=True, slots=True)
 class KeepServing:
     """The host process restarts: answer once this machine's records are bound to the lease that covers the restart."""

@@ -35,9 +35,7 @@ class Presence:
         self._lease = 0
         self._is_writing = False
         self._waiting: list[Promise] = []
-        self._alive = owner.mirror(
-            self._alive_key, lambda items: self._on_alive(items.get(self._alive_key)), self._on_alive_change
-        )
+        owner.mirror(self._alive_key, lambda items: self._on_alive(items.get(self._alive_key)), self._on_alive_change)
 
     def set(self, is_serving: bool, confirmations: dict[bytes, bytes]) -> None:
         """Replace the wanted records."""
@@ -45,10 +43,6 @@ class Presence:
         if wanted != self._wanted:
             self._wanted = wanted
             self._wake()
-
-    def stop(self) -> None:
-        """Stop following the lease; records that are not wanted are still deleted."""
-        self._owner.drop_mirror(self._alive)
 
     async def flush(self) -> None:
         """Wait until the records are bound to the machine's current lease."""

@@ -33,6 +33,7 @@ from .commands import (
     releases,
     restarts,
     rollouts,
+    routes,
     scaling,
     secrets,
     services,
@@ -183,7 +184,8 @@ _ROWS = (
     # the ingress
     _define(ingress_verbs.ENABLE, ADMINISTER, ingress.enable),
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),
-    _define(ingress_verbs.LIST, LOOK, ingress.list_routes),
+    _define(ingress_verbs.LIST, LOOK, routes.list_routes),
+    _define(ingress_verbs.COUNT_HERE, ADMINISTER, routes.count_here, is_logged=False),
     # locks, keys and actors
     _define(lock.STATUS, LOOK, locks.show),
     _define(lock.ACQUIRE, ADMINISTER, locks.acquire),

@@ -135,7 +135,7 @@ def _binds(machine: Machine, address: Address, options: str = "") -> str:
     return "\n".join(f"  bind {place} {options}".rstrip() for place in places)
 
 
-def _frontend(scheme: str, binds: str, port: int, map_file: str) -> str:
+def _frontend(scheme: str, binds: str, map_file: str) -> str:
     return f"""\
 frontend {scheme}
 {binds}
@@ -144,7 +144,6 @@ frontend {scheme}
   http-request del-header forwarded
   http-request del-header x-real-ip
   http-request add-header x-forwarded-proto {scheme}
-  http-request add-header x-forwarded-port {port}
   http-request add-header x-forwarded-host %[req.hdr(host)]
   http-request set-var(txn.path) path
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
@@ -192,8 +191,8 @@ defaults
   http-error status 503 content-type text/plain string "503 Service Unavailable: this route has no healthy instance\\n"
   http-error status 504 content-type text/plain string "504 Gateway Timeout: the instance did not respond in time\\n"
 
-{_frontend("http", _binds(machine, machine.http), machine.http.port, HTTP_MAP)}
-{_frontend("https", tls, machine.https.port, HTTPS_MAP)}
+{_frontend("http", _binds(machine, machine.http), HTTP_MAP)}
+{_frontend("https", tls, HTTPS_MAP)}
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
   server current unix@{"" if machine.user else JAIL}/{_SUCCESSOR_SOCKET}

@@ -7,8 +7,6 @@ from urllib.parse import urlsplit
 
 from .records import IngressConfig
 
-#: The first version that can run the ingress.
-HAS_INGRESS = "0.3.0"
 #: The most pairs of metadata, the characters of a URL or an address, and those of the authorities of an ACME server.
 METADATA_MAX, TEXT_CHARS_MAX, AUTHORITY_CHARS_MAX = 32, 500, 64 * 1024
 _PAIR = re.compile(r"[A-Za-z0-9_.-]{1,64}=[A-Za-z0-9_.:/@+-]{1,200}")

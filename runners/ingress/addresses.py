@@ -52,10 +52,11 @@ class Addresses:
     def _look_up(self, names: set[str]) -> None:
         now, first = time.monotonic(), []
         if any(now - when >= REFRESH_S for when in self._asked.values()):
-            names = names | {server.host for found, _ in self._converted.values() for server in found} & set(
-                self._asked
-            )
-            self._asked = {name: when for name, when in self._asked.items() if name in names}
+            hosts = {server.host for found, _ in self._converted.values() for server in found}
+            names = names | hosts.intersection(self._asked)
+            for unused in self._asked.keys() - names:
+                del self._asked[unused]
+                self._known.pop(unused, None)
         for name in names:
             if name not in self._asked or now - self._asked[name] >= REFRESH_S:
                 thread = threading.Thread(target=self._resolve, args=(name,), name="ingress-lookup", daemon=True)

@@ -1,4 +1,4 @@
-"""Commands that enable and disable the ingress, and list its routes."""
+"""Commands that enable and disable the ingress."""
 
 from __future__ import annotations
 
@@ -7,25 +7,18 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
-from fleet.ingress.claims import Claim, record_of
-from fleet.ingress.records import CONFIG, ROUTES, SERVING, UNIT, IngressConfig, RouteRecord, Tls
-from fleet.ingress.routes import host_of
-from fleet.ingress.servers import target
-from fleet.ingress.settings import HAS_INGRESS, check_settings
+from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
+from fleet.ingress.settings import check_settings
 from fleet.ingress.unit import unit_file
-from fleet.records import ENDPOINTS, UNITS, Desired, EndpointRecord, key_of, name_in
+from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser, readings
+from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
-from kernel.host_port import join_host_port
 
-from ...ingress.route_keeper import stored_claims
-from ...ingress.sources import routed_endpoint
 from ...leader.stored_units import new_record, unit_record
 from ...replica.messages import TIMED_OUT, ReplicaError
-from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs.ingress import DisableArguments, EnableArguments
 from .edits import EDIT_TRIES
 
@@ -34,54 +27,21 @@ POLL_S, PATIENCE_S = 0.1, 3.0
 
 
 class ProxyRow(Struct):
-    """HAProxy on one machine: ``serving``, ``starting`` or ``failing``."""
+    """HAProxy on one machine: ``serving``, ``starting``, ``failing`` or ``unknown``."""
 
     machine: str
     state: str
     problem: str = ""
 
 
-class InstanceRow(Struct):
-    """An instance that names a route; ``address`` is empty if the ingress cannot reach its port."""
-
-    unit: str
-    machine: str
-    address: str
-    withdrawn: bool
-
-
-class RouteRow(Struct):
-    """A route: ``serving``, ``no instance``, ``no ingress`` or ``disabled``."""
-
-    route: str
-    host: str
-    path: str
-    service: str
-    tls: str
-    state: str
-    instances: int  # that get its requests
-    endpoints: list[InstanceRow]
-    ingresses: list[str]  # the machines that serve it
-    problems: list[str]
-
-
-class Listing(Struct):
-    """The state of the ingress."""
-
-    enabled: bool
-    machines: list[ProxyRow]
-    routes: list[RouteRow]
-
-
-def _items(store: Store, prefix: bytes) -> dict[bytes, Item]:
+def items_below(store: Store, prefix: bytes) -> dict[bytes, Item]:
+    """The items with a prefix."""
     return dict(store.range(prefix, prefix_end(prefix)))
 
 
-def _config(item: Item | None) -> IngressConfig | None:
+def config_of(item: Item | None) -> IngressConfig | None:
+    """The stored settings; None while the ingress is disabled."""
     return IngressConfig.load(item.value) if item is not None else None
-
-
-# -- enabling and disabling ---------------------------------------------------------------------------
 
 
 async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
@@ -93,7 +53,7 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     last, since = list[ProxyRow](), call.actor.now()
     while True:
         rows, now = (
-            _proxies(call.fleet, config, await call.read(lambda store: _items(store, SERVING))),
+            proxy_rows(call.fleet, config, await call.read(lambda store: items_below(store, SERVING))),
             call.actor.now(),
         )
         if rows != last:
@@ -111,7 +71,7 @@ async def _store(call: Call, args: EnableArguments) -> IngressConfig:
     keys = CONFIG, key_of(UNITS, UNIT)
     for _ in range(EDIT_TRIES):
         items = await call.read(lambda store: [store.live.get(key) for key in keys])
-        config = _settings(_config(items[0]) or IngressConfig(), args)
+        config = _settings(config_of(items[0]) or IngressConfig(), args)
         if not _machines(call.fleet, config):
             wanted = f" has the metadata {' and '.join(config.machine_metadata)}" if config.machine_metadata else ""
             raise BadRequest(f"no machine that takes units{wanted}; 'argosy machine list' shows them")
@@ -161,7 +121,8 @@ def _machines(fleet: FleetMirror, config: IngressConfig) -> list[str]:
     return found
 
 
-def _proxies(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, Item]) -> list[ProxyRow]:
+def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, Item]) -> list[ProxyRow]:
+    """The machines that run HAProxy or should; ``serving``: the items below ``SERVING``."""
     states, record, rows = fleet.states_of(UNIT), fleet.unit(UNIT), []
     for machine in {*_machines(fleet, config), *states}:
         name, state = fleet.machine_name(machine), states.get(machine)
@@ -192,72 +153,3 @@ async def disable(call: Call, args: DisableArguments) -> bool:
         lambda: "HAProxy is still stopping on " + ", ".join(sorted(map(fleet.machine_name, fleet.states_of(UNIT)))),
     )
     return True
-
-
-# -- listing ------------------------------------------------------------------------------------------
-
-
-async def list_routes(call: Call, _: Arguments) -> Listing:
-    """List the routes of the stored units, also while the ingress is disabled."""
-    fleet, pace = call.fleet, Pace(call.actor)
-    await fleet.wait_until_ready()
-    item, serving, records, endpoints = await call.read(
-        lambda store: (store.live.get(CONFIG), _items(store, SERVING), _items(store, ROUTES), _items(store, ENDPOINTS))
-    )
-    config = _config(item)
-    proxies = _proxies(fleet, config, serving) if config is not None else []
-    claims: dict[str, list[Claim]] = {}
-    created: dict[str, int] = {}
-    for key, stored in list(fleet.items(UNITS).items()):
-        for claim in stored_claims(name_in(UNITS, key), stored):
-            claims.setdefault(claim.route, []).append(claim)
-            created[claim.unit] = stored.create
-            await pace.spend(len(stored.value))
-    offered: dict[str, list[EndpointRecord]] = {}
-    for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
-        for route in endpoint.routes:
-            offered.setdefault(route, []).append(endpoint)
-    ingresses, rows = [row.machine for row in proxies if row.state == "serving"], []
-    for route in sorted(claims):
-        published = records.get(key_of(ROUTES, route))
-        record = record_of(claims[route], RouteRecord.load(published.value) if published else None, created)
-        row = _row(fleet, route, record, offered.get(route, []), config)
-        row.ingresses = ingresses if published is not None else []
-        row.state = _state(row, config)
-        row.problems += sorted(
-            {
-                f"{c.unit} does not get it: it belongs to {record.service}"
-                for c in claims[route]
-                if not record.admits(c.service)
-            }
-        )
-        rows.append(row)
-    return Listing(config is not None, proxies, rows)
-
-
-def _row(
-    fleet: FleetMirror, route: str, record: RouteRecord, endpoints: list[EndpointRecord], config: IngressConfig | None
-) -> RouteRow:
-    instances, problems = [], []
-    for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.unit):
-        if record.admits(endpoint.service):
-            found = target(endpoint, endpoint.routes[route])
-            machine, address = fleet.machine_name(endpoint.machine), join_host_port(*found) if found else ""
-            instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
-            if found is None:
-                problems.append(
-                    f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
-                )
-    tls = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
-    host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
-    return RouteRow(
-        route, host, route.removeprefix(host) or "/", record.service, tls, "", used, instances, [], problems
-    )
-
-
-def _state(row: RouteRow, config: IngressConfig | None) -> str:
-    if config is None:
-        return "disabled"
-    if not row.ingresses:
-        return "no ingress"
-    return "serving" if row.instances else "no instance"

@@ -24,3 +24,4 @@ class EnableArguments(DisableArguments, frozen=True):
 ENABLE = Verb("ingress.enable", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
 LIST = Verb("ingress.list", Arguments)
+COUNT_HERE = Verb("host.ingress", Arguments)

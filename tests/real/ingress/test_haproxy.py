@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import json
 import os
 import select
 import socket
@@ -19,6 +20,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from h2.connection import H2Connection
+from h2.events import DataReceived, StreamEnded
 
 from fleet.ingress.address import Address
 from fleet.ingress.haproxy import Machine
@@ -167,9 +170,26 @@ def test_a_client_cannot_forge_its_address(ingress: Ingress) -> None:
         assert {name: values for name, values in seen.items() if "forwarded" in name or "real" in name} == {
             "x-forwarded-for": ["127.0.0.1"],
             "x-forwarded-proto": [scheme],
-            "x-forwarded-port": [str(port)],
             "x-forwarded-host": ["headers.test"],
         }
+
+
+def test_http2_is_routed_by_its_authority(ingress: Ingress) -> None:
+    ingress.route("two.test/api", "http2", tls=True)
+    client, body, is_over = H2Connection(), b"", False
+    client.initiate_connection()
+    head = [(":method", "GET"), (":scheme", "https"), (":authority", "Two.test:443"), (":path", "/api/a?b")]
+    client.send_headers(1, head, end_stream=True)
+    with tls_socket(ingress.https, "two.test", protocols=("h2",)) as connection:
+        while not is_over:
+            connection.sendall(client.data_to_send())
+            data = connection.recv(65536)
+            assert data
+            events = client.receive_data(data)
+            body += b"".join(event.data for event in events if isinstance(event, DataReceived))
+            is_over = any(isinstance(event, StreamEnded) for event in events)
+    seen = json.loads(body)
+    assert (seen["name"], seen["path"]) == ("http2", "/api/a?b")
 
 
 def test_http_redirects_to_https_but_answers_challenges(ingress: Ingress) -> None:

@@ -10,7 +10,7 @@ import pytest
 from actors.operator.access import FromToken
 from actors.operator.command import Command
 from actors.operator.commands import ingress
-from fleet.ingress.proxy import Applied, Done, ProxyError, Statistics, Wanted
+from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.unit import unit_file
 from fleet.records import name_in
@@ -29,6 +29,7 @@ class SimProxy:
         self.wanted: Wanted | None = None
         self.busy: frozenset[str] = frozenset()
         self.error = ""
+        self.can_connect = True
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
 
     def is_set_up(self) -> bool:
@@ -48,7 +49,9 @@ class SimProxy:
         done(Applied(self.wanted is not None, self.busy), None)
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
-        done(Statistics({}, 0, 0), None)
+        servers = self.wanted.servers if self.wanted is not None else {}
+        counts = {route: RouteCounts((), len(found) * self.can_connect) for route, found in servers.items()}
+        done(Statistics(counts, 0, 0), None)
 
     def remove(self) -> None:
         self.wanted = None

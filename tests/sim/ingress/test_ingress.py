@@ -56,6 +56,16 @@ def test_a_proxy_that_cannot_be_changed_confirms_nothing_and_is_reported(edge: E
     edge.wait(lambda: not edge.where("shop@1") and not any(row["problems"] for row in edge.ask("machine.list")), 2)
 
 
+def test_the_listing_shows_what_the_proxies_reach(edge: Edge) -> None:
+    (row,) = edge.ask("ingress.list")["routes"]
+    assert (row["state"], row["instances"], row["ingresses"], row["problems"]) == ("serving", 2, ["a1", "m1"], [])
+    edge.proxies["a1"].can_connect = False
+    (row,) = edge.ask("ingress.list")["routes"]
+    assert row["state"] == "unreachable" and row["problems"][0].startswith("a1 can connect to 0 of 2 instances")
+    edge.machine("a1").crash(power=False)
+    assert [row["state"] for row in edge.ask("ingress.list")["machines"]] == ["unknown", "serving"]
+
+
 def test_a_rollout_that_renames_the_service_and_its_port_always_leaves_an_instance(edge: Edge) -> None:
     edge.ask("unit.update", files=[file("shop@", "Service=store\nPort=web\nRoute=shop.test,port=web")])
     edge.wait(lambda: edge.ask("unit.rollout", unit="shop@")["phase"] == "done")

@@ -1,0 +1,157 @@
+"""The command that lists the routes of the ingress."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import Struct
+
+from brain.store import Item, Store
+from fleet.ingress.claims import Claim, record_of
+from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
+from fleet.ingress.routes import host_of
+from fleet.ingress.servers import target
+from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
+from kernel.host_port import join_host_port
+
+from ...ingress.messages import INGRESS, CountInstances
+from ...ingress.route_keeper import stored_claims
+from ...ingress.sources import routed_endpoint
+from ..arguments import Arguments
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from ..pace import Pace
+from ..verbs import ingress as ingress_verbs
+from .ingress import ProxyRow, config_of, items_below, proxy_rows
+
+#: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
+ASKED_MAX, ANSWER_S = 32, 3.0
+
+
+class InstanceRow(Struct):
+    """An instance that names a route; ``address`` is empty if the ingress cannot reach its port."""
+
+    unit: str
+    machine: str
+    address: str
+    withdrawn: bool
+
+
+class RouteRow(Struct):
+    """A route: ``serving``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
+
+    route: str
+    host: str
+    path: str
+    service: str
+    tls: str
+    state: str
+    instances: int  # that get its requests
+    endpoints: list[InstanceRow]
+    ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
+    problems: list[str]
+
+
+class Listing(Struct):
+    """The state of the ingress."""
+
+    enabled: bool
+    machines: list[ProxyRow]
+    routes: list[RouteRow]
+
+
+async def count_here(call: Call, _: Arguments) -> dict[str, int]:
+    """The instances that this machine's HAProxy can connect to, by route."""
+    ingress = call.actor.system.find(INGRESS)
+    counts: dict[str, int] = await call.ask(ingress, CountInstances()) if ingress is not None else {}
+    return counts
+
+
+async def list_routes(call: Call, _: Arguments) -> Listing:
+    """List the routes of the stored units, also while the ingress is disabled."""
+    await call.fleet.wait_until_ready()
+    item, serving, published, endpoints = await call.read(_read)
+    config = config_of(item)
+    proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
+    reached = await _ask_proxies(call, serving, proxies)
+    claims, created = await _claims(call)
+    offered: dict[str, list[EndpointRecord]] = {}
+    for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
+        for route in endpoint.routes:
+            offered.setdefault(route, []).append(endpoint)
+    rows = []
+    for route in sorted(claims):
+        current = published.get(key_of(ROUTES, route))
+        record = record_of(claims[route], RouteRecord.load(current.value) if current is not None else None, created)
+        row = _row(call.fleet, route, record, offered.get(route, []), config)
+        if config is not None:
+            _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
+        refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
+        row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
+        rows.append(row)
+    return Listing(config is not None, proxies, rows)
+
+
+def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Item], dict[bytes, Item]]:
+    serving, routes, endpoints = (items_below(store, prefix) for prefix in (SERVING, ROUTES, ENDPOINTS))
+    return store.live.get(CONFIG), serving, routes, endpoints
+
+
+async def _ask_proxies(call: Call, serving: dict[bytes, Item], proxies: list[ProxyRow]) -> dict[str, dict[str, int]]:
+    """The answers to :func:`count_here` by the machine's name; the row of a machine without one says so."""
+    rows = {row.machine: row for row in proxies if row.state == "serving"}
+    named = sorted((call.fleet.machine_name(name_in(SERVING, key)), name_in(SERVING, key)) for key in serving)
+    asked = [(name, machine) for name, machine in named if name in rows][:ASKED_MAX]
+    answers = await call.on_all([(machine, ingress_verbs.COUNT_HERE()) for _, machine in asked], ANSWER_S)
+    reached = {}
+    for (name, _), answer in zip(asked, answers, strict=True):
+        try:
+            reached[name] = msgspec.convert(answer, dict[str, int])
+        except msgspec.ValidationError:  # an error, or nonsense from an agent
+            rows[name].state, rows[name].problem = "unknown", "it has not said what its HAProxy serves"
+    return reached
+
+
+async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:
+    """The claims by route, and the revision that created each of their units."""
+    pace, claims, created = Pace(call.actor), dict[str, list[Claim]](), dict[str, int]()
+    for key, item in list(call.fleet.items(UNITS).items()):
+        for claim in stored_claims(name_in(UNITS, key), item):
+            claims.setdefault(claim.route, []).append(claim)
+            created[claim.unit] = item.create
+            await pace.spend(len(item.value))
+    return claims, created
+
+
+def _row(
+    fleet: FleetMirror, route: str, record: RouteRecord, endpoints: list[EndpointRecord], config: IngressConfig | None
+) -> RouteRow:
+    instances, problems = [], []
+    for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.unit):
+        if record.admits(endpoint.service):
+            found = target(endpoint, endpoint.routes[route])
+            machine, address = fleet.machine_name(endpoint.machine), join_host_port(*found) if found else ""
+            instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
+            if found is None:
+                problems.append(
+                    f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
+                )
+    tls = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
+    host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
+    return RouteRow(
+        route, host, route.removeprefix(host) or "/", record.service, tls, "disabled", used, instances, [], problems
+    )
+
+
+def _judge(row: RouteRow, reached: dict[str, int]) -> None:
+    """Set the state of a route from the number of instances that each machine's HAProxy can connect to."""
+    row.ingresses = list(reached)
+    if not reached or not row.instances:
+        row.state = "no instance" if reached else "no ingress"
+        return
+    machine, fewest = min(reached.items(), key=lambda pair: pair[1])
+    row.state = "serving" if fewest > 0 else "unreachable"
+    if fewest < row.instances:
+        row.problems.append(
+            f"{machine} can connect to {fewest} of {row.instances} instances; check that they listen on the addresses "
+            "that --json shows, and the firewall"
+        )
