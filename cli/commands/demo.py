@@ -20,7 +20,7 @@ def demo(folder: str, offset: int, once: bool, engine: str, store: str | None) -
     """Watch a service survive the loss of a machine.
 
     Two load balancers stand in front of six API servers.  Then a machine dies, and later the cluster loses its
-    quorum, and no request fails.
+    quorum, and no request fails.  Finally, the ingress serves a route over HTTPS.
     """
     from ..demo.failover import run
 

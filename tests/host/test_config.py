@@ -57,6 +57,10 @@ FORMS: dict[str, tuple[tuple[str, Any], tuple[str, Any], tuple[Any, Any]]] = {
     ),
     "supervisor": (('"systemd"', "systemd"), ("auto", "auto"), ("built-in", "built-in")),
     "open-keys": (("false", False), ("no", False), (False, False)),
+    **dict.fromkeys(("ingress-http", "ingress-https"), (('":1"', ":1"), ("[::1]:2", "[::1]:2"), (":3", ":3"))),
+    "dns": (('"127.0.0.1:1"', "127.0.0.1:1"), ("127.0.0.1:2", "127.0.0.1:2"), ("127.0.0.1:3", "127.0.0.1:3")),
+    "dns-forward": (('["10.0.0.1"]', ["10.0.0.1"]), ("none", ["none"]), (("10.0.0.3",), ["10.0.0.3"])),
+    "private-network": (("false", False), ("no", False), (False, False)),
     "efi": (('"/a"', "/a"), ("/b", "/b"), ("/c", "/c")),
     "reboot-command": (('"a b"', "a b"), ("c", "c"), ("d", "d")),
     "engine": (('"unix:///a"', "unix:///a"), ("unix:///b", "unix:///b"), ("tcp://c:1", "tcp://c:1")),
@@ -88,6 +92,12 @@ def test_precedence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, key: str) -
 def test_every_key_is_tested_above() -> None:
     """A new key gets its line in the table (a token alone is no configuration)."""
     assert set(FORMS) | {"token"} == set(KEYS)
+
+
+@pytest.mark.parametrize("address", ["80", ":0", "example.test:80", "[fe80::1%eth0]:80", ":443"])
+def test_a_bad_address_of_the_ingress_is_refused(address: str) -> None:
+    (problem,) = _problems(None, {**ENOUGH, "ingress-http": address})
+    assert problem.startswith("--ingress-http")
 
 
 def test_an_etcd_that_anybody_may_write_to_is_refused(tmp_path: Path) -> None:
