@@ -15,11 +15,16 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest import mock
 
+import pytest
+
 from cli.units.log_reader import Line
 from kernel.backups import Snapshot
 from transport import ca, tls
 from transport.identity import IdentityFolder
 
+from .. import pki
+from ..sim.acme import add_issuers
+from ..sim.ingress.edge import add_proxies
 from ..sim.shell import Shell, open_shell
 from ..sim.slots import Publisher
 from .commands import walk
@@ -30,6 +35,7 @@ FILES = {
     "web@.service": _SERVICE.format(1) + _WEB,
     "next/web@.service": _SERVICE.format(2) + _WEB,
     "db.service": _SERVICE.format(1) + "StateDirectory=db\n[X-Argosy]\nAffinity=zone=a\n",
+    "shop.service": _SERVICE.format(1) + "[X-Argosy]\nRoute=shop.test\nRoute=own.test\n",
     "app/job.service": _SERVICE.format(1),
     "unplaced.service": _SERVICE.format(1) + "[X-Fleet]\nMachineMetadata=zone=none\n",
     "invalid.service": "[Service]\nExecStrat=/bin/serve\n",
@@ -111,6 +117,15 @@ access log
 actor list
 events
 top --once
+ingress enable
+unit submit shop.service
+unit start shop
+ingress list
+certificate authority
+certificate add own.pem
+certificate list
+certificate renew shop.test
+certificate remove own.test
 release keygen signing.key
 release trust --public {key} --key signing.key
 release build tree release --version 2 --sequence 2
@@ -168,11 +183,15 @@ def collect() -> list[str]:
 @contextmanager
 def _cluster() -> Iterator[tuple[Shell, Path]]:
     """Three machines, and a folder with :data:`FILES`; the developer's own context is out of reach."""
-    with TemporaryDirectory() as name, open_shell(3) as shell:
+    with TemporaryDirectory() as name, open_shell(3) as shell, pytest.MonkeyPatch.context() as patch:
         folder = Path(name)
         for path, content in FILES.items():
             (folder / path).parent.mkdir(exist_ok=True)
             (folder / path).write_text(content)
+        own = pki.make("own", "own.test", days=(-20_000, 90))  # valid by the simulator's clock, too
+        (folder / "own.pem").write_bytes(own.pem + own.key_pem)
+        add_proxies(shell.fleet, patch)
+        add_issuers(shell.fleet, patch)
         _equip(shell, folder)
         shell.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", "/var/lib/db", 1.0), b"rows")]
         shell.fleet.data["m1"]["/var/lib/db"] = b"rows"

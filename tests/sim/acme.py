@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from fleet.ingress.certificates import Source
@@ -16,11 +17,13 @@ from kernel.sim import SimMachine
 from runners.ingress import x509
 from runners.ingress.issuer import HostIssuer
 
+from .fleet import Fleet
+
 #: Virtual seconds that each call of the issuer takes.
 CALL_S = 0.05
 
 
-@dataclass
+@dataclasses.dataclass
 class Order:
     host: str
     replaces: str
@@ -97,3 +100,15 @@ class SimIssuer(HostIssuer):
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
         self._server.request("window")
         return self._server.window
+
+
+def add_issuers(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> AcmeServer:
+    """Give each machine an issuer from its next start on; returns the server that they reach."""
+    server, ports_of = AcmeServer(), fleet._ports
+
+    def with_issuer(machine: SimMachine) -> Any:
+        ports, *rest = ports_of(machine)
+        return dataclasses.replace(ports, issuer=SimIssuer(machine, server)), *rest
+
+    monkeypatch.setattr(fleet, "_ports", with_issuer)
+    return server

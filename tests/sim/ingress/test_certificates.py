@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -19,7 +18,7 @@ from fleet.records import SECRETS
 from kernel.sim import Faults, World
 
 from ... import pki
-from ..acme import AcmeServer, SimIssuer
+from ..acme import add_issuers
 from ..fleet import Fleet, FleetMachine
 from ..stage import Stage
 from .edge import add_proxies
@@ -32,19 +31,12 @@ class Scene(Stage):
     """A cluster with simulated proxies and an ACME server."""
 
     def __init__(self, world: World, patch: pytest.MonkeyPatch, size: int, agents: int) -> None:
-        self.server = AcmeServer()
         super().__init__(world, 1, size, lambda fleet: self._equip(fleet, patch), agents)
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
 
     def _equip(self, fleet: Fleet, patch: pytest.MonkeyPatch) -> None:
         self.proxies = add_proxies(fleet, patch)
-        ports_of = fleet._ports
-
-        def with_issuer(machine: FleetMachine) -> Any:
-            ports, *rest = ports_of(machine)
-            return replace(ports, issuer=SimIssuer(machine, self.server)), *rest
-
-        fleet._ports = with_issuer
+        self.server = add_issuers(fleet, patch)
 
     def route(self, *routes: str) -> None:
         self.put(True, shop="[X-Argosy]\n" + "".join(f"Route={route}\n" for route in routes))
