@@ -54,6 +54,9 @@ class Files:
         keep HAProxy from starting.
         """
         hosts = {haproxy.certificate_name(host, pem): host for host, pem in pems.items()}
+        listed = self.directory / haproxy.CERTIFICATE_LIST
+        if not self._is_usable and listed.exists():  # an earlier host process has checked these
+            self._is_usable = dict.fromkeys(listed.read_text().split(), True)
         self._is_usable = {name: verdict for name, verdict in self._is_usable.items() if name in hosts}
         for name in hosts.keys() - self._is_usable.keys():
             self.write(name, pems[hosts[name]])

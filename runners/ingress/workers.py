@@ -16,6 +16,8 @@ Servers = Mapping[str, Mapping[str, Server]]
 DELETE_AGAIN_S = 2.0
 #: Seconds that a server must have been down before its requests are ended: longer than an attempt to connect.
 UNREACHABLE_S = 3
+#: New certificates beyond which a reload is faster; changes of servers wait for either.
+CERTIFICATES_AT_ONCE_MAX = 100
 _NONE: Mapping[str, Server] = {}
 
 
@@ -109,7 +111,10 @@ class CurrentWorker:
 
     def set_certificates(self, hosts: Mapping[str, str], pems: Mapping[str, bytes]) -> None:
         """Serve these files, each for its host name.  New ones come first, so that no name is ever without one."""
-        for name in hosts.keys() - self._certificates:
+        added = hosts.keys() - self._certificates
+        if len(added) > CERTIFICATES_AT_ONCE_MAX:
+            raise ProxyError(f"HAProxy gets {len(added)} certificates at once")
+        for name in added:
             new, load, commit, add = haproxy.add_certificate(name, hosts[name], pems[hosts[name]])
             self._control.run(new, "New empty certificate store")
             self._control.run(load, "Transaction created")

@@ -24,13 +24,13 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, StreamEnded
 
 from fleet.ingress.address import Address
-from fleet.ingress.haproxy import Machine
+from fleet.ingress.haproxy import DEFAULT_CERTIFICATE, Machine
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
 from fleet.ingress.records import UNIT
 from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
 from fleet.unitfile import parser
 from fleet.unitfile.execution import SEARCH_PATH
-from runners.ingress import requirements
+from runners.ingress import driver, requirements
 from runners.ingress.control import Control
 from runners.ingress.port import HaproxyPort
 from runners.machine.interfaces import unused_port
@@ -213,6 +213,9 @@ def test_certificates_change_without_a_reload(ingress: Ingress) -> None:
             with tls_socket(ingress.https, "tls.test", trust(pem), ("h2", "http/1.1")) as connection:
                 assert connection.selected_alpn_protocol() == "h2"
     assert not traffic.failures
+    ingress.restart_host()
+    assert ingress.apply().reloads == reloads
+    assert get(ingress.https, "tls.test", True, trust(pem)).status == 200
     del ingress.certificates["tls.test"]
     assert ingress.apply().reloads == reloads
     with pytest.raises(ssl.SSLCertVerificationError):
@@ -274,6 +277,23 @@ def test_reloads_lose_no_request_and_no_websocket(ingress: Ingress) -> None:
         assert tunnel.recv(4) == b"ping"
     assert not traffic.failures
     assert set(traffic.answers) == {"one", "two"}
+
+
+def test_after_a_failed_reload_servers_still_change_and_the_reload_is_repeated(
+    ingress: Ingress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(driver, "FAILED_RELOAD_GAP_S", driver.RELOAD_GAP_S)
+    ingress.route("kept.test", "first")
+    default = Path(ingress.port.directory, DEFAULT_CERTIFICATE)
+    default.rename(aside := default.with_suffix(".aside"))
+    try:
+        assert "keeps the old routes" in ingress.route("added.test", "added").problem
+        ingress.route("kept.test", "second")
+        assert get(ingress.http, "kept.test").seen["name"] == "second"
+    finally:
+        aside.rename(default)
+    wait_until("the next reload", lambda: not ingress.apply().problem)
+    assert get(ingress.http, "added.test").status == 200
 
 
 def test_a_dead_instance_is_avoided_without_any_help(ingress: Ingress) -> None:
