@@ -128,6 +128,7 @@ def test_a_refusal_comes_with_code_and_text(listener: Listener, cluster: Cluster
 def test_no_answer_in_time_says_so(listener: Listener, cluster: Cluster) -> None:
     """The next ask opens a new link, so a late answer cannot be taken for it."""
     client = Client([listener.endpoint], credentials(cluster))
+    client.ask("x", PATIENCE_S)  # a handshake may take longer than the timeout below
     with pytest.raises(ClientTimeout, match=r"no answer within 0\.2 s"):
         client.ask("wait", 0.2)
     assert client.ask("x", 5) == ["client", "x"]
