@@ -16,7 +16,7 @@ from http.client import HTTPConnection, HTTPException
 import pytest
 
 from ...waiting import PATIENCE_S, wait_until
-from ..cluster import STAYS, Cluster, argosy_command, environment, running, signal_process
+from ..cluster import STAYS, Cluster, alive, argosy_command, environment, running, signal_process
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin") or ""
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not HAPROXY, reason="needs HAProxy: apt-get install haproxy")]
@@ -115,10 +115,9 @@ def stop_in_every_way(cluster: Cluster, more: str) -> None:
     cluster.ok("machine", "drain", machine)
     cluster.start("api@")
     cluster.ok("machine", "undrain", machine)
+    pid = int(cluster.row("api@2")["pid_or_container"])
     cluster.ok("unit", "scale", "api@", "1")
-    wait_until(
-        "the second instance is gone", lambda: not any(row["unit"] == "api@2.service" for row in cluster.units())
-    )
+    wait_until("the second instance has ended", lambda: not alive(pid))
 
 
 @contextmanager
