@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from ipaddress import IPv4Network
 
+from brain.store import Item
 from fleet.network.attachments import names_in_member_key
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.names_table import NetworkNames, Service
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord
 from fleet.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
-from fleet.records import EndpointRecord, endpoints_prefix, key_of, name_in
+from fleet.records import ENDPOINTS, EndpointRecord, endpoints_prefix, key_of, name_in, names_in_endpoint_key
 
 from ..store_client import Mirror, StoreClient
 
@@ -56,14 +57,58 @@ class NotRead(Exception):
     """A mirror is not complete yet; the callback is called when it is."""
 
 
+class EveryService:
+    """The records and endpoints of all services, in two watches: for a machine that would otherwise need hundreds."""
+
+    def __init__(self, owner: StoreClient, on_reset: Callable[[], None], on_change: Callable[[str], None]) -> None:
+        """``on_change`` gets the DNS name of a service; ``on_reset`` is called when any may have changed."""
+        self._on_reset = on_reset
+        self._on_change = on_change
+        self._keys: dict[bytes, set[bytes]] = {}  # of endpoints, by the prefix of their service
+        self._records = owner.mirror(SERVICES, lambda _: on_reset(), lambda key, *_: on_change(name_in(SERVICES, key)))
+        self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether both ranges have been read."""
+        return self._records.ready and self._endpoints.ready
+
+    def values(self, key: bytes) -> list[bytes]:
+        """The record of a service by its key, or its endpoints by their prefix."""
+        if key in self._records.items:
+            return [self._records.items[key].value]
+        return [self._endpoints.items[found].value for found in sorted(self._keys.get(key, ()))]
+
+    def _on_endpoints(self, items: dict[bytes, Item]) -> None:
+        self._keys = {}
+        for key in items:
+            self._keys.setdefault(endpoints_prefix(names_in_endpoint_key(key).service), set()).add(key)
+        self._on_reset()
+
+    def _on_endpoint(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        service = names_in_endpoint_key(key).service
+        keys = self._keys.setdefault(endpoints_prefix(service), set())
+        (keys.discard if item is None else keys.add)(key)
+        if not keys:
+            del self._keys[endpoints_prefix(service)]
+        self._on_change(service.lower())
+
+
 class FollowedService(_Followed):
     """The record and the endpoints of a service."""
 
-    def entry(self, name: str, config: NetworkConfig | None) -> Service | None:
-        """The service as the table must have it; None if it does not exist.  Raises :class:`NotRead`."""
+    def entry(self, name: str, config: NetworkConfig | None, every: EveryService | None) -> Service | None:
+        """The service as the table must have it; None if it does not exist.  Raises :class:`NotRead`.
+
+        With ``every``, it needs no watches of its own, except for a first lookup before that is ready.
+        """
+        if every is not None and not every.is_ready and not self._is_new:
+            raise NotRead
         needed: set[bytes] = set()
 
         def values(*keys: bytes) -> list[list[bytes]]:
+            if every is not None and every.is_ready and all(key.startswith((SERVICES, ENDPOINTS)) for key in keys):
+                return [every.values(key) for key in keys]
             needed.update(keys)
             mirrors = [self._mirror(key) for key in keys]
             if not all(mirror.ready for mirror in mirrors):

@@ -26,11 +26,15 @@ from ..ports import Ports
 from ..replica.messages import Range
 from ..store_client import Mirror, StoreClient
 from .departures import Departures
-from .followed import FollowedNetwork, FollowedService, NotRead
+from .followed import EveryService, FollowedNetwork, FollowedService, NotRead
 from .translator import Translator
 
 #: Services that one machine follows; and names and addresses that it looks for without having found them.
 FOLLOWED_MAX, SOUGHT_MAX = 4_096, 256
+#: Services that have watches of their own; a machine that uses more watches all at once, as an ingress does.
+SINGLY_FOLLOWED_MAX = 128
+#: Services that are brought up to date in one turn.
+BATCH_MAX = 256
 #: In a cluster with at most so many services, voters follow all: a first lookup then needs no host process.
 SMALL_CLUSTER_SERVICES = 256
 #: Seconds for which a name that does not exist stays followed.
@@ -54,6 +58,7 @@ class ServiceNames(StoreClient):
         self._services: dict[str, FollowedService] = {}
         self._networks: dict[str, FollowedNetwork] = {}
         self._all: Mirror | None = None  # the records of all services, on a voter
+        self._every: EveryService | None = None
         self._sought: dict[str, None] = {}  # followed names that the table lacks, the oldest first
         self._addresses: set[str] = set()  # whose names are being read
         self._stale_services: set[str] = set()
@@ -164,7 +169,17 @@ class ServiceNames(StoreClient):
                 return
             is_new = name not in self._table.services
             self._services[name] = FollowedService(self, is_new, partial(self._mark, self._stale_services, name))
+            if self._every is None and len(self._services) - len(self._sought) > SINGLY_FOLLOWED_MAX:
+                self._every = EveryService(self, self._on_every_reset, self._on_any_change)
         self._mark(self._stale_services, name)
+
+    def _on_every_reset(self) -> None:
+        self._stale_services.update(self._services)
+        self._schedule()
+
+    def _on_any_change(self, name: str) -> None:
+        if name in self._services:
+            self._mark(self._stale_services, name)
 
     def _seek(self, name: str) -> None:
         if name not in self._sought:
@@ -215,15 +230,19 @@ class ServiceNames(StoreClient):
             if services or networks or scope != self._table.scope:
                 self._names.update(Change(scope if scope != self._table.scope else None, services, networks))
             self._departures.note(changed)
+            if self._stale_services:
+                self._is_due = True
+                await self.sleep(0.0)
         self._is_due = self._is_applying = False
 
     def _read_services(self) -> dict[str, Service | None]:
         """The entries that differ from the table's; one for a name that does not exist answers the resolver."""
-        stale, found = sorted(self._stale_services & self._services.keys()), {}
-        self._stale_services.clear()
+        self._stale_services -= {name for name in self._stale_services if name not in self._services}
+        stale, found = sorted(self._stale_services)[:BATCH_MAX], {}
+        self._stale_services.difference_update(stale)
         for name in stale:
             with suppress(NotRead):
-                service = self._services[name].entry(name, self._state.config)
+                service = self._services[name].entry(name, self._state.config, self._every)
                 if service is None:
                     self._seek(name)
                 else:

@@ -20,6 +20,7 @@ from fleet.network.port import NetworkState
 from fleet.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
 from fleet.network.services import ADDRESSES, ALIASES, SERVICES
 from fleet.network.translation import TABLE
+from fleet.records import ENDPOINTS
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames
 
@@ -255,3 +256,27 @@ def test_a_packet_for_an_address_makes_a_machine_follow_its_service(world: World
     assert demand is not None
     demand.on_address(site.addresses()["db"] or "")
     site.wait(lambda: site.serving("a1", "db"))
+
+
+@pytest.mark.usefixtures("large")
+def test_a_machine_that_uses_many_services_needs_few_watches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Thousands of reads and watches at once, as after a restart, would cost an agent its lease."""
+    monkeypatch.setattr(service_names, "SINGLY_FOLLOWED_MAX", 4)
+    site, agent = Site(world), "a1"
+
+    def watches() -> int:
+        follows = site.machine(agent).host.raft.actor_inbox.actor._follows.values()
+        return sum(follow.message.key.startswith((SERVICES, ENDPOINTS)) for follow in follows)
+
+    site.put(**{f"s{number}": on("m1") for number in range(12)})
+    for number in range(12):
+        site.resolve(agent, f"s{number}")
+    assert watches() == 2
+    site.machine(agent).crash(power=False)
+    site.machine(agent).start()
+    seen: list[int] = []
+    site.do("unit.start", "s7", no_block=True)
+    site.wait(lambda: site.serving(agent, "s7"), note=lambda: seen.append(watches()))
+    assert max(seen) == 2
+    site.do("unit.destroy", "s7")
+    site.wait(lambda: len(site.names[agent].table.services) == 11)
