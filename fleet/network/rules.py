@@ -1,4 +1,4 @@
-"""The firewall rules of the private network: a table of nftables, and a chain for the engine's iptables.
+"""The firewall rules of the private network: a table of nftables, and two chains of iptables.
 
 Every value in them is a validated address, a number, or the name of one of this machine's interfaces.
 """
@@ -9,8 +9,9 @@ from .plan import Plan
 from .records import BRIDGE, Mode
 
 TABLE = "argosy"
-#: Argosy's chain in the table ``filter`` of iptables, and the engine's chain that jumps to it.
-CHAIN, ENGINE_CHAIN = "ARGOSY-FORWARD", "DOCKER-USER"
+#: Argosy's chains in the table ``filter`` of iptables, and for each the chain that jumps to it.
+FORWARD, INPUT = "ARGOSY-FORWARD", "ARGOSY-INPUT"
+CALLERS = {FORWARD: "DOCKER-USER", INPUT: "INPUT"}
 #: Deletes the table, whether it exists or not.
 DELETE_TABLE = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
 #: The engine's other bridges, as nftables and iptables match them.
@@ -92,15 +93,22 @@ def _vxlan_chains(port: int, underlay: str) -> dict[tuple[str, str], list[str]]:
     }
 
 
-def forward_rules(container_range: str) -> list[str]:
-    """The rules of :data:`CHAIN`, as ``iptables -S`` prints them.
+def iptables_rules(plan: Plan) -> dict[str, list[str]]:
+    """The rules of each chain, as ``iptables -S`` prints them; an accept in another table does not override a drop.
 
-    The engine drops what is forwarded to a bridge, and an accept in another table does not override that.  Clients of
-    published ports from outside are not accepted here: the operator's own rules in :data:`ENGINE_CHAIN` apply to them.
+    The engine drops what is forwarded to a bridge.  Clients of published ports from outside are not accepted here: the
+    operator's own rules in DOCKER-USER apply to them.  A firewall such as ufw would keep containers from the resolver.
     """
-    translated = "-m conntrack --ctstate DNAT -j ACCEPT"
-    return [
-        f"-A {CHAIN} -s {container_range} -d {container_range} -j ACCEPT",
-        f"-A {CHAIN} -i {BRIDGE} {translated}",
-        *(f"-A {CHAIN} -i {bridge} -o {BRIDGE} {translated}" for _, bridge in _ENGINE_BRIDGES),
+    containers, translated = plan.config.container_range, "-m conntrack --ctstate DNAT"
+    forward = [
+        f"-s {containers} -d {containers}",
+        f"-i {BRIDGE} {translated}",
+        *(f"-i {bridge} -o {BRIDGE} {translated}" for _, bridge in _ENGINE_BRIDGES),
     ]
+    resolver = [
+        f"-d {plan.bridge_address}/32 -i {bridge} -p {protocol} -m {protocol} --dport 53"
+        for bridge in (BRIDGE, "docker0")
+        for protocol in ("udp", "tcp")
+    ]
+    matches = {FORWARD: forward, INPUT: resolver}
+    return {chain: [f"-A {chain} {match} -j ACCEPT" for match in matches[chain]] for chain in CALLERS}

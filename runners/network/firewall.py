@@ -6,11 +6,10 @@ import contextlib
 from pathlib import Path
 
 from fleet.network.port import NetworkError
-from fleet.network.rules import CHAIN, DELETE_TABLE, ENGINE_CHAIN, TABLE, forward_rules
+from fleet.network.rules import CALLERS, DELETE_TABLE, TABLE
 
 from .programs import find_program, run_program
 
-_JUMP = f"{ENGINE_CHAIN} -j {CHAIN}"
 _IPTABLES = ("iptables", "--wait", "10")
 _FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 _BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
@@ -47,29 +46,33 @@ class Table:
         run_program(["nft", "-f", "-"], DELETE_TABLE)
 
 
-def set_forward_chain(container_range: str) -> bool:
-    """Let the network's packets pass the engine's rules; returns whether anything had to change.
+def set_chains(wanted: dict[str, list[str]]) -> bool:
+    """Set Argosy's chains of iptables, and the jumps to them; returns whether anything had to change.
 
     The engine keeps its chain for users when it restarts, and adopts one that exists when it first starts.
     """
     if not find_program("iptables"):
-        return False  # then the engine has no such rules either
-    present, wanted = run_program([*_IPTABLES, "-S"]).splitlines(), forward_rules(container_range)
-    lines = [] if f"-N {ENGINE_CHAIN}" in present else [f"-N {ENGINE_CHAIN}"]
-    if [line for line in present if line.startswith(f"-A {CHAIN} ")] != wanted:
-        lines += [f":{CHAIN} - [0:0]", *wanted]
-    if f"-A {_JUMP}" not in present:
-        lines.append(f"-I {_JUMP}")
+        return False  # then nothing else has such rules either
+    present, lines = run_program([*_IPTABLES, "-S"]).splitlines(), []
+    for chain, caller in CALLERS.items():
+        if not any(line.split()[1:2] == [caller] for line in present):
+            lines.append(f"-N {caller}")
+        if [line for line in present if line.startswith(f"-A {chain} ")] != wanted[chain]:
+            lines += [f":{chain} - [0:0]", *wanted[chain]]
+        if f"-A {caller} -j {chain}" not in present:
+            lines.append(f"-I {caller} -j {chain}")
     if lines:
         _restore(lines)
     return bool(lines)
 
 
-def delete_forward_chain() -> None:
-    """Undo :func:`set_forward_chain`."""
+def delete_chains() -> None:
+    """Undo :func:`set_chains`."""
     present = run_program([*_IPTABLES, "-S"]).splitlines() if find_program("iptables") else []
-    if f"-N {CHAIN}" in present:
-        _restore([f"-D {_JUMP}"] * present.count(f"-A {_JUMP}") + [f"-F {CHAIN}", f"-X {CHAIN}"])
+    for chain, caller in CALLERS.items():
+        if f"-N {chain}" in present:
+            jumps = present.count(f"-A {caller} -j {chain}")
+            _restore([f"-D {caller} -j {chain}"] * jumps + [f"-F {chain}", f"-X {chain}"])
 
 
 def _restore(lines: list[str]) -> None:

@@ -136,7 +136,7 @@ class HostOverlay(Overlay):
         if has_tunnel and tunnel == self._wireguard.name and tunnel not in links:
             self._wireguard.greet(plan)
         with _noted(problems):
-            changed["forwarding"] = firewall.set_forward_chain(plan.config.container_range)
+            changed["iptables"] = firewall.set_chains(rules.iptables_rules(plan))
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
@@ -189,7 +189,7 @@ class HostOverlay(Overlay):
             self._engine.delete()
         run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name == BRIDGE)
         set_routes(set(), read_routes()[0])
-        firewall.delete_forward_chain()
+        firewall.delete_chains()
         self._table.delete()
         self._plan_file.unlink(missing_ok=True)
         self._saved = self._last = None

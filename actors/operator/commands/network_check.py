@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from fleet.network.check import MACHINES_MAX, Finding, Result, Step, Target, pairs
+from fleet.network.port import NetworkError
 from kernel.errors import BadRequest, Failed
 
 from ...network.overlay import NETWORK_ACTOR, NOT_ENABLED, Reconcile
@@ -104,4 +105,10 @@ async def prepare_here(call: Call, _: Arguments) -> bool:
 async def check_here(call: Call, args: TargetsArguments) -> list[Finding]:
     """Test this machine's resolver, and its paths to some others."""
     findings: list[Finding] = await call.actor.outcome(partial(overlay_of(call).check, args.targets))
+    if (names := call.host.ports.names) is not None:
+        try:
+            await call.actor.outcome(names.check)
+        except NetworkError as error:  # the resolver knows best why it does not answer
+            others = [finding for finding in findings if finding.step is not Step.NAMES]
+            return [*others, Finding(Step.NAMES, Result.FAILED, detail=str(error))]
     return findings

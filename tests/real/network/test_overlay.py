@@ -190,6 +190,24 @@ def test_a_check_names_the_broken_step(site: Site, hook: str, text: str, broken:
     assert all(advice in detail for detail in failed.values())
 
 
+def test_a_firewall_of_iptables_needs_only_the_udp_port(site: Site) -> None:
+    """As with ufw."""
+    rules = ("-m conntrack --ctstate ESTABLISHED", "-i lo", "-p tcp --dport 7001", "-p udp --dport 7002")
+    for text in rules:
+        site[2].ok("iptables", "-A", "INPUT", *text.split(), "-j", "ACCEPT")
+    site[2].ok("iptables", "-P", "INPUT", "DROP")
+    try:
+        assert failures(site) == {}
+    finally:
+        site[2].ok("iptables", "-P", "INPUT", "ACCEPT")
+
+
+def test_an_unchanged_network_is_not_repaired(site: Site) -> None:
+    """Each check makes a pass, which must recognise what the previous ones have set up."""
+    assert "argosy_network_ready 1" in (metrics := curl(site[1], "127.0.0.1:4001/metrics"))
+    assert "argosy_network_repairs_total{" not in metrics
+
+
 def test_a_check_finds_the_mtu_that_cures_a_hanging_download(site: Site) -> None:
     wait_for_traffic(site)
     two = site.address_of("two")
