@@ -38,6 +38,8 @@ rm -f /etc/resolv.conf /etc/hosts
 echo "nameserver $resolver" > /etc/resolv.conf
 echo "127.0.0.1 localhost $name" > /etc/hosts
 echo "$name" > /proc/sys/kernel/hostname
+# A namespace inherits this; Docker drops forwarded packets by default only if it finds forwarding off.
+echo 0 > /proc/sys/net/ipv4/ip_forward
 cat /proc/sys/kernel/random/uuid > /run/boot_id
 mount -n --bind /run/boot_id /proc/sys/kernel/random/boot_id
 echo ready

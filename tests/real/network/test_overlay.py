@@ -295,8 +295,6 @@ def test_machines_without_an_engine_connect_over_ipv6(tmp_path: Path) -> None:
         for mode in ("wireguard", "vxlan", "routes"):
             site.ok("network", "enable", "--mode", mode)
             wait_until(f"a clean check over {mode}", lambda: not failures(site))
-        assert site[1].ok("cat", "/proc/sys/net/ipv4/ip_forward") == site.client.ok(
-            "cat", "/proc/sys/net/ipv4/ip_forward"
-        )
+        assert site[1].ok("cat", "/proc/sys/net/ipv4/ip_forward") == "0\n"
     finally:
         site.stop()
