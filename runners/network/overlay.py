@@ -177,11 +177,13 @@ class HostOverlay(Overlay):
         """The driver, and whether anything had to change."""
         name = self._tunnel(plan.config.mode)
         present = links.get(name)
-        run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
+        has_deleted = run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
         if plan.config.mode is Mode.WIREGUARD:
             kind = present.kind if present is not None else self._wireguard.create()
-            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(plan, present, mtu)
-        return "kernel", bool(name) and configure_vxlan(plan, present, self._address, mtu)
+            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(
+                plan, present, mtu
+            ) or has_deleted
+        return "kernel", (bool(name) and configure_vxlan(plan, present, self._address, mtu)) or has_deleted
 
     def remove(self) -> None:
         self._claim_namespace()
