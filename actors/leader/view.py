@@ -310,7 +310,8 @@ class View:
 
     def _update_volume(self, machine: str, volume: str) -> set[str]:
         item = self._items(VOLUMES).get(key_of(VOLUMES, machine, volume))
-        return self.placements.volumes.set(volume, machine, VolumeCopy.load(item.value) if item is not None else None)
+        units = self.placements.volumes.set(volume, machine, VolumeCopy.load(item.value) if item is not None else None)
+        return units | self.placements.pods_of(units)
 
     # -- decisions that are not written yet ---------------------------------------------------------
 

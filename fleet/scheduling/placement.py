@@ -211,6 +211,11 @@ class Placements:
         members = (self.units[unit] for unit in sorted(self._pods.get(spec.name.full, ())))
         return [member for member in members if not member.name.is_template]
 
+    def pods_of(self, units: Iterable[str]) -> set[str]:
+        """The pods that these units are in."""
+        containers = (spec.container for unit in units if (spec := self.units.get(unit)) is not None)
+        return {inner.pod for inner in containers if inner is not None and inner.pod in self.units}
+
     def binding(self, machine: str) -> set[str]:
         """Units on a machine whose rules affect which others may run there."""
         if machine not in self._binding:
@@ -257,13 +262,21 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return "its engine for containers does not answer"
     why = _rules_refusal(spec, machine, state)
     if why or is_here:
-        return why
+        return why or _pod_departure(spec, machine, state)
     return (
         attachments.refusal(spec, machine.network)
         or room_refusal(spec, machine, state)
         or _expected_refusal(spec, machine, state)
         or _pod_refusal(spec, machine, state)
     )
+
+
+def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """A pod leaves with the data of its containers; their other rules do not displace it."""
+    for member in state.in_pod(spec):
+        if why := state.volumes.departure(member, machine.id):
+            return f"{member.name.full}, which is in this pod: {why}"
+    return ""
 
 
 def _pod_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

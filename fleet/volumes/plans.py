@@ -63,8 +63,8 @@ def _overlapping(known: Collection[str], group: Collection[str]) -> set[str]:
 
 
 def _users(state: Placements, group: set[str], source: str) -> list[UnitSpec]:
-    """The units that have their data in these volumes on a machine, or would put it there."""
-    return [
+    """The units that have their data in these volumes on a machine, or would put it there, with their pods."""
+    found = [
         spec
         for unit, spec in sorted(state.units.items())
         if not spec.name.is_template
@@ -73,6 +73,9 @@ def _users(state: Placements, group: set[str], source: str) -> list[UnitSpec]:
             for volume in group.intersection(spec.volumes)
         )
     ]
+    pods = [state.units[pod] for pod in sorted(state.pods_of(spec.name.full for spec in found))]
+    together = [*found, *pods, *(member for pod in pods for member in state.in_pod(pod))]
+    return list({spec.name.full: spec for spec in together}.values())
 
 
 def _plan(
@@ -117,6 +120,9 @@ def _check_target(state: Placements, group: set[str], users: list[UnitSpec], sou
     for volume in sorted(state.volumes.on(target)):
         if any(contains(outer, volume) for outer in group):
             raise BadRequest(f"{machine.name} has a volume {volume} of its own; 'volume forget' it first")
+    for pod in users:  # it is placed with regard to the volumes of its containers
+        for member in state.in_pod(pod):
+            state.set_spec(member.name.full, replace(member, volumes=()))
     for spec in sorted(users, key=lambda spec: bool(spec.machine_of)):
         state.remove(spec.name.full, source)
         if why := placement.refusal(replace(spec, volumes=()), machine, state):

@@ -141,6 +141,13 @@ class Volumes:
                 return f"its volume {volume} {why}"
         return ""
 
+    def departure(self, spec: UnitSpec, machine: str) -> str:
+        """Which of a unit's volumes on a machine is being moved or restored; empty if none is."""
+        for volume in spec.volumes:
+            if self.home(volume, spec.name.full) == machine and (why := self._busy(volume, machine)):
+                return f"its volume {volume} {why}"
+        return ""
+
     def _busy(self, volume: str, machine: str) -> str:
         """What prevents units from using a volume on a machine, or from creating it there."""
         copies, operations = self.copies(volume), self.operations(volume)

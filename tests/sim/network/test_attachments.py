@@ -244,3 +244,26 @@ def test_a_pod_stays_with_the_data_of_its_containers(fleet: WithContainers) -> N
     assert "db.service, which is in this pod" in str(fleet.do("unit.why", unit="app-pod.service"))
     fleet.machine(home).start()
     fleet.until(lambda: fleet.where("db") == fleet.where("web") == home)
+
+
+def test_a_changed_pod_is_applied_with_its_containers(fleet: WithContainers) -> None:
+    def files(network: str) -> list[dict[str, str]]:
+        pod = f"[Pod]\nNetwork={network}.network\n"
+        text = "[Container]\nImage=app\nPod=app.pod\n" + companions.embedded("app.pod", pod)
+        return [{"name": "app.pod", "content": pod}, {"name": "db.container", "content": text}]
+
+    for verb, network in (("unit.apply", "shop"), ("unit.apply", "blog"), ("unit.update", "shop")):
+        fleet.do(verb, files=files(network))
+        fleet.until(lambda: fleet.records() == [f"systemd-{network}/{fleet.where('db')}/app-pod.service"])  # noqa: B023
+        fleet.world.run(20)
+        assert fleet.where("db") == fleet.where("app-pod") != ""
+        assert {row["sub"] for row in fleet.do("unit.list")} == {"running"}
+
+
+def test_a_pod_moves_with_the_volume_of_a_container(fleet: WithContainers) -> None:
+    submit_pod(fleet, db="Volume=data:/data", web="")
+    fleet.do("unit.start", units=["db", "web"])
+    assert fleet.where("db") != "m1"
+    fleet.data[fleet.where("db")]["data"] = b"rows"
+    fleet.do("volume.start-move", volume="data", machine="m1")
+    fleet.until(lambda: fleet.where("db") == fleet.where("web") == fleet.where("app-pod") == "m1")
