@@ -19,6 +19,11 @@ from ..session import USAGE, die, warn
 from .folders import DropInFolders, dropin_files, skipped_note, unit_files
 
 
+def read_file(path: str) -> UnitFile:
+    """One unit file, without the rest of its pod; see :func:`read_files`."""
+    return read_files([path])[0]
+
+
 def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFile]:
     """Unit files with their drop-ins, as hosts take them; prints notes, and exits if one cannot be read.
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from actors.operator.rights import Forbidden, check_change
-from cli.units.files import FileReader, read_files
+from cli.units.files import FileReader, read_file, read_files
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile import dialect, parser
 from fleet.unitfile.spec import UnitSpec
@@ -31,7 +31,7 @@ def write(name: str, *lines: str) -> None:
 
 def stored(*lines: str, name: str = "web.container") -> str:
     write(name, "Image=app", *lines)
-    return dialect.marked(read_files([name])[0].merged()[0])
+    return dialect.marked(read_file(name).merged()[0])
 
 
 def spec(*lines: str) -> UnitSpec:

@@ -254,7 +254,7 @@ def test_a_changed_pod_is_applied_with_its_containers(fleet: WithContainers) -> 
 
     for verb, network in (("unit.apply", "shop"), ("unit.apply", "blog"), ("unit.update", "shop")):
         fleet.do(verb, files=files(network))
-        fleet.until(lambda: fleet.records() == [f"systemd-{network}/{fleet.where('db')}/app-pod.service"])  # noqa: B023
+        fleet.until(lambda: fleet.records() == [f"systemd-{network}/{fleet.where('db')}/app-pod.service"])
         fleet.world.run(20)
         assert fleet.where("db") == fleet.where("app-pod") != ""
         assert {row["sub"] for row in fleet.do("unit.list")} == {"running"}
