@@ -24,7 +24,7 @@ from ...waiting import PATIENCE_S, wait_until
 _CLONE_NEWNET = 0x40000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 #: How a request fails.
-FAILURES = (OSError, HTTPException, dns.exception.DNSException)
+FAILURES = (OSError, HTTPException)
 #: Requests of :class:`Steady` on one connection.
 REQUESTS_PER_CONNECTION = 10
 
@@ -50,7 +50,10 @@ def resolve(process: Path, name: str, seconds: float = PATIENCE_S, server: str =
     lines = (process / "root/etc/resolv.conf").read_text().splitlines()
     server = server or next(line.split()[1] for line in lines if line.startswith("nameserver"))
     with in_network(process):
-        reply = dns.query.udp(dns.message.make_query(name, "A"), server, seconds)
+        try:
+            reply = dns.query.udp(dns.message.make_query(name, "A"), server, seconds)
+        except dns.exception.DNSException as error:
+            raise OSError(f"{name}: {error}") from None
     addresses = [record.address for records in reply.answer for record in records]
     if not addresses:
         raise OSError(f"{name} has no address")
