@@ -1,4 +1,4 @@
-"""Three machines in QEMU that form a cluster from user-data, and serve ``examples/picture``."""
+"""Machines in QEMU that form a cluster from user-data, and serve ``examples/picture``."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ REQUEST_S = 1.0
 
 
 class Fleet:
-    def __init__(self, rack: Rack, image: Path) -> None:
+    def __init__(self, rack: Rack, image: Path, numbers: tuple[int, ...] = (1, 2, 3)) -> None:
         self.rack = rack
-        self.machines = [Machine(rack, number, image) for number in (1, 2, 3)]
+        self.machines = [Machine(rack, number, image) for number in numbers]
         self._context, self._signing_key = rack.folder / "context.toml", str(rack.folder / "signing.key")
 
     def argosy(self, *words: str) -> str:
@@ -38,7 +38,14 @@ class Fleet:
         return wait_until(" ".join(words), lambda: [self.argosy(*words)], PATIENCE_S)[0]
 
     def form(self) -> None:
-        """Boot the first machine, then the two that join it."""
+        """Boot three voters, which trust a key for releases."""
+        self.boot("voter")
+        self.await_ready()
+        public = self.argosy("release", "keygen", self._signing_key).strip()
+        self.insist("release", "trust", "--public", public, "--key", self._signing_key)
+
+    def boot(self, role: str) -> None:
+        """Boot the first machine, then those that join it in this role."""
         first, *others = self.machines
         user_data = ("cluster", "user-data", "--ssh-key", f"{self.rack.key}.pub")
         first.give(self.argosy(*user_data, "--bootstrap", "--address", first.address))
@@ -47,13 +54,10 @@ class Fleet:
         context = wait_until("the context", lambda: first.ssh("sudo cat /var/lib/argosy/context.toml"), PATIENCE_S)
         self._context.write_text(context)
         for machine in others:
-            machine.give(self.insist(*user_data))
+            machine.give(self.insist(*user_data, "--role", role))
             machine.start()
         for machine in others:
             machine.expect("finished at")
-        self.await_ready()
-        public = self.argosy("release", "keygen", self._signing_key).strip()
-        self.insist("release", "trust", "--public", public, "--key", self._signing_key)
 
     def await_ready(self) -> None:
         def states() -> list[tuple[str, bool]]:

@@ -41,7 +41,7 @@ class Rack:
             *f"""dnsmasq --no-daemon --conf-file= --port=0 --leasefile-ro --dhcp-authoritative --dhcp-option=option:router
             --dhcp-range={SUBNET}.0,static --enable-tftp --tftp-root=/usr/lib/ipxe --dhcp-userclass=set:ipxe,iPXE
             --dhcp-boot=tag:!ipxe,ipxe.efi --dhcp-boot=tag:ipxe,http://{SERVER}/boot.ipxe""".split(),
-            *(f"--dhcp-host={_mac(number)},{SUBNET}.{number}" for number in (1, 2, 3)),
+            *(f"--dhcp-host={_mac(number)},{SUBNET}.{number}" for number in range(1, 6)),
         )
 
     @classmethod
