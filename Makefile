@@ -17,6 +17,8 @@ INPUTS ?= 100000
 # Options of `python -m bench`, such as --goals or --quick.
 BENCH ?=
 ONCE ?=
+# The parts of `make test-os`.
+OS ?= network fleet
 ENGINE ?=
 STORE ?=
 # The tree again, with its hot path compiled and an environment of its own: benchmarks and long tests run there.
@@ -124,13 +126,13 @@ test-all: debian-test $(COLLECTED)
 test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest -n $(LANES) --dist loadgroup -m 'not thorough'
 
-# The system image is built, and three machines in QEMU boot and update it.
+# The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.
 test-os: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os/test_fleet.py
+	$(PYTEST) -o faulthandler_timeout=0 -m boots $(OS:%=tests/os/test_%.py)
 
 # The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.
 test-images: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os --ignore tests/os/test_fleet.py
+	$(PYTEST) -o faulthandler_timeout=0 -m boots tests/os --ignore tests/os/test_fleet.py --ignore tests/os/test_network.py
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
 fuzz: $(INSTALLED_TEST)
@@ -146,7 +148,7 @@ soak: compiled
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --seeds 0:$(SEEDS)
 
 bench: compiled debian-test
-	@deploy/debian-packages wrk
+	@deploy/debian-packages wrk caddy dnsmasq-base dnsperf iperf3 openssl
 	cd $(COMPILED) && .venv/bin/python -m bench $(BENCH)
 
 bench-fleet: compiled

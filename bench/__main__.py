@@ -45,10 +45,18 @@ from bench import (
 
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
+from .traffic import fleet, names, power, rollouts, speeds
 
 Work = Callable[[Lab], list[Row]]
 #: In this order: what needs quiet first, what kills last.
 WORKS: dict[str, Work] = {
+    "traffic-https": speeds.https,
+    "traffic-routes": speeds.routes,
+    "traffic-rollout": rollouts.rollouts,
+    "traffic-power": power.power_cut,
+    "traffic-change": names.change,
+    "traffic-dns": names.answers,
+    "traffic-fleet": fleet.reach,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,
@@ -81,14 +89,14 @@ WORKS: dict[str, Work] = {
 #: The headline figures of docs/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "pysyncobj", "hollow"]
 #: Seconds after which the whole command gives up, whatever hangs.
-_LIMIT_S = {True: 900, False: 7200}
+_LIMIT_S = {True: 1500, False: 10800}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="short runs of everything, about 5 minutes")
+    parser.add_argument("--quick", action="store_true", help="short runs of everything, about 10 minutes")
     parser.add_argument(
         "--only", action="append", default=[], metavar="NAME", help="rows whose name begins so; repeatable"
     )
@@ -138,7 +146,7 @@ def main() -> int:
     works = _chosen(arguments.only + (GOALS if arguments.goals else []))
     if arguments.list:
         for name, work in works.items():
-            print(f"{name:10} {(work.__doc__ or '').splitlines()[0]}")
+            print(f"{name:16} {(work.__doc__ or '').splitlines()[0]}")
         return 0
     console, progress = Console(), Console(stderr=True, highlight=False)
     begun, started = datetime.now().astimezone(), time.monotonic()
@@ -157,6 +165,8 @@ def main() -> int:
         with Lab(effort, say) as lab:
             known = facts.gather(lab.folder, arguments.quick)
             for name, work in works.items():
+                if not name.startswith("traffic"):
+                    lab.unshare()
                 fresh = _measure(name, work, lab)
                 rows += fresh
                 for row in fresh:

@@ -16,6 +16,14 @@ from typing import Any
 from .lab import percentile
 
 _PACKAGES = ("uvloop", "httptools", "cbor2", "pykka", "sortedcontainers", "prometheus-client", "pysyncobj")
+_PROGRAMS = (
+    ("etcd", "--version", r"etcd Version: (\S+)"),
+    ("wrk", "-v", r"wrk (\S+)"),
+    ("dockerd", "--version", r"version ([^,]+)"),
+    ("haproxy", "-v", r"version (\S+)"),
+    ("caddy", "version", r"(\S+)"),
+    ("dnsmasq", "--version", r"version (\S+)"),
+)
 _BLOCK = bytes(4096)
 
 
@@ -81,7 +89,7 @@ def _versions() -> dict[str, str]:
             found[name] = version(name)
         except PackageNotFoundError:
             continue
-    for program, flag, pattern in (("etcd", "--version", r"etcd Version: (\S+)"), ("wrk", "-v", r"wrk (\S+)")):
+    for program, flag, pattern in _PROGRAMS:
         if shutil.which(program) is None:
             continue
         said = subprocess.run([program, flag], capture_output=True, text=True, timeout=10, check=False)

@@ -156,6 +156,9 @@ class Journals:
 class HollowFleet(ArgosyCluster):
     """The processes."""
 
+    #: the module that runs a share of the machines
+    child = "bench.hollow_child"
+
     def __init__(self, folder: Path, hollow: int, slower: float) -> None:
         """``slower``: how many times slower than real the clocks of all hosts run."""
         super().__init__(folder, VOTERS)
@@ -194,7 +197,7 @@ class HollowFleet(ArgosyCluster):
             share = range(self.hollow * part // processes, self.hollow * (part + 1) // processes)
             journal = self.journals.add(self.folder / f"machines{part}.journal")
             numbers = [str(share.start), str(share.stop)]
-            command = [sys.executable, "-m", "bench.hollow_child", "machines", str(self.folder), journal, *numbers]
+            command = [sys.executable, "-m", self.child, "machines", str(self.folder), journal, *numbers]
             with (self.folder / f"machines{part}.log").open("ab") as log:
                 process = subprocess.Popen(
                     [*bound(), *command],

@@ -241,13 +241,18 @@ class Machines:
         place_machine, place = _workplace(self._loop, name, self._books)
         processes, volumes = SimProcesses(place_machine, place), SimVolumes(place_machine, {})
         ports = Ports(SlowClock(), rng, place_machine.disk, net, processes, volumes=volumes)
+        ports, metadata = self.equip(number, ports)
         environment = Environment(self._cluster, ports, self._dispatcher, self._pool, None, self._fatal)
-        identity = Identity(machine, name, "127.0.0.1:1", "", "127.0.0.1", {}, AGENT, "hollow")
+        identity = Identity(machine, name, "127.0.0.1:1", "", "127.0.0.1", metadata, AGENT, "hollow")
         host_actors = boot_agent(environment, identity, self._seeds)
         net.on_link(host_actors.router.link_changed)
         self._running[number] = net, host_actors, place
         assert host_actors.machine is not None
         return host_actors.machine
+
+    def equip(self, number: int, ports: Ports) -> tuple[Ports, dict[str, str]]:
+        """The ports and the labels of a machine."""
+        return ports, {}
 
     def _client_tls(self, machine: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -276,11 +281,11 @@ class Machines:
             self.power_off(int(line))
 
 
-async def machines(folder: Path, journal: str, first: int, end: int) -> None:
+async def machines(folder: Path, journal: str, first: int, end: int, kind: type[Machines]) -> None:
     """Run a share of the machines until the process is killed."""
     descriptors.raise_limit()
     gc.set_threshold(100_000, 50, 100)  # a third of the time went into collections while the machines started
-    share = Machines(folder, journal)
+    share = kind(folder, journal)
     await share.start(first, end)
     gc.collect()
     gc.freeze()
@@ -289,13 +294,13 @@ async def machines(folder: Path, journal: str, first: int, end: int) -> None:
     await asyncio.Event().wait()
 
 
-def main(role: str, place: str, journal: str, *numbers: str) -> int:
+def main(role: str, place: str, journal: str, *numbers: str, kind: type[Machines] = Machines) -> int:
     """The command."""
     if role == "voter":
         return voter(Path(place), journal)
     logging.basicConfig(level=logging.WARNING)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        runner.run(machines(Path(place), journal, *map(int, numbers)))
+        runner.run(machines(Path(place), journal, *map(int, numbers), kind))
     return 0
 
 

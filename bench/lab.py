@@ -7,11 +7,11 @@ import shutil
 import statistics
 import tempfile
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from . import wrk
 from .hosts import ArgosyCluster
@@ -19,11 +19,22 @@ from .peers import EtcdCluster
 
 T = TypeVar("T")
 #: Debian packages of the programs that rows need.
-PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client", "perf": "linux-perf", "wrk": "wrk"}
+PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client", "perf": "linux-perf", "dnsmasq": "dnsmasq-base"}
 
 
 class MissingError(Exception):
     """A program is not installed; the text says how to install it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """The sizes of the rows on the network, names and ingress."""
+
+    updates: int
+    drains: int
+    services: int
+    changes: int  # of one endpoint
+    machines: int  # of the hollow fleet
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +61,17 @@ class Effort:
     crowd_kills: int
     checks: int  # interleaved runs of etcdctl check perf
     hollow: tuple[tuple[int, int], ...]  # machines and units of hollow fleets
+    traffic: Traffic
 
 
+_TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
 _FLEETS = ((1_000, 10_000), (1_000, 100_000), (5_000, 100_000))
-FULL = Effort(5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, 5, _FLEETS)
-QUICK = Effort(5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, 1, ((100, 1_000),))
+FULL = Effort(
+    5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, 5, _FLEETS, _TRAFFIC
+)
+QUICK = Effort(
+    5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, 1, ((100, 1_000),), _LITTLE_TRAFFIC
+)
 
 
 class Lab:
@@ -66,11 +83,14 @@ class Lab:
         self._stack = ExitStack()
         self._argosy: ArgosyCluster | None = None
         self._etcd: EtcdCluster | None = None
+        self._shared: tuple[object, Any] = (None, None)
+        self._sharing = ExitStack()
         self.folder = Path()
 
     def __enter__(self) -> Lab:
         self.folder = Path(tempfile.mkdtemp(prefix="argosy-bench-"))
         self._stack.callback(shutil.rmtree, self.folder, ignore_errors=True)
+        self._stack.enter_context(self._sharing)
         return self
 
     def __exit__(
@@ -84,6 +104,18 @@ class Lab:
         missing = [PACKAGES.get(name, name) for name in programs if shutil.which(name) is None]
         if missing:
             raise MissingError(f"as root: apt-get install {' '.join(missing)}")
+
+    def shared(self, start: Callable[[Lab], AbstractContextManager[T]]) -> T:
+        """What ``start`` sets up; consecutive rows share it, until one asks for something else."""
+        if self._shared[0] is not start:
+            self.unshare()
+            self._shared = start, self._sharing.enter_context(start(self))
+        return self._shared[1]
+
+    def unshare(self) -> None:
+        """Stop what rows have shared."""
+        self._shared = None, None
+        self._sharing.close()
 
     @property
     def argosy(self) -> ArgosyCluster:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -48,8 +49,9 @@ def run(
     query: str = "",
     keys: int = KEYS,
     value_bytes: int = VALUE_BYTES,
+    before: Sequence[str] = (),
 ) -> Load:
-    """Load ``url`` for some seconds; raises :class:`WrkError`."""
+    """Load ``url`` for some seconds; ``before`` is the command prefix of a wrapper.  Raises :class:`WrkError`."""
     whole = max(1, round(seconds))
     environment = {
         "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
@@ -59,7 +61,7 @@ def run(
         "BENCH_QUERY": query,
     }
     done = subprocess.run(
-        ["wrk", "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "10s", "-s", str(_HERE / script), url],
+        [*before, "wrk", "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "10s", "-s", str(_HERE / script), url],
         env=environment,
         capture_output=True,
         text=True,
