@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
+from fleet.container import companions, podman_args, words
 from fleet.unitfile import names, parser, syntax
 from fleet.unitfile.dialect import dialect_of, unmarked
 
@@ -13,6 +14,8 @@ from ..leader.stored_units import StoredUnits
 _IDENTITY_KEYS = frozenset(
     ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias", "Service", "Route")
 )
+#: Keys that give a container a name in the networks of ``.network`` files, where it hides a service with that name.
+_NAME_KEYS = frozenset(("ContainerName", "HostName", "PodName"))
 #: A file whose network or pod is named after the instance.
 _OF_INSTANCE = re.compile(r"@\.(network|pod)\b")
 #: A specifier whose value has the instance in it.
@@ -32,7 +35,7 @@ def named_identity(unit: str, known: StoredUnits) -> str:
             continue
         seen.add(template)
         text = known[template].record.content
-        if setting := _identity_setting(text):
+        if setting := _identity_setting(text, instance.isdigit()):
             return f"{setting} in {template}"
         if "@" in text or "%" in text or name.endswith(".timer"):  # else it names no instance
             started = map(known.canonical, _started_by(name, text))
@@ -41,12 +44,17 @@ def named_identity(unit: str, known: StoredUnits) -> str:
 
 
 @lru_cache(256)
-def _identity_setting(text: str) -> str:
+def _identity_setting(text: str, is_numbered: bool) -> str:
+    """``is_numbered``: the instance is a number, as after ``unit scale``, which chooses nobody else's name."""
     settings = syntax.read("", unmarked(text), dialect_of(text)).settings if "%" in text or "@." in text else []
-    found = (
+    keys = _IDENTITY_KEYS if is_numbered or ".network" not in text else _IDENTITY_KEYS | _NAME_KEYS
+    arguments = (s for s in settings if s.section in companions.SECTIONS and s.key == "PodmanArgs")
+    options = podman_args.translated(words.of_section(arguments, words.Findings()), words.Findings())
+    found = [word.setting for word in options if word.key in keys and _INSTANCE.search(word.text)]
+    found += (
         s
         for s in settings
-        if (s.key in _IDENTITY_KEYS and _INSTANCE.search(s.value))
+        if (s.key in keys and _INSTANCE.search(s.value))
         or (s.key in ("Network", "Pod", "PodmanArgs") and _OF_INSTANCE.search(s.value))
     )
     return next((f"{setting.key}={setting.value}" for setting in found), "")

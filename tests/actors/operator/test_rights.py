@@ -122,6 +122,7 @@ def test_the_name_of_an_instance_makes_no_operator_root() -> None:
     [
         *(PROCESS + f"{line}\n" for line in ("User=%i", "Group=%i", "SupplementaryGroups=web %I", "Group=%%%i")),
         *(CONTAINER + f"{line}\n" for line in ("GroupAdd=%i", "Network=app@.network", "NetworkAlias=%i")),
+        *(CONTAINER + f"PodmanArgs={words}\n" for words in ("--network=%i", "--network-alias %i", "--group-add %i")),
         PROCESS + "[X-Argosy]\nService=%i\n",
     ],
 )
@@ -131,6 +132,16 @@ def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored:
             run(*command, stored, {"api@1.service": stored})
     run(*asked("unit.start", units=["api@1"]), stored, {"api@1.service": stored})
     run(*asked("unit.scale", unit="api@", count=1), stored, {"api@1.service": stored})
+
+
+@pytest.mark.parametrize("line", ["ContainerName=shop-%i", "HostName=%i", "PodmanArgs=--name %i"])
+def test_an_operator_hides_no_service_by_the_name_of_an_instance(line: str) -> None:
+    start, stored = asked("unit.start", units=["api@db"]), f"{CONTAINER}{line}\n"
+    run(*start, stored)
+    stored += "Network=shop.network\n"
+    run(*asked("unit.scale", unit="api@", count=2), stored)
+    with pytest.raises(Forbidden, match="an administrator starts it first"):
+        run(*start, stored)
 
 
 def test_an_operator_chooses_no_group_through_a_unit_that_starts_another() -> None:
