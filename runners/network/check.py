@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from fleet.network.check import TARGETS_MAX, Finding, Observation, Result, Step, Target, diagnose
+from fleet.network.lookup import PROBE
 from fleet.network.plan import Plan
 from fleet.network.ranges import bridge_address, probe_address
 
@@ -140,13 +141,14 @@ def _largest_ping(address: str, mtu: int) -> int:
 
 
 def _resolves(new_socket: NewSocket, resolver: str) -> bool:
-    """Whether the resolver answers for its own zone, which it never asks another server about."""
+    """Whether the resolver answers for its own name, which it never asks another server about."""
     identifier = os.urandom(2)
-    question = b"\x0cargosy-check\x08internal\0" + struct.pack("!2H", 1, 1)  # type A, class IN
+    question = b"".join(bytes([len(label)]) + label for label in PROBE.encode().split(b"."))
+    question += struct.pack("!B2H", 0, 1, 1)  # the root, type A, class IN
     request = identifier + struct.pack("!5H", 0x0100, 1, 0, 0, 0) + question
 
     def is_answer(packet: bytes) -> bool:
-        return len(packet) > 3 and packet.startswith(identifier) and packet[3] & 0xF in (0, 3)  # NOERROR, NXDOMAIN
+        return len(packet) > 3 and packet.startswith(identifier) and packet[3] & 0xF == 0  # NOERROR
 
     with new_socket(socket.SOCK_DGRAM, 0) as client:
         return _exchange(client, (resolver, _DNS_PORT), request, is_answer, LATER_S)

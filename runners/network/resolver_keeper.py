@@ -27,8 +27,8 @@ from ..units.labels import DIRECTORY_VARIABLE
 
 logger = logging.getLogger("argosy.names")
 
-#: Seconds that a resolver has to start, and to greet the host process.
-START_S_MAX, GREETING_S_MAX = 30.0, 10.0
+#: Seconds that a resolver has to start, and for each report to the host process; it sends one every second.
+START_S_MAX, SILENCE_S_MAX = 30.0, 10.0
 #: Seconds before the next attempt: after a resolver has ended, and after an error.
 AGAIN_S, RETRY_S = 0.1, 2.0
 #: Unread bytes after which the connection to a resolver is closed; the next one begins with the whole table.
@@ -112,7 +112,7 @@ class ResolverKeeper:
             return False
         self._is_needed = True
         try:
-            async with asyncio.timeout(GREETING_S_MAX):
+            async with asyncio.timeout(SILENCE_S_MAX):
                 greeting = await reader.readline()
                 if greeting and self._is_final and Report.load(greeting).settings != self._settings:
                     writer.write(QUIT)
@@ -120,7 +120,7 @@ class ResolverKeeper:
                     return True
             self._writer = writer
             self.send(self._table.as_change())
-            while line := await reader.readline():
+            while line := await asyncio.wait_for(reader.readline(), SILENCE_S_MAX):
                 self._on_problem("")
                 self._on_report(Report.load(line))
         except TimeoutError:

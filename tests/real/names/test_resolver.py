@@ -23,6 +23,7 @@ from fleet.network.names_port import Demand
 from fleet.network.names_table import Change, Client, Instance, NetworkNames, Scope, Service, ServicePort
 from runners.machine.interfaces import unused_port
 from runners.machine.processes import parent_of
+from runners.network import check, resolver_keeper
 from runners.network.names import HostNames
 from runners.resolver import protocol
 from runners.resolver.clients import LocalSources
@@ -208,6 +209,15 @@ def test_the_check_passes_and_queries_are_counted(host: Host) -> None:
     wait_until("a report", lambda: host.names.queries.get("answered", 0) >= 3)
 
 
+def test_the_query_of_a_network_check_stays_on_the_machine(
+    host: Host, upstream: Upstream, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(check, "_DNS_PORT", host.port)
+    upstream.asked.clear()
+    wait_until("an answer", lambda: check._resolves(check._host_socket, "127.0.0.1"))
+    assert not upstream.asked
+
+
 def test_it_outlives_the_host_and_is_replaced(tmp_path: Path) -> None:
     with running(tmp_path) as host:
         assert host.ask("www.example.test").rcode() == Rcode.REFUSED, "without forwarders, nothing is forwarded"
@@ -234,6 +244,16 @@ def test_it_outlives_the_host_and_is_replaced(tmp_path: Path) -> None:
         host.start()
         wait_until("a resolver with the new settings", lambda: len(pids := host.pids()) == 2 and guard not in pids)
         assert host.records("db") == ["10.160.0.5"]
+
+
+def test_a_resolver_that_hangs_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with running(tmp_path) as host:
+        monkeypatch.setattr(resolver_keeper, "SILENCE_S_MAX", 0.2)
+        host.names.queries = {}
+        wait_until("a report, after which the shorter limit applies", lambda: host.names.queries)
+        os.kill(host.pids()[1], signal.SIGSTOP)
+        wait_until("the problem", lambda: host.problems)
+        assert host.problems[0].startswith("resolver down: it does not answer")
 
 
 def test_a_taken_port_is_reported(tmp_path: Path) -> None:
