@@ -61,6 +61,11 @@ class Problems:
         """End the problem of a source, if it has one."""
         self.report(source, "")
 
+    def text_of(self, source: str) -> str:
+        """The problem of a source; empty if it has none."""
+        problem = self._by_source.get(source)
+        return problem.text if problem is not None else ""
+
     @property
     def texts(self) -> tuple[str, ...]:
         """The current problems, ordered by source."""

@@ -27,10 +27,11 @@ from fleet.workloads import Containers
 from kernel.actor import Timer, handles
 
 from ..store_client import Mirror, StoreClient
+from .overlay import PROBLEM
 
 logger = logging.getLogger("argosy.network")
 
-#: The actor's name.
+#: The actor's name, which is also the source of its problem.
 ATTACHMENTS = "attachments"
 #: Seconds that a request waits for the store and the kernel, and between two checks meanwhile.
 ATTACH_S_MAX, CHECK_S = 3.0, 0.01
@@ -187,9 +188,14 @@ class Attachments(StoreClient):
                 if step not in self._errors:
                     logger.warning("the %s of this machine's containers cannot be updated: %s", step, error)
                 self._errors[step], self._running[step] = str(error), True
+            self._report()
             if step in self._errors:
                 await self.sleep(RETRY_S)
         del self._running[step]
+
+    def _report(self) -> None:
+        error = self._errors.get("rules") or self._errors.get("ports")
+        self.system.problems.report(ATTACHMENTS, f"{PROBLEM}containers cannot be isolated: {error}" if error else "")
 
     async def _restore_ports(self) -> None:
         """The runner of containers fills this table; the network's port reports its loss once it has seen it."""
@@ -230,8 +236,11 @@ class Attachments(StoreClient):
     async def _load_rules(self) -> None:
         state = self._state
         self._unread = {name for name in self._unread if name in self._followed and not self._followed[name].ready}
-        if state.config is None or not state.is_ready or self._unread:
+        if state.config is None or not state.is_ready:
             return
+        if self._unread and await self.outcome(partial(self._network.adopt, isolation.TABLE)):
+            return
+        self._unread = set()  # rules without the members on other machines are safer than none
         attached = list(self._attached.values())
         members = {name: self._remote_members(name) for name in sorted(self._networks())}
         for attachment in attached:

@@ -148,8 +148,10 @@ class FollowedNetwork(_Followed):
         addresses: dict[str, list[str]] = {}
         # a member has no lease: of the records of a unit that has left a lost machine, the newest counts
         oldest_first = sorted(members.items.items(), key=lambda pair: pair[1].mod)
-        for item in {names_in_member_key(key).unit: item for key, item in oldest_first}.values():
-            member = MemberRecord.load(item.value)
-            for alias in set(member.aliases) - services.keys():
-                addresses.setdefault(alias, []).append(member.address)
+        newest: dict[tuple[str, str], str] = {}  # by alias and unit; a global unit may have an alias for each machine
+        for key, item in oldest_first:
+            member, unit = MemberRecord.load(item.value), names_in_member_key(key).unit
+            newest.update(((alias, unit), member.address) for alias in member.aliases if alias not in services)
+        for (alias, _), address in newest.items():
+            addresses.setdefault(alias, []).append(address)
         return NetworkNames(services, {alias: tuple(found) for alias, found in addresses.items()})

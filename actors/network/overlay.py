@@ -39,6 +39,8 @@ REPAIR_S, REPAIR_S_PER_PEER = 5.0, 0.005
 COLLECT_S_PER_PEER = 0.0005
 #: Seconds until a write that failed is repeated.
 RETRY_S = 0.5
+#: Seconds for which units wait to learn whether the cluster has a network, on a machine that has never had it.
+READING_S = 5.0
 NOT_ENABLED = "the cluster has no private network; 'argosy network enable' adds it"
 
 
@@ -102,6 +104,11 @@ class NetworkManager(StoreClient):
         self._config = self.mirror(CONFIG, lambda items: self._on_config(), lambda *change: self._on_config())
         self._is_busy = False
         self._wake()
+        self.after(READING_S, self._stop_expecting)
+
+    def _stop_expecting(self) -> None:
+        if self._plan is None and self._subnets is None and not self._network.state.is_known:
+            self._publish(NetworkState(is_coming=False))
 
     async def _found(self) -> None:
         """Give a new cluster the network, if its first machine has an engine and all else that it needs."""
@@ -128,6 +135,8 @@ class NetworkManager(StoreClient):
     def _on_config(self) -> None:
         if self._subnets is None and self._stored_config() is not None:
             self._subnets = self.mirror(SUBNETS, self._on_subnets, self._on_subnet)
+            if not self._network.state.is_known:
+                self._publish(NetworkState())
         self._stored_peer = None  # the store may have been restored from a backup
         self._wake()
 
@@ -177,7 +186,7 @@ class NetworkManager(StoreClient):
         if config is not None and self._subnets is not None and self._subnets.ready:
             return await self._join(config)
         if config is None and self._config is not None and self._config.ready:
-            self._publish(NetworkState(True, reason=NOT_ENABLED))
+            self._publish(NetworkState(True, reason=NOT_ENABLED, is_coming=False))
             if self._plan is not None:
                 await self._call(self._overlay.remove)
                 self._plan = None
@@ -194,7 +203,8 @@ class NetworkManager(StoreClient):
         if own is None or own.subnet not in subnets:
             survey = await self._call(partial(self._overlay.survey, config))
             problem = survey.missing or survey.collision or problem
-            self._publish(NetworkState(True, config, reason=problem or "this machine waits for its subnet"))
+            reason = problem or "this machine waits for its subnet"
+            self._publish(NetworkState(True, config, reason=reason, is_coming=not problem))
             if not problem:
                 self._announce(peer)
             return problem
@@ -211,10 +221,10 @@ class NetworkManager(StoreClient):
             applied = await self._call(partial(self._overlay.apply, plan))
         except NetworkError as error:
             if self._network.state.subnet != plan.subnet:  # else the kernel still has what it had
-                self._publish(NetworkState(True, plan.config, reason=str(error)))
+                self._publish(NetworkState(True, plan.config, reason=str(error), is_coming=False))
             return Applied(problem=str(error))
         self._plan = plan
-        self._publish(NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem))
+        self._publish(NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem, is_coming=False))
         if applied.repaired:
             logger.warning("network: restored what something else had changed: %s", ", ".join(applied.repaired))
             self._repairs.update(applied.repaired)

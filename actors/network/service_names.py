@@ -41,6 +41,8 @@ SMALL_CLUSTER_SERVICES = 256
 ABSENT_S = 10.0
 #: Seconds before the kernel's table is loaded again after an error, and for a read of the store.
 RETRY_S, READ_S = 2.0, 3.0
+#: The source of the problem that the kernel does not translate virtual addresses.
+TRANSLATION = "services"
 
 
 class ServiceNames(StoreClient):
@@ -270,7 +272,7 @@ class ServiceNames(StoreClient):
         if translator is None or not self._state.is_ready or (translator.is_loaded and not services):
             return
         error = await translator.apply(self._state, self._table.services, services)
-        self.system.problems.report("services", f"virtual addresses do not work: {error}" if error else "")
+        self.system.problems.report(TRANSLATION, f"virtual addresses do not work: {error}" if error else "")
         if error:
             self.after(RETRY_S, self._schedule)
 

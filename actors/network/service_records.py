@@ -13,6 +13,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item
 from fleet.network import services
+from fleet.network.attachments import needs_bridge
 from fleet.network.records import CONFIG, NetworkConfig
 from fleet.network.services import (
     ADDRESSES,
@@ -38,6 +39,8 @@ BATCH_MAX = 32
 #: Seconds before a failed write is tried again.
 RETRY_S = 0.5
 _PROBLEM = "service-addresses"
+#: It differs from the placeholders of a file that is read for no machine.
+_OTHER_MACHINE = parser.MachineSpecifiers("1" * 32, "other", "1" * 32)
 
 
 class ServiceRecords(LeaderActor):
@@ -170,10 +173,9 @@ def _claim(unit: str, content: str) -> Claim | None:
     try:
         spec = parser.load_shared(unit, content)
         name = spec.name
-        has_own_aliases = name.instance and spec.container is not None and spec.container.private_networks
-        sibling = (
-            parser.load_shared(f"{name.prefix}@{name.instance}0{name.suffix}", content) if has_own_aliases else None
-        )
+        other = f"{name.prefix}@{name.instance}0{name.suffix}" if name.instance else unit
+        has_own_aliases = (name.instance or "%" in content) and needs_bridge(spec)
+        sibling = parser.load_shared(other, content, _OTHER_MACHINE) if has_own_aliases else None
     except ValueError:  # a timer, or a file that another version has accepted
         return None
     return services.claim_of(spec, sibling)

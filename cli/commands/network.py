@@ -61,7 +61,7 @@ def network_enable(session: ClientSession, /, mode: str | None, no_block: bool, 
     """Add the private network to the cluster, or change its settings.
 
     Settings that are not given stay as they are.  Nothing changes unless every live machine has what it needs, and no
-    unit is restarted.
+    unit is restarted.  After replacing the container range, restart units yourself: their resolver has a new address.
     """
     command = network_verbs.ENABLE(
         mode=Mode(mode) if mode else None, within=session.timeout, no_block=no_block, **settings

@@ -36,6 +36,8 @@ class NetworkState:
     reason: str = "this machine has not read the configuration of the network yet"
     #: why the engine lacks the network; a machine without an engine takes part all the same
     engine_problem: str = ""
+    #: whether a subnet is expected soon, so that a unit which can run without one should wait for it all the same
+    is_coming: bool = True
 
     @property
     def is_ready(self) -> bool:
@@ -106,6 +108,9 @@ class MachineNetwork(Protocol):
 
         From then on, :class:`TableLost` is published if the table disappears.
         """
+
+    def adopt(self, table: str, done: Callable[[bool | None, BaseException | None], None]) -> None:
+        """Find out whether a table exists, and watch it as :meth:`nft` does, without changing it."""
 
     def run(self, argv: Sequence[str], done: Done, stdin: str = "") -> None:
         """Run a program such as ``ip`` or ``conntrack``, in order with the scripts of :meth:`nft`."""

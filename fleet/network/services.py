@@ -89,7 +89,7 @@ class Claim(NamedTuple):
 def claim_of(spec: UnitSpec, sibling: UnitSpec | None = None) -> Claim | None:
     """The names of a unit's service; None if it has none.
 
-    ``sibling``: the same file, read for another instance.  An alias that the two do not share, as from
+    ``sibling``: the same file, read for another instance and machine.  An alias that the two do not share, as from
     ``ContainerName=db-%i``, names one instance and not the service, unless each instance is a service of its own.
     """
     if not is_service(spec) or not is_name(spec.service.lower()):

@@ -5,11 +5,12 @@ The overlay has a thread of its own, so that a slow engine never delays the rule
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from fleet.network.port import Done, MachineNetwork, NetworkState
 
+from .firewall import table_names
 from .overlay import HostOverlay
 from .programs import run_program
 from .worker import Worker
@@ -36,6 +37,13 @@ class HostNetwork(MachineNetwork):
                 self._tables.add(table)
 
         self._worker.call(apply, done)
+
+    def adopt(self, table: str, done: Callable[[bool | None, BaseException | None], None]) -> None:
+        def look() -> bool:
+            self._tables.add(table)
+            return table in table_names()
+
+        self._worker.call(look, done)
 
     def run(self, argv: Sequence[str], done: Done, stdin: str = "") -> None:
         self._worker.call(lambda: run_program(argv, stdin), done)

@@ -102,6 +102,9 @@ class SimNetwork(MachineNetwork):
             scripts.append(script)
             done("", None)
 
+    def adopt(self, table: str, done: Callable[[bool | None, BaseException | None], None]) -> None:
+        done(bool(self.scripts.setdefault(table, [])), None)
+
     def run(self, argv: Sequence[str], done: Done, stdin: str = "") -> None:
         if not self._fails(done):
             self.commands.append(tuple(argv))

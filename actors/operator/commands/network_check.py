@@ -11,7 +11,9 @@ from fleet.network.check import MACHINES_MAX, Finding, Result, Step, Target, pai
 from fleet.network.port import NetworkError
 from kernel.errors import BadRequest, Failed
 
-from ...network.overlay import NETWORK_ACTOR, NOT_ENABLED, Reconcile
+from ...network.attachments import ATTACHMENTS
+from ...network.overlay import NETWORK_ACTOR, NOT_ENABLED, PROBLEM, Reconcile
+from ...network.service_names import TRANSLATION
 from ..arguments import Arguments
 from ..call import Call
 from ..verbs import network as network_verbs
@@ -97,7 +99,8 @@ def _findings(answer: object) -> list[Finding]:
 async def prepare_here(call: Call, _: Arguments) -> bool:
     """Open this machine's probe; returns whether it has one.  Raises :class:`Failed` if its network is not set up."""
     overlay = overlay_of(call)
-    if problem := await call.ask(call.actor.system.find(NETWORK_ACTOR), Reconcile(), PREPARE_S):
+    problem = await call.ask(call.actor.system.find(NETWORK_ACTOR), Reconcile(), PREPARE_S)
+    if problem := problem or call.actor.system.problems.text_of(ATTACHMENTS).removeprefix(PROBLEM):
         raise Failed(problem)
     return bool(await call.actor.outcome(partial(overlay.call, overlay.open_probe)))
 
@@ -105,10 +108,13 @@ async def prepare_here(call: Call, _: Arguments) -> bool:
 async def check_here(call: Call, args: TargetsArguments) -> list[Finding]:
     """Test this machine's resolver, and its paths to some others."""
     findings: list[Finding] = await call.actor.outcome(partial(overlay_of(call).check, args.targets))
+    problem = call.actor.system.problems.text_of(TRANSLATION)
     if (names := call.host.ports.names) is not None:
         try:
             await call.actor.outcome(names.check)
         except NetworkError as error:  # the resolver knows best why it does not answer
-            others = [finding for finding in findings if finding.step is not Step.NAMES]
-            return [*others, Finding(Step.NAMES, Result.FAILED, detail=str(error))]
+            problem = str(error)
+    if problem:
+        others = [finding for finding in findings if finding.step is not Step.NAMES]
+        return [*others, Finding(Step.NAMES, Result.FAILED, detail=problem)]
     return findings

@@ -27,10 +27,8 @@ class NamesHook(Hook):
         deadline = turns.now() + NETWORK_WAIT_S
 
         async def settled() -> None:
-            state = network.state if network is not None else None
-            is_coming = state is not None and not state.is_ready and (state.config is not None or not state.is_known)
-            if state is not None and is_coming and turns.now() < deadline:
-                raise NetworkError(state.reason)
+            if network is not None and network.state.is_coming and turns.now() < deadline:
+                raise NetworkError(network.state.reason)
 
         if network is not None:
             await waiter.retry(settled, "it waits for the private network")

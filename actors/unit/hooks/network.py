@@ -43,7 +43,7 @@ class NetworkHook(Hook):
                 raise NetworkError(attachments.REASONS[attachments.DISABLED])
             return ""
         if not attachments.joins_bridge(spec):
-            if not state.is_ready and turns.now() < patience:
+            if state.is_coming and turns.now() < patience:
                 raise NetworkError(state.reason)
             return ""
         actor = self.context.system.find(ATTACHMENTS)

@@ -144,6 +144,23 @@ def test_an_alias_leads_to_a_service_or_to_one_instance(world: World) -> None:
     site.wait(lambda: not site.names["a1"].table.networks)
 
 
+def test_a_global_unit_has_an_alias_for_each_machine(world: World) -> None:
+    site = Site(world)
+    text = "[Container]\nImage=probe\nNetwork=shop.network\nHostName=probe-%H\n[X-Fleet]\nGlobal=true\n"
+    site.fleet.do("unit.submit", files=[{"name": "probe.container", "content": text}])
+    site.wait(lambda: site.keys(ALIASES))
+    assert site.keys(ALIASES) == [ALIASES + b"systemd-shop/systemd-probe"]
+    client = Attachment("web.service", "10.128.3.2", (PrivateNetwork("systemd-shop"),))
+    site.machine("a1").host.system.publish(Attached((client,)))
+    members = {"m1": "10.128.0.2", "m2": "10.128.1.2"}
+    for machine, address in members.items():
+        record = MemberRecord(address, (f"probe-{machine}",))
+        site.write(MEMBERS + f"systemd-shop/{machine}/probe.service".encode(), record.dump())
+    world.run(0.5)
+    for machine, address in members.items():
+        assert site.resolve("a1", f"probe-{machine}", client.address).addresses == (address,)
+
+
 def test_a_full_range_is_reported_and_a_new_one_is_used(world: World) -> None:
     site = Site(world, 0, "10.160.0.0/30")
     site.put(a=PORT, b=PORT, c=PORT)
@@ -229,6 +246,8 @@ def test_a_table_that_fails_or_is_lost_is_loaded_again(world: World) -> None:
     network.failure = "nft failed"
     site.run(db=on("m1"))
     site.wait(lambda: "virtual addresses do not work: nft failed" in site.problems("m2"))
+    failed = [(row["machine"], row["step"]) for row in site.fleet.do("network.check") if row["result"] == "failed"]
+    assert failed == [("m2", "names")]
     network.failure = ""
     site.wait(lambda: not site.problems("m2"))
     assert "delete table" in network.scripts[TABLE][-1] and "dnat to" in network.scripts[TABLE][-1]
