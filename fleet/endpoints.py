@@ -10,6 +10,7 @@ from typing import NamedTuple
 from kernel.host_port import PORT_MAX
 
 from .container.section import ContainerSpec
+from .ingress.routes import UNIT_ROUTES_MAX
 from .records import EndpointRecord, NamedPort, PortMapping
 from .scheduling.host_ports import reachable_port
 from .unitfile.spec import UnitSpec
@@ -72,6 +73,8 @@ def is_valid(record: EndpointRecord) -> bool:
     numbers += [number for mapping in record.mappings for number in (mapping.inner, mapping.outer)]
     return (
         bool(record.ports or record.mappings or record.container_address or record.routes)
+        and len(record.routes) <= UNIT_ROUTES_MAX
+        and len(record.mappings) <= MAPPINGS_MAX
         and all(_WORD.fullmatch(name + port) for name, port in record.routes.items())
         and all(_NAME.fullmatch(name) for name in names)
         and all(0 <= number <= PORT_MAX for number in numbers)

@@ -7,20 +7,20 @@ nothing, on a machine without that unit.
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterator, Mapping
 from functools import partial
 
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
 from fleet.ingress.table import RouteTable, instance_id
-from fleet.records import EndpointRecord
+from fleet.records import PLACES, EndpointRecord, key_of
 from kernel.actor import Ref, Timer, handles
-from kernel.host_port import is_loopback
 from metrics.sample import Sample
 
 from ..local.identity import Identity
 from ..store_client import StoreClient
-from .messages import CountInstances, KeepServing, PrepareProxy, ReleaseProxy
+from .messages import OUTDATED, CountInstances, KeepServing, PrepareProxy, ReleaseProxy
 from .presence import Presence
 from .sources import Sources
 
@@ -51,6 +51,7 @@ class Ingress(StoreClient):
         self._next: Timer | None = None
         self._pause_s = BUSY_S
         self._expected_until = 0.0
+        self._prepared_at = -math.inf
         self._failing_since: float | None = None
         self._reloads = 0
         self._statistics: Statistics | None = None
@@ -64,8 +65,8 @@ class Ingress(StoreClient):
         if self._presence is None:
             self._presence = Presence(self, self._identity.id)
         if self._sources is None:
-            table = RouteTable(self._identity.id, is_loopback(self._identity.host))
-            self._sources = Sources(self, table, self._on_change)
+            table = RouteTable(self._identity.id, self._identity.host)
+            self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change)
             self.start_task(self._count(self._sources))
         return self._sources
 
@@ -74,6 +75,7 @@ class Ingress(StoreClient):
     @handles(PrepareProxy)
     async def _on_prepare(self, _: PrepareProxy) -> str:
         sources, deadline = self._activate(), self.now() + READ_S
+        self._prepared_at = self.now()
         while ((wanted := sources.wanted()) is None or wanted.layout is None) and self.now() < deadline:
             await self.sleep(BUSY_S)
         if sources is not self._sources:
@@ -140,6 +142,8 @@ class Ingress(StoreClient):
         confirmations = self._confirmations(withdrawn, applied)
         self._presence.set(applied.is_running, confirmations)
         if not applied.is_running:
+            if sources.is_unplaced and self.now() > self._prepared_at + START_S:
+                self._on_release(ReleaseProxy())  # the unit was removed while the host was down
             return self.now() < self._expected_until
         return applied.is_pending or len(confirmations) < len(withdrawn)
 
@@ -158,7 +162,7 @@ class Ingress(StoreClient):
             self._report(f"{error}; 'argosy unit restart {UNIT}' starts it again")
 
     def _report(self, problem: str) -> None:
-        self.system.problems.report("ingress", f"ingress outdated: {problem}" if problem else "")
+        self.system.problems.report("ingress", f"{OUTDATED}{problem}" if problem else "")
 
     # -- metrics ------------------------------------------------------------------------------
 

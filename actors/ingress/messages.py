@@ -6,6 +6,8 @@ from dataclasses import dataclass
 
 #: The path of the actor on its host.
 INGRESS = "ingress"
+#: What the problem of a machine begins with whose HAProxy serves an earlier state.
+OUTDATED = "ingress outdated: "
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,8 @@ _HAS_ROUTES = b'"routes":{"'
 class Sources:
     """One watch brings the endpoints of all services, so changes arrive in the order of the store."""
 
-    def __init__(self, owner: StoreClient, table: RouteTable, on_change: Callable[[], None]) -> None:
+    def __init__(self, owner: StoreClient, table: RouteTable, place: bytes, on_change: Callable[[], None]) -> None:
+        """``place``: the key of the placement of HAProxy's unit on this machine."""
         self.table = table
         self._owner = owner
         self._on_change = on_change
@@ -30,13 +31,20 @@ class Sources:
         self._is_outdated = True  # the two above
         self._routes = owner.mirror(ROUTES, self._on_routes, self._on_route)
         self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
+        self._place = owner.mirror(place, is_single=True)
         self._certificates = CertificateMirror(owner, self._outdate)
 
     def stop(self) -> None:
         """Stop following."""
         self._owner.drop_mirror(self._routes)
         self._owner.drop_mirror(self._endpoints)
+        self._owner.drop_mirror(self._place)
         self._certificates.stop()
+
+    @property
+    def is_unplaced(self) -> bool:
+        """Whether the store says that this machine has no ingress."""
+        return self._place.ready and not self._place.items
 
     @property
     def problem(self) -> str:

@@ -39,6 +39,8 @@ _SUCCESSOR_SOCKET = "successor.sock"
 #: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
 #: Not ``on-marked-down shutdown-sessions``: it also ends requests that would be tried on another instance.
 _CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
+#: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen.
+_CLIENT_HEADERS = "'^(x[-_]forwarded[-_]|x[-_]real[-_]ip$|forwarded$)'"
 #: The host name and path of a request, with a final slash so that only whole segments match.
 _LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
 
@@ -140,9 +142,7 @@ def _frontend(scheme: str, binds: str, map_file: str) -> str:
 frontend {scheme}
 {binds}
   option forwardfor
-  http-request del-header x-forwarded- -m beg
-  http-request del-header forwarded
-  http-request del-header x-real-ip
+  http-request del-header {_CLIENT_HEADERS} -m reg
   http-request add-header x-forwarded-proto {scheme}
   http-request add-header x-forwarded-host %[req.hdr(host)]
   http-request set-var(txn.path) path

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from ipaddress import IPv6Address, ip_address
 
 from kernel.host_port import PORT_MAX
@@ -39,8 +40,8 @@ def target(endpoint: EndpointRecord, port: str) -> tuple[str, int] | None:
     return (endpoint.address, outer) if outer else None
 
 
-def is_local(address: str) -> bool:
-    """Whether an IP address means something else on each machine, so that another machine's unit cannot have it."""
+def is_local(address: str, own: Collection[str]) -> bool:
+    """Whether another machine's unit cannot have an IP address; ``own``: those of this machine's interfaces."""
     parsed = ip_address(address)
     parsed = (parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None) or parsed
-    return parsed.is_loopback or parsed.is_unspecified or parsed.is_link_local
+    return parsed.is_loopback or parsed.is_unspecified or parsed.is_link_local or str(parsed) in own

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kernel.host_port import is_loopback
+
 from ..records import EndpointRecord
 from .proxy import Server, short_digest
 from .records import RouteRecord
@@ -18,13 +20,14 @@ def instance_id(endpoint_key: bytes) -> str:
 class RouteTable:
     """A route leads to the instances that name it, if their service holds it."""
 
-    def __init__(self, machine: str, is_on_loopback: bool) -> None:
-        """``is_on_loopback``: whether this machine's units are announced on loopback, as in a local cluster."""
+    def __init__(self, machine: str, address: str) -> None:
+        """``address``: with which this machine's units are announced; other hosts may share it."""
         self.routes: dict[str, RouteRecord] = {}
         #: the instances with routes that wait for their stop, by the keys of their endpoints
         self.withdrawn: dict[bytes, EndpointRecord] = {}
         self._machine = machine
-        self._is_on_loopback = is_on_loopback
+        self._address = address
+        self._is_on_loopback = is_loopback(address)
         self._endpoints: dict[bytes, EndpointRecord] = {}
         self._offered: dict[str, dict[Server, str]] = {}  # by route: each server, with its service
         self._servers: dict[str, frozenset[Server]] = {}
@@ -66,7 +69,11 @@ class RouteTable:
             return []
         is_remote = record.machine != self._machine and not self._is_on_loopback
         targets = ((route, target(record, port)) for route, port in record.routes.items())
-        return [(route, Server(instance_id(key), *found, is_remote)) for route, found in targets if found is not None]
+        return [
+            (route, Server(instance_id(key), *found, is_remote and found[0] != self._address))
+            for route, found in targets
+            if found is not None
+        ]
 
     def servers(self) -> Mapping[str, frozenset[Server]]:
         """A snapshot; the servers of a route that has not changed are the same object as in the last one."""

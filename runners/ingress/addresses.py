@@ -6,13 +6,14 @@ import logging
 import socket
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
 from fleet.ingress import haproxy
 from fleet.ingress.proxy import Server
 from fleet.ingress.servers import is_local
 
+from ..machine.interfaces import own_addresses
 from .workers import Servers
 
 logger = logging.getLogger("argosy.ingress")
@@ -37,17 +38,18 @@ class Addresses:
         if self._used != self._known:
             self._used, self._converted = dict(self._known), {}
         before, self._converted = self._converted, {}
+        own = own_addresses() if changed or not before else ()
         for route, found in servers.items():
             entry = before.get(route)
-            self._converted[route] = entry if entry and entry[0] is found else (found, self._convert(found))
+            self._converted[route] = entry if entry and entry[0] is found else (found, self._convert(found, own))
         return {haproxy.backend_name(route): entry[1] for route, entry in self._converted.items()}
 
-    def _convert(self, servers: frozenset[Server]) -> Mapping[str, Server]:
+    def _convert(self, servers: frozenset[Server], own: Collection[str]) -> Mapping[str, Server]:
         resolved = (
             server if _is_address(server.host) else server._replace(host=self._used.get(server.host, ""))
             for server in servers
         )
-        return {haproxy.server_name(server): server for server in resolved if _is_usable(server)}
+        return {haproxy.server_name(server): server for server in resolved if _is_usable(server, own)}
 
     def _look_up(self, names: set[str]) -> None:
         now, first = time.monotonic(), []
@@ -76,8 +78,9 @@ class Addresses:
             self._known[name] = min(found, key=lambda address: (":" in address, address))
 
 
-def _is_usable(server: Server) -> bool:
-    return _is_address(server.host) and not (server.is_remote and is_local(server.host))
+def _is_usable(server: Server, own: Collection[str]) -> bool:
+    """Another machine must not lead requests to what only this one can reach, such as the store's API on docker0."""
+    return _is_address(server.host) and not (server.is_remote and is_local(server.host, own))
 
 
 def _is_address(host: str) -> bool:

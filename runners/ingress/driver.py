@@ -65,6 +65,8 @@ class Driver:
 
     def apply(self, wanted: Wanted) -> Applied:
         """See :meth:`fleet.ingress.proxy.Proxy.apply`."""
+        if not self._files.exist():
+            return Applied(is_running=False)
         try:
             return self._apply(wanted)
         except NotRunning:

@@ -25,8 +25,8 @@ class Files:
         self._is_usable: dict[str, bool] = {}  # by the name of a certificate's file
 
     def exist(self) -> bool:
-        """Whether HAProxy could start with them."""
-        return (self.directory / haproxy.CONFIG).exists()
+        """Whether HAProxy could start with them.  Another user's files and sockets do not count."""
+        return self._credentials.is_trusted() and (self.directory / haproxy.CONFIG).exists()
 
     def create(self) -> None:
         """Make the directory, unless it is complete."""

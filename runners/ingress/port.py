@@ -13,7 +13,7 @@ from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics
 
 from ..units.credentials import Credentials
 from . import requirements
-from .control import BACKENDS, FRONTENDS, Control
+from .control import BACKENDS, FRONTENDS, Control, NotRunning
 from .driver import Driver
 from .files import Files
 
@@ -62,6 +62,8 @@ class HaproxyPort(Proxy):
         vars(self).pop("_driver", None)  # it has the keys, too
 
     def _statistics(self, routes: tuple[str, ...]) -> Statistics:
+        if not self._files.exist():
+            raise NotRunning("HAProxy is not running")
         table = Control(self._files.directory).table(FRONTENDS + BACKENDS, _COLUMNS)
         rows = {name: [int(figure or 0) for figure in figures] for name, *figures in table}
         if haproxy.UNROUTED not in rows:

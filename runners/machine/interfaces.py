@@ -26,6 +26,11 @@ def address_of_interface(name: str) -> str:
     return socket.inet_ntoa(reply[20:24])
 
 
+def own_addresses() -> set[str]:
+    """The address of each interface, such as ``docker0``; the many ports of containers have none."""
+    return {address_of_interface(name) for _, name in socket.if_nameindex() if not name.startswith("veth")} - {""}
+
+
 def _ipv6_address(name: str) -> str:
     try:
         rows = [line.split() for line in _IPV6_ADDRESSES.read_text().splitlines()]

@@ -28,6 +28,11 @@ def write_file(path: Path, value: bytes, mode: int, uid: int, gid: int) -> None:
         os.fchmod(handle, mode)
 
 
+def _is_own_directory(path: Path) -> bool:
+    status = path.lstat()
+    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
+
+
 def _in_memory() -> Path | None:
     """A writable file system in memory."""
     mounts = [line.split()[1:3] for line in Path("/proc/self/mounts").read_text().splitlines()]
@@ -47,6 +52,13 @@ class Credentials(workloads.Credentials):
     def folder(self, unit: str) -> Path:
         return self._folder / unit
 
+    def is_trusted(self) -> bool:
+        """Whether the directories are this user's: anybody may have created them in /dev/shm."""
+        try:
+            return _is_own_directory(self._root)
+        except OSError:
+            return False
+
     def write(self, unit: str, user: str, group: str, files: list[tuple[Secret, bytes]]) -> None:
         self.drop(unit)
         try:
@@ -56,8 +68,7 @@ class Credentials(workloads.Credentials):
         uid, gid = found[:2] if found is not None else (os.geteuid(), os.getegid())
         for parent in (self._root, self._folder):
             parent.mkdir(mode=0o700, exist_ok=True)
-            status = parent.lstat()
-            if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
+            if not _is_own_directory(parent):
                 raise PermissionError(f"{parent} for the secrets of units belongs to somebody else; remove it")
             parent.chmod(0o711)
         folder = self.folder(unit)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from fleet import withdrawal
 from fleet.endpoints import MAPPINGS_MAX, Place, is_valid, record_of
-from fleet.records import EndpointRecord
+from fleet.ingress.routes import UNIT_ROUTES_MAX
+from fleet.records import EndpointRecord, PortMapping
 from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
@@ -55,6 +57,15 @@ def test_only_a_unit_that_can_be_reached_has_a_record() -> None:
 def test_a_record_has_a_limited_number_of_ports() -> None:
     place = PLACE._replace(container_address="10.128.0.3", exposed=tuple(range(1, 5_000)))
     assert len(record(CONTAINER, place).mappings) == MAPPINGS_MAX
+
+
+def test_a_record_with_more_routes_or_ports_than_a_unit_can_have_is_invalid() -> None:
+    """Every ingress compares each route with each port."""
+    routes = {f"{number}.test": "" for number in range(UNIT_ROUTES_MAX)}
+    full = replace(record(CONTAINER, PLACE._replace(container_address="10.128.0.3")), routes=routes)
+    assert is_valid(full)
+    assert not is_valid(replace(full, routes={**routes, "more.test": ""}))
+    assert not is_valid(replace(full, mappings=(PortMapping(80, 0, "tcp"),) * (MAPPINGS_MAX + 1)))
 
 
 @pytest.mark.parametrize(("line", "service"), [("", "api"), ("Service=shop", "shop"), ("Service=%p-%i", "api-eu")])

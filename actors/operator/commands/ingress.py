@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from urllib.parse import urlsplit
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -103,6 +105,8 @@ def _settings(stored: IngressConfig, args: EnableArguments) -> IngressConfig:
         check_settings(config)
     except ValueError as error:
         raise BadRequest(str(error)) from None
+    if args.acme_authority is None and urlsplit(config.acme).hostname != urlsplit(stored.acme).hostname:
+        config = replace(config, acme_authority="")  # it would make the new server's certificate invalid
     return config if config.acme else replace(config, acme_email="", acme_authority="")
 
 

@@ -13,7 +13,7 @@ from fleet.ingress.servers import target
 from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
 from kernel.host_port import join_host_port
 
-from ...ingress.messages import INGRESS, CountInstances
+from ...ingress.messages import INGRESS, OUTDATED, CountInstances
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
 from ..arguments import Arguments
@@ -73,6 +73,7 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     config = config_of(item)
     proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
     reached = await _ask_proxies(call, serving, proxies)
+    _note_outdated(call.fleet, proxies)
     claims, created = await _claims(call)
     offered: dict[str, list[EndpointRecord]] = {}
     for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
@@ -85,6 +86,10 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
         row = _row(call.fleet, route, record, offered.get(route, []), config)
         if config is not None:
             _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
+            if lacking := [machine for machine, counts in reached.items() if route not in counts]:
+                row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
+            if record.tls is Tls.ACME and not config.acme:
+                row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
         refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
         rows.append(row)
@@ -109,6 +114,15 @@ async def _ask_proxies(call: Call, serving: dict[bytes, Item], proxies: list[Pro
         except msgspec.ValidationError:  # an error, or nonsense from an agent
             rows[name].state, rows[name].problem = "unknown", "it has not said what its HAProxy serves"
     return reached
+
+
+def _note_outdated(fleet: FleetMirror, proxies: list[ProxyRow]) -> None:
+    """Add what a host has reported about a HAProxy that runs."""
+    rows = {row.machine: row for row in proxies if not row.problem}
+    for machine, record in fleet.machines().items():
+        for problem in record.problems:
+            if problem.startswith(OUTDATED) and (row := rows.get(fleet.machine_name(machine))) is not None:
+                row.problem = problem
 
 
 async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:

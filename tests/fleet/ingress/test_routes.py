@@ -133,7 +133,7 @@ def test_the_port_of_an_instance(fields: dict[str, Any], port: str, expected: tu
 
 
 def test_a_change_of_one_endpoint_leaves_the_other_routes_untouched() -> None:
-    table = RouteTable("m1", False)
+    table = RouteTable("m1", "192.0.2.1")
     for name in ("a", "b"):
         table.set_route(name, RouteRecord("shop"))
         table.set_endpoint(name.encode(), endpoint(ports=NAMED, routes={name: ""}))

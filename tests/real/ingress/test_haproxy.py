@@ -12,7 +12,8 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -172,6 +173,15 @@ def test_a_client_cannot_forge_its_address(ingress: Ingress) -> None:
             "x-forwarded-proto": [scheme],
             "x-forwarded-host": ["headers.test"],
         }
+
+
+def test_nor_with_underscores_which_cgi_and_wsgi_read_as_hyphens(ingress: Ingress) -> None:
+    ingress.route("underscores.test", "underscores")
+    forged = dict.fromkeys(("X_Forwarded_For", "X-Forwarded_Proto", "X_Forwarded-Host", "X-Real_IP"), "forged")
+    with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/", headers={"Host": "underscores.test", "X_Other": "kept", **forged})
+        seen = json.load(connection.getresponse())["headers"]
+    assert seen["x_other"] == ["kept"] and ["forged"] not in seen.values()
 
 
 def test_http2_is_routed_by_its_authority(ingress: Ingress) -> None:

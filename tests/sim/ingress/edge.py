@@ -30,6 +30,7 @@ class SimProxy:
         self.busy: frozenset[str] = frozenset()
         self.error = ""
         self.can_connect = True
+        self.has_exited = False
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
 
     def is_set_up(self) -> bool:
@@ -46,7 +47,7 @@ class SimProxy:
         if self.wanted is not None:
             self.wanted = wanted
             self.history.append({route: len(servers) for route, servers in wanted.servers.items()})
-        done(Applied(self.wanted is not None, self.busy), None)
+        done(Applied(self.wanted is not None and not self.has_exited, self.busy), None)
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         servers = self.wanted.servers if self.wanted is not None else {}

@@ -13,7 +13,7 @@ from actors.local.lease import LEASE_S
 from actors.machine import PrepareRestart
 from actors.replica.messages import Propose
 from fleet.ingress.certificates import BUNDLES
-from fleet.ingress.records import CONFIRMATIONS, ROUTES, SERVING, Confirmation, confirmation_key
+from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, Confirmation, IngressConfig, confirmation_key
 from fleet.records import ALIVE, key_of
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
@@ -96,7 +96,7 @@ def test_a_machine_serves_throughout_a_planned_restart_of_its_host(edge: Edge) -
     assert edge.fleet.books.starts == starts
     agent.start()
     edge.wait(lambda: edge.fleet.books.starts > starts, 5)
-    assert edge.stored(SERVING)[SERVING + b"a1"].lease == edge.stored(ALIVE)[key_of(ALIVE, "a1")].lease
+    edge.wait(lambda: edge.stored(SERVING)[SERVING + b"a1"].lease == edge.stored(ALIVE)[key_of(ALIVE, "a1")].lease, 1)
 
 
 def test_restarted_actors_go_on_and_an_idle_ingress_writes_nothing(edge: Edge) -> None:
@@ -142,3 +142,40 @@ def test_an_agent_writes_and_reads_for_an_ingress_only_while_it_has_one(edge: Ed
     edge.wait(lambda: list(edge.stored(SERVING)) == [SERVING + b"m1"] and not edge.proxies["a1"].is_set_up())
     assert not is_accepted("put", SERVING + b"a1", b"", lease)
     assert not rights.uses_secret(store, "a1", f"{BUNDLES}shop.test")
+
+
+def test_a_host_that_was_down_when_the_ingress_was_disabled_deletes_the_keys(edge: Edge) -> None:
+    edge.do("unit.stop", "shop@1", "shop@2")
+    edge.machine("a1").crash(power=False)
+    edge.world.run(2 * LEASE_S)
+    edge.send("ingress.disable")
+    edge.wait(lambda: not edge.stored(CONFIG))
+    edge.world.run(2)
+    edge.proxies["a1"].has_exited = True
+    edge.machine("a1").start()
+    edge.wait(lambda: not edge.proxies["a1"].is_set_up(), 20)
+
+
+def test_the_listing_names_a_proxy_that_is_out_of_date(edge: Edge) -> None:
+    edge.proxies["a1"].error = "HAProxy refuses"
+    edge.ask("unit.submit", files=[file("blog", "Route=blog.test")])
+    edge.do("unit.start", "blog")
+    edge.world.run(15)
+    listing = edge.ask("ingress.list")
+    assert "HAProxy refuses" in listing["machines"][0]["problem"]
+    assert [row["problems"] for row in listing["routes"]] == [["HAProxy does not have it yet on a1"], []]
+
+
+def test_the_listing_names_a_route_that_asks_for_acme_in_vain(edge: Edge) -> None:
+    edge.ask("unit.submit", files=[file("blog", "Route=blog.test,tls=acme")])
+    edge.world.run(1)
+    assert "argosy ingress enable --acme URL" in str(edge.ask("ingress.list")["routes"][0]["problems"])
+
+
+def test_the_authority_of_one_acme_server_is_not_kept_for_another(edge: Edge) -> None:
+    pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+    edge.ask("ingress.enable", acme="https://private.test/one", acme_authority=pem, acme_email="ops@example.test")
+    for url, kept in (("https://private.test/two", pem), ("https://public.test/", "")):
+        edge.ask("ingress.enable", acme=url)
+        config = IngressConfig.load(edge.stored(CONFIG)[CONFIG].value)
+        assert (config.acme_authority, config.acme_email) == (kept, "ops@example.test")

@@ -1,0 +1,56 @@
+"""What the driver refuses to trust: addresses from other machines, and directories of other users."""
+
+from __future__ import annotations
+
+import os
+import socket
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from fleet.ingress import haproxy
+from fleet.ingress.address import Address
+from fleet.ingress.proxy import Layout, Wanted
+from fleet.ingress.records import RouteRecord
+from fleet.ingress.table import RouteTable
+from fleet.records import EndpointRecord, NamedPort
+from runners.ingress.addresses import Addresses
+from runners.ingress.driver import Driver
+from runners.ingress.files import Files
+from runners.machine import interfaces
+from runners.units import credentials
+
+
+def test_another_machine_cannot_lead_requests_to_a_bridge_of_this_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    own = {"eth0": "192.0.2.1", "docker0": "198.51.100.1"}
+    monkeypatch.setattr(socket, "if_nameindex", lambda: list(enumerate(own)))
+    monkeypatch.setattr(interfaces, "address_of_interface", own.get)
+    table = RouteTable("m1", own["eth0"])
+    table.set_route("shop.test", RouteRecord("shop"))
+    for number, address in enumerate((*own.values(), "192.0.2.2")):
+        ports = (NamedPort("http", 4001),)
+        record = EndpointRecord("shop", f"shop@{number}.service", "a1", 1, address, ports, routes={"shop.test": ""})
+        table.set_endpoint(record.key, record)
+    (servers,) = Addresses().backends(table.servers()).values()
+    assert {server.host for server in servers.values()} == {"192.0.2.1", "192.0.2.2"}
+
+
+def test_files_and_sockets_that_another_user_has_prepared_are_not_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host_user = os.geteuid() + 1
+    monkeypatch.setattr(credentials, "_in_memory", lambda: tmp_path)
+    monkeypatch.setattr(os, "geteuid", lambda: host_user)
+    files = Files(credentials.Credentials(tmp_path))
+    files.directory.mkdir(parents=True)
+    (files.directory / haproxy.CONFIG).touch()
+    monkeypatch.chdir(files.directory)
+    with closing(socket.socket(socket.AF_UNIX)) as master:
+        master.bind(haproxy.MASTER_SOCKET)
+        master.listen()
+        driver = Driver(files, haproxy.Machine(Address("127.0.0.1", 80), Address("127.0.0.1", 443)))
+        assert not files.exist()
+        assert not driver.apply(Wanted(Layout({}), {}, {})).is_running
+    with pytest.raises(PermissionError, match="belongs to somebody else"):
+        files.create()
