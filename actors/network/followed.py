@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from ipaddress import IPv4Network
+from itertools import islice
 
 from brain.store import Item
 from fleet.network.attachments import names_in_member_key
@@ -17,6 +18,11 @@ from ..store_client import Mirror, StoreClient
 
 #: Instances of one service that a machine sends connections to.
 INSTANCES_MAX = 1_000
+
+
+def _values(mirror: Mirror, keys: Iterable[bytes]) -> list[bytes]:
+    """At most :data:`INSTANCES_MAX` values: a change must not cost more in a larger service."""
+    return [mirror.items[key].value for key in sorted(islice(keys, INSTANCES_MAX))]
 
 
 class _Followed:
@@ -64,7 +70,7 @@ class EveryService:
         """``on_change`` gets the DNS name of a service; ``on_reset`` is called when any may have changed."""
         self._on_reset = on_reset
         self._on_change = on_change
-        self._keys: dict[bytes, set[bytes]] = {}  # of endpoints, by the prefix of their service
+        self._keys: dict[bytes, dict[bytes, None]] = {}  # of endpoints, by the prefix of their service
         self._records = owner.mirror(SERVICES, lambda _: on_reset(), lambda key, *_: on_change(name_in(SERVICES, key)))
         self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
 
@@ -77,18 +83,21 @@ class EveryService:
         """The record of a service by its key, or its endpoints by their prefix."""
         if key in self._records.items:
             return [self._records.items[key].value]
-        return [self._endpoints.items[found].value for found in sorted(self._keys.get(key, ()))]
+        return _values(self._endpoints, self._keys.get(key, ()))
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:
         self._keys = {}
         for key in items:
-            self._keys.setdefault(endpoints_prefix(names_in_endpoint_key(key).service), set()).add(key)
+            self._keys.setdefault(endpoints_prefix(names_in_endpoint_key(key).service), {})[key] = None
         self._on_reset()
 
     def _on_endpoint(self, key: bytes, item: Item | None, before: Item | None) -> None:
         service = names_in_endpoint_key(key).service
-        keys = self._keys.setdefault(endpoints_prefix(service), set())
-        (keys.discard if item is None else keys.add)(key)
+        keys = self._keys.setdefault(endpoints_prefix(service), {})
+        if item is None:
+            keys.pop(key, None)
+        else:
+            keys[key] = None
         if not keys:
             del self._keys[endpoints_prefix(service)]
         self._on_change(service.lower())
@@ -113,7 +122,7 @@ class FollowedService(_Followed):
             mirrors = [self._mirror(key) for key in keys]
             if not all(mirror.ready for mirror in mirrors):
                 raise NotRead
-            return [[mirror.items[key].value for key in sorted(mirror.items)] for mirror in mirrors]
+            return [_values(mirror, mirror.items) for mirror in mirrors]
 
         record = ServiceRecord(name, "")
         if config is not None:
@@ -123,7 +132,6 @@ class FollowedService(_Followed):
                 return None
             record = ServiceRecord.load(stored[0])
         endpoints = [EndpointRecord.load(value) for value in values(endpoints_prefix(record.service))[0]]
-        endpoints = sorted(endpoints, key=lambda endpoint: endpoint.withdrawal != 0)[:INSTANCES_MAX]
         machines = sorted({endpoint.machine for endpoint in endpoints if config is not None and needs_bridge(endpoint)})
         subnets = zip(machines, values(*(key_of(SUBNETS, machine) for machine in machines)), strict=True)
         bridges = {machine: str(IPv4Network(SubnetRecord.load(one[0]).subnet)[1]) for machine, one in subnets if one}

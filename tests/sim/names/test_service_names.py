@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.network import service_names
+from actors.network import followed, service_names
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.container.section import PrivateNetwork
@@ -299,3 +299,13 @@ def test_a_machine_that_uses_many_services_needs_few_watches(world: World, monke
     assert max(seen) == 2
     site.do("unit.destroy", "s7")
     site.wait(lambda: len(site.names[agent].table.services) == 11)
+
+
+def test_a_machine_uses_a_limited_number_of_instances(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(followed, "INSTANCES_MAX", 2)
+    site = Site(world, 0)
+    site.run(**{f"on-{name}": on(name, "Service=db\n") for name in site.names})
+    world.run(1)
+    first, _ = site.serving("m1", "db")
+    site.do("unit.stop", f"on-{first}")
+    site.wait(lambda: site.serving("m1", "db") == sorted(site.names.keys() - {first}))
