@@ -57,14 +57,29 @@ def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
 @no_block_option
 @answers
 @pass_session
-def network_enable(session: ClientSession, /, mode: str | None, no_block: bool, **settings: Any) -> Answer:
+def network_enable(
+    session: ClientSession,
+    /,
+    mode: str | None,
+    container_range: str | None,
+    service_range: str | None,
+    port: int | None,
+    mtu: int | None,
+    no_block: bool,
+) -> Answer:
     """Add the private network to the cluster, or change its settings.
 
     Settings that are not given stay as they are.  Nothing changes unless every live machine has what it needs, and no
     unit is restarted.  After replacing the container range, restart units yourself: their resolver has a new address.
     """
     command = network_verbs.ENABLE(
-        mode=Mode(mode) if mode else None, within=session.timeout, no_block=no_block, **settings
+        mode=Mode(mode) if mode else None,
+        container_range=container_range,
+        service_range=service_range,
+        port=port,
+        mtu=mtu,
+        within=session.timeout,
+        no_block=no_block,
     )
     rows = session.call(command, session.timeout + 5)
     return _status(rows, FAILED if not no_block and any(row["state"] == "failed" for row in rows) else 0)
