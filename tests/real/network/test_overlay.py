@@ -248,7 +248,7 @@ def test_traffic_and_repairs_need_neither_a_host_nor_a_quorum(site: Site) -> Non
 
 def test_killing_the_actors_changes_nothing(site: Site) -> None:
     before = site[2].ok("pgrep", "wireguard-go"), site.json("network", "status")
-    for path in ("h1/subnets", "h1/network", "h2/network"):
+    for path in ("h1/subnets", "h1/network", "h2/network", "h2/attachments"):
         site.ok("actor", "kill", path)
     wait_until("a clean check", lambda: not failures(site))
     assert site[2].ok("pgrep", "wireguard-go") == before[0]
