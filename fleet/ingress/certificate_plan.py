@@ -140,9 +140,11 @@ def make_plan(inventory: Inventory, now: float) -> Plan:
             plan.sign.append(host)
         if inventory.needs_acme(tls, served) and _plan_acme(plan, inventory, host):
             ordered.add(host)
-    used = {record.id for record in chosen.values()}
-    for record in records:
-        _plan_upkeep(plan, inventory.certificates[record.id], record, record.id in used, record.name in chosen)
+    used = {(record.source, record.name) for record in chosen.values()}
+    for stored, record in zip(inventory.certificates.values(), records, strict=True):
+        is_used = (record.source, record.name) in used
+        if not is_used or record.unused_since or record is not stored:
+            _plan_upkeep(plan, stored, record, is_used, record.name in chosen)
     idle = (host for host in inventory.orders if host not in ordered)
     plan.forgotten = [host for host in idle if plan.is_due(orders.kept_until(inventory.orders[host]))]
     return plan
