@@ -30,6 +30,7 @@ from metrics.sample import Sample
 from .local.confirmations import Confirmations
 from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
+from .local.pod_withdrawals import PodWithdrawals
 from .local.record import RecordWriter
 from .local.states import UnitStates
 from .local.store import StoreAccess
@@ -39,6 +40,7 @@ from .store_client import StoreClient
 from .unit.messages import (
     Assign,
     AwaitConfirmed,
+    AwaitPod,
     AwaitWithdrawn,
     Gone,
     Here,
@@ -49,6 +51,7 @@ from .unit.messages import (
     ReadSpecifiers,
     Report,
     Started,
+    WithdrawsInPod,
 )
 from .unit_manager import UnitManager
 
@@ -121,6 +124,7 @@ class Machine(StoreClient):
             self._on_disk_error,
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
+        self._pod_withdrawals = PodWithdrawals(self)
         self.show(self._lease)
 
     def on_start(self) -> None:
@@ -300,6 +304,15 @@ class Machine(StoreClient):
     @handles(AwaitConfirmed)
     async def _on_await_confirmed(self, message: AwaitConfirmed) -> str:
         return await Confirmations(self, message.endpoint).wait(message.seconds)
+
+    @handles(WithdrawsInPod)
+    def _on_withdraws_in_pod(self, message: WithdrawsInPod) -> None:
+        self._pod_withdrawals.begin(message.pod, message.unit, message.seconds)
+
+    @handles(AwaitPod)
+    async def _on_await_pod(self, message: AwaitPod) -> str:
+        await self._pod_withdrawals.finish(message.pod, message.unit)
+        return ""
 
     @handles(Gone)
     async def _on_gone(self, message: Gone) -> None:

@@ -15,6 +15,13 @@ def may_have_traffic(spec: UnitSpec) -> bool:
     return bool(spec.ports) or spec.container is not None
 
 
+def pod_of(spec: UnitSpec) -> str:
+    """The unit of the pod that a unit is, or is in; empty for any other."""
+    if spec.container is None:
+        return ""
+    return spec.name.full if spec.container.is_pod else spec.container.pod
+
+
 def delay_of(spec: UnitSpec, has_network: bool) -> float:
     """Seconds from the stored withdrawal to the stop; ``has_network``: services have virtual addresses."""
     if spec.withdraw_delay is not None:

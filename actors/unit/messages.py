@@ -90,6 +90,23 @@ class AwaitWithdrawn:
 
 
 @dataclass(frozen=True, slots=True)
+class WithdrawsInPod:
+    """Tell the machine: a unit of a pod waits for its requests, for at most ``seconds``."""
+
+    pod: str
+    unit: str
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitPod:
+    """Ask the machine: answer once no other unit of the pod waits for its requests either."""
+
+    pod: str
+    unit: str
+
+
+@dataclass(frozen=True, slots=True)
 class AwaitConfirmed:
     """Ask the machine: answer once the ingresses have confirmed a stored withdrawal; as :class:`AwaitWithdrawn`."""
 

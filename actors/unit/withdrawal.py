@@ -12,15 +12,18 @@ from collections.abc import Callable
 from fleet import withdrawal
 from fleet.records import EndpointRecord
 from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.values import WITHDRAW_DELAY_S_MAX
 
 from .context import UnitContext
-from .messages import AwaitConfirmed, AwaitWithdrawn
+from .messages import AwaitConfirmed, AwaitPod, AwaitWithdrawn, WithdrawsInPod
 from .status import Status
 
 logger = logging.getLogger("argosy.machine")
 
 #: Seconds that the machine's answer may take beyond the time that it was given.
 ANSWER_S = 1.0
+#: The longest that a unit waits for the others of its pod: the longest WithdrawDelay=, and their confirmations.
+POD_S_MAX = WITHDRAW_DELAY_S_MAX + withdrawal.CONFIRM_S_MAX
 
 
 class Withdrawal:
@@ -39,37 +42,49 @@ class Withdrawal:
         return self._status.withdrawal != 0
 
     def begin(self, spec: UnitSpec) -> bool:
-        """Mark the next reports of a unit that is up; False if it has no traffic, and may be stopped at once."""
+        """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once."""
         network = self._context.ports.network
         has_network = network is not None and network.state.config is not None
-        if not withdrawal.is_needed(spec, has_network) or not self._status.is_reachable(spec):
+        has_traffic = withdrawal.is_needed(spec, has_network) and self._status.is_reachable(spec)
+        pod = withdrawal.pod_of(spec)
+        if not has_traffic and not pod:
             return False
-        self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
-        endpoint = self._status.endpoint(spec)
-        assert endpoint is not None
-        self._turns.start_task(self._wait(endpoint, withdrawal.delay_of(spec, has_network)))
+        number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
+        endpoint, delay = self._status.endpoint(spec) if has_traffic else None, withdrawal.delay_of(spec, has_network)
+        if pod and has_traffic:
+            self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, delay + withdrawal.CONFIRM_S_MAX))
+        self._turns.start_task(self._wait(number, endpoint, delay, pod))
         return True
 
     def end(self) -> None:
         """Stop waiting."""
         self._status.withdrawal = 0
 
-    async def _wait(self, endpoint: EndpointRecord, delay: float) -> None:
-        turns = self._turns
-        deadline = turns.now() + delay + withdrawal.CONFIRM_S_MAX
-        missing = await self._ask(AwaitWithdrawn(endpoint, deadline - turns.now()))
-        earliest = min(turns.now() + delay, deadline)
-        if not missing and endpoint.routes:
-            missing = await self._ask(AwaitConfirmed(endpoint, deadline - turns.now()))
-        await turns.sleep(max(0.0, earliest - turns.now()))
-        if self._status.withdrawal == endpoint.withdrawal:
+    async def _wait(self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str) -> None:
+        unit = self._context.unit
+        missing = await self._await_requests(endpoint, delay) if endpoint is not None else ""
+        if pod:
+            missing = await self._ask(AwaitPod(pod, unit), POD_S_MAX) or missing
+        if self._status.withdrawal == number:
             if missing:
-                logger.warning("%s is stopped, though it may still have requests: %s", endpoint.unit, missing)
+                logger.warning("%s is stopped, though it may still have requests: %s", unit, missing)
             self._on_end()
 
-    async def _ask(self, request: AwaitWithdrawn | AwaitConfirmed) -> str:
+    async def _await_requests(self, endpoint: EndpointRecord, delay: float) -> str:
+        turns = self._turns
+        deadline = turns.now() + delay + withdrawal.CONFIRM_S_MAX
+        left = deadline - turns.now()
+        missing = await self._ask(AwaitWithdrawn(endpoint, left), left)
+        earliest = min(turns.now() + delay, deadline)
+        if not missing and endpoint.routes:
+            left = deadline - turns.now()
+            missing = await self._ask(AwaitConfirmed(endpoint, left), left)
+        await turns.sleep(max(0.0, earliest - turns.now()))
+        return missing
+
+    async def _ask(self, request: AwaitWithdrawn | AwaitConfirmed | AwaitPod, seconds: float) -> str:
         """What the machine has waited for in vain; empty if it has happened."""
         try:
-            return str(await self._turns.ask(self._context.machine, request, max(0.0, request.seconds) + ANSWER_S))
+            return str(await self._turns.ask(self._context.machine, request, max(0.0, seconds) + ANSWER_S))
         except Exception as error:
             return f"the machine actor has not answered ({error!r})"

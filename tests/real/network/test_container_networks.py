@@ -173,7 +173,7 @@ def test_the_engine_stands_in_on_a_local_cluster(site: Site, tmp_path: Path) -> 
 
 def test_a_pod_shares_its_network_and_moves_as_one(site: Site) -> None:
     members = {
-        "front": server("front", "", "Pod=app.pod"),
+        "front": server("front", "", "Pod=app.pod", "[X-Argosy]", "Route=app.test"),
         "back": server("back", "", "Pod=app.pod", "ContainerName=cache", port=81),
     }
     pod = "[Pod]\nNetwork=shop.network\nNetworkAlias=app\nPublishPort=8082:80\n" + _KEEPS
@@ -190,6 +190,8 @@ def test_a_pod_shares_its_network_and_moves_as_one(site: Site) -> None:
         return home
 
     home = check()
+    (route,) = site.json("ingress", "list")
+    assert [instance["address"] for instance in route["endpoints"]] == [f"{site.address_of('app-pod')}:80"]
     assert get(site, "shop-web", "app", 81).startswith("back")
     machine, holder = site.container("app-pod")
     before = {site.container(unit)[1] for unit in members}

@@ -12,6 +12,7 @@ import pytest
 from actors.agent import rights
 from actors.agent.errors import NotAllowed
 from actors.machine import Identity
+from actors.operator.command import Command
 from actors.ports import Ports
 from brain import commands
 from fleet.container import companions
@@ -267,3 +268,22 @@ def test_a_pod_moves_with_the_volume_of_a_container(fleet: WithContainers) -> No
     fleet.data[fleet.where("db")]["data"] = b"rows"
     fleet.do("volume.start-move", volume="data", machine="m1")
     fleet.until(lambda: fleet.where("db") == fleet.where("web") == fleet.where("app-pod") == "m1")
+
+
+@pytest.mark.parametrize("verb", ["unit.stop", "unit.restart", "machine.drain"])
+def test_a_pod_outlasts_the_withdrawal_of_a_container_with_a_route(fleet: WithContainers, verb: str) -> None:
+    routed = "[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s"
+    submit_pod(fleet, db="", web=routed)
+    fleet.do("unit.start", units=["app.pod"])
+    fleet.until(lambda: fleet.where("db") == fleet.where("web") == fleet.where("app-pod") != "")
+    home, starts = fleet.where("web"), fleet.books.starts
+    arguments = {"machine": home} if verb == "machine.drain" else {"units": ["app.pod"]}
+    fleet.machines[0].host.control.ask(Command(verb, arguments), block=False)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    fleet.world.run(4)
+    assert all(home in fleet.where(unit) for unit in ("web", "db", "app-pod"))
+    assert verb == "machine.drain" or fleet.books.starts == starts
+    if verb == "unit.restart":
+        fleet.until(lambda: fleet.books.starts == starts + 3)
+    else:
+        fleet.until(lambda: not any(home in fleet.where(unit) for unit in ("web", "db", "app-pod")))
