@@ -26,6 +26,8 @@ from ..session import FAILED, UNREACHABLE, ClientSession, die
 WAIT_S = 5.0
 #: Seconds before input that the command did not accept is sent again.
 AGAIN_S = 0.05
+#: Seconds that a request for input may delay the exit.
+STOP_S = 5.0
 _READ_BYTES = 64 * 1024
 
 
@@ -37,7 +39,10 @@ def run(session: ClientSession, unit: str, machine: str, argv: list[str], with_t
     with _raw(with_terminal):
         sender = _Sender(session.twin(), about, with_terminal)
         sender.start()
-        return _receive(session, about)
+        try:
+            return _receive(session, about)
+        finally:
+            sender.stop()
 
 
 def _size() -> tuple[int, int]:
@@ -88,14 +93,22 @@ class _Sender(threading.Thread):
         self._session = session
         self._about = about
         self._resized, self._resize = os.pipe()
+        self._ended, self._end = os.pipe()
         if with_terminal:
             signal.signal(signal.SIGWINCH, lambda *_: os.write(self._resize, b"."))
+
+    def stop(self) -> None:
+        """End the thread: OpenSSL frees its state when the process exits, and crashes a thread that still uses it."""
+        os.close(self._end)
+        self.join(STOP_S)
 
     def run(self) -> None:
         """Forward until the input or the session ends."""
         try:
             while True:
-                ready, _, _ = select.select([0, self._resized], [], [])
+                ready, _, _ = select.select([0, self._resized, self._ended], [], [])
+                if self._ended in ready:
+                    return
                 if self._resized in ready:
                     os.read(self._resized, 64)
                     self._send(size=_size())
