@@ -33,7 +33,7 @@ def rollouts(lab: Lab) -> list[Row]:
             for version in range(1, sizes.updates + 1):
                 (site.folder / "web@.container").write_text(_file(version))
                 site.ok("--timeout", "120", "unit", "update", "web@.container")
-                if version % 10 == 0:
+                if version % 10 == 0 or version == sizes.updates:
                     lab.say(f"{version} updates, {len(load.failures)} failed requests")
             moved = sum(_drain_one(site) for _ in range(sizes.drains))
         seconds, retried = time.monotonic() - begun, _retries(site) - retried

@@ -75,8 +75,12 @@ class Network:
         if self.is_ipv6:
             self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
 
+    def unplug(self, name: str) -> None:
+        """Take a machine off the bridge; it does not notice."""
+        self._inside(self._hub, "ip", "link", "set", self._port(name), "nomaster")
+
     def remove(self, name: str) -> None:
-        """Remove the namespace of a machine; its link goes first, so that it sends nothing more."""
+        """Remove the namespace of a machine, and its link."""
         self._inside(self._hub, "ip", "link", "delete", self._port(name))
         _run("ip", "netns", "del", self.space(name))
 

@@ -116,8 +116,9 @@ class Site(Apart):
 
     def cut_power(self, number: int) -> None:
         """The machine falls silent, and loses its processes, ``/run``, interfaces and firewall rules."""
-        self.network.remove(self[number].name)
+        self.network.unplug(self[number].name)  # or the kernel would close its connections
         self._switch_off(number)
+        self.network.remove(self[number].name)
 
     def power_on(self, number: int, *more: str) -> None:
         """Start a machine again, with its engine and its host; ``more`` holds options of the host."""
