@@ -7,6 +7,7 @@ itself is the only record of its state, so a new host process takes it over by a
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -29,6 +30,8 @@ RELOAD_GAP_S, FAILED_RELOAD_GAP_S = 0.5, 10.0
 RELOAD_S_MAX, RELOAD_POLL_S = 60.0, 0.01
 #: Seconds without a change of servers after which the files are written; with many routes that takes a while.
 SAVE_AFTER_S = 1.0
+#: Seconds after which they are written even though the servers keep changing.
+SAVE_AFTER_S_MAX = 5.0
 _RELOAD_FAILED = f"HAProxy refuses its new configuration and keeps the old routes; see 'argosy unit logs {UNIT}'"
 
 
@@ -47,7 +50,7 @@ class Driver:
         self._certificates: dict[str, str] = {}  # the host name of each of those files
         self._refused: list[str] = []
         self._servers: Servers = {}
-        self._save_at: float | None = None
+        self._save_at = self._save_by = math.inf  # if nothing else changes, and at the latest
         self._needs_reload = False
         self._reload_at = 0.0
 
@@ -161,13 +164,15 @@ class Driver:
 
     def _save_when_quiet(self, layout: Layout, servers: Servers) -> None:
         """A restart without the host's help, or without a quorum, begins with the files."""
+        now = time.monotonic()
         if servers != self._servers:
-            self._servers, self._save_at = servers, time.monotonic() + SAVE_AFTER_S
-        elif self._save_at is not None and time.monotonic() >= self._save_at:
+            self._servers, self._save_at = servers, now + SAVE_AFTER_S
+            self._save_by = min(self._save_by, now + SAVE_AFTER_S_MAX)
+        if now >= min(self._save_at, self._save_by):
             self._save(layout, servers)
 
     def _save(self, layout: Layout, servers: Servers) -> None:
         text = haproxy.configuration(self._machine, layout, {name: found.values() for name, found in servers.items()})
         for name, content in {**haproxy.maps(layout), haproxy.CONFIG: text}.items():
             self._files.write(name, content.encode())
-        self._servers, self._save_at = servers, None
+        self._servers, self._save_at, self._save_by = servers, math.inf, math.inf

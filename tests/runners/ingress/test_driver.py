@@ -1,4 +1,4 @@
-"""What the driver refuses to trust: addresses from other machines, and directories of other users."""
+"""The driver without HAProxy: what it refuses to trust, and when it writes its files."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import os
 import socket
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from fleet.ingress import haproxy
 from fleet.ingress.address import Address
-from fleet.ingress.proxy import Layout, Wanted
+from fleet.ingress.proxy import Layout, Server, Wanted
 from fleet.ingress.records import RouteRecord
 from fleet.ingress.table import RouteTable
 from fleet.records import EndpointRecord, NamedPort
@@ -54,3 +55,15 @@ def test_files_and_sockets_that_another_user_has_prepared_are_not_used(
         assert not driver.apply(Wanted(Layout({}), {}, {})).is_running
     with pytest.raises(PermissionError, match="belongs to somebody else"):
         files.create()
+
+
+def test_the_files_follow_servers_that_never_stop_changing(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, files, layout = Mock(), Mock(), Layout({"shop.test": False})
+    monkeypatch.setattr("runners.ingress.driver.time", clock)
+    driver = Driver(files, haproxy.Machine(Address("127.0.0.1", 80), Address("127.0.0.1", 443)))
+    for step in range(25):
+        clock.monotonic.return_value = step / 2
+        server = Server("shop", "127.0.0.1", 4000 + step)
+        driver._save_when_quiet(layout, {haproxy.backend_name("shop.test"): {haproxy.server_name(server): server}})
+    written = [call.args[1] for call in files.write.call_args_list if call.args[0] == haproxy.CONFIG]
+    assert len(written) == 2 and b"127.0.0.1:4010 " in written[0]
