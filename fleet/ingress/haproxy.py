@@ -142,6 +142,8 @@ def _frontend(scheme: str, binds: str, map_file: str) -> str:
 frontend {scheme}
 {binds}
   option forwardfor
+  # req.hdr() would take the last value of a list, and the unit perhaps another.
+  http-request deny deny_status 400 if {{ req.fhdr(host) -m sub , }}
   http-request del-header {_CLIENT_HEADERS} -m reg
   http-request add-header x-forwarded-proto {scheme}
   http-request add-header x-forwarded-host %[req.hdr(host)]

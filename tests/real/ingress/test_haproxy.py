@@ -184,6 +184,14 @@ def test_nor_with_underscores_which_cgi_and_wsgi_read_as_hyphens(ingress: Ingres
     assert seen["x_other"] == ["kept"] and ["forged"] not in seen.values()
 
 
+@pytest.mark.parametrize("host", ["other,list.test", "list.test, other", "list.test:80,list.test", ",list.test"])
+def test_a_list_of_host_names_is_refused(ingress: Ingress, host: str) -> None:
+    ingress.route("list.test", "list")
+    with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/", headers={"Host": host})
+        assert connection.getresponse().status == 400
+
+
 def test_http2_is_routed_by_its_authority(ingress: Ingress) -> None:
     ingress.route("two.test/api", "http2", tls=True)
     client, body, is_over = H2Connection(), b"", False
