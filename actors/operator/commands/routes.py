@@ -6,6 +6,7 @@ import msgspec
 from msgspec import Struct
 
 from brain.store import Item, Store
+from fleet.ingress.certificates import CERTIFICATES, CertificateRecord, Source, names_for
 from fleet.ingress.claims import Claim, record_of
 from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
 from fleet.ingress.routes import host_of
@@ -75,6 +76,7 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     reached = await _ask_proxies(call, serving, proxies)
     _note_outdated(call.fleet, proxies)
     claims, created = await _claims(call)
+    covered = await _covered_by_operator(call)
     offered: dict[str, list[EndpointRecord]] = {}
     for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
         for route in endpoint.routes:
@@ -84,11 +86,13 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
         current = published.get(key_of(ROUTES, route))
         record = record_of(claims[route], RouteRecord.load(current.value) if current is not None else None, created)
         row = _row(call.fleet, route, record, offered.get(route, []), config)
+        if record.tls is not Tls.NONE and not covered.isdisjoint(names_for(row.host)):
+            row.tls = Source.OPERATOR
         if config is not None:
             _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
             if lacking := [machine for machine, counts in reached.items() if route not in counts]:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
-            if record.tls is Tls.ACME and not config.acme:
+            if row.tls == Tls.ACME and not config.acme:
                 row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
         refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
@@ -99,6 +103,17 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
 def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Item], dict[bytes, Item]]:
     serving, routes, endpoints = (items_below(store, prefix) for prefix in (SERVING, ROUTES, ENDPOINTS))
     return store.live.get(CONFIG), serving, routes, endpoints
+
+
+async def _covered_by_operator(call: Call) -> set[str]:
+    """The host names and wildcards of the operators' valid certificates, which are preferred to all others."""
+    items = await call.read(lambda store: items_below(store, key_of(CERTIFICATES, f"{Source.OPERATOR}/")))
+    pace, covered = Pace(call.actor), set[str]()
+    for item in items.values():
+        record = CertificateRecord.load(item.value)
+        covered.update(() if record.expired else record.hosts)
+        await pace.spend(len(item.value))
+    return covered
 
 
 async def _ask_proxies(call: Call, serving: dict[bytes, Item], proxies: list[ProxyRow]) -> dict[str, dict[str, int]]:

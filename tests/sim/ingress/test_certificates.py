@@ -139,6 +139,18 @@ def test_an_acme_certificate_replaces_the_internal_one_renews_itself_and_outlive
         assert {key.removeprefix(SECRETS).decode() for key in s.stored(SECRETS)} == {ACCOUNT_KEY, AUTHORITY_KEY}
 
 
+def test_the_list_of_routes_shows_where_an_operators_certificate_serves() -> None:
+    def sources() -> list[str]:
+        return [row["tls"] for row in s.fleet.do("ingress.list")["routes"]]
+
+    with scene("") as s:
+        s.route("a.shop.test", "a.shop.test/plain,tls=none", HOST)
+        s.add("*.shop.test", days=30)
+        assert sources() == ["operator", "none", "internal"]
+        s.skip(31 * DAY_S)
+        assert sources() == ["internal", "none", "internal"]
+
+
 def test_the_server_may_ask_for_an_early_renewal() -> None:
     with scene() as s:
         now = s.fleet.machines[0].wall()
