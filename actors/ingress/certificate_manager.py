@@ -17,7 +17,6 @@ from brain.commands import Operation
 from brain.store import Item
 from fleet.ingress import orders
 from fleet.ingress.certificate_plan import Inventory, Plan, make_plan
-from fleet.ingress.certificate_status import State, rows
 from fleet.ingress.certificates import ACCOUNT, AUTHORITY, AUTHORITY_KEY, ORDERS, AuthorityRecord
 from fleet.ingress.records import CONFIG, INGRESS
 from fleet.records import key_of
@@ -28,6 +27,7 @@ from ..leader.leader_actor import LeaderActor, NotWritten
 from ..ports import Ports
 from . import acme_steps
 from .certificate_job import Job
+from .certificate_metrics import CertificateMetrics
 from .certificate_writes import delete_certificate, delete_order, put_certificate, put_secret
 
 logger = logging.getLogger("argosy.certificates")
@@ -54,6 +54,7 @@ class CertificateManager(LeaderActor):
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
         self._inventory = Inventory()
+        self._metrics: CertificateMetrics | None = None  # None after a change of the inventory
         self._timer: Timer | None = None
         self._timer_at = math.inf
         self._running: set[str] = set()  # names of jobs, also those of an earlier term
@@ -62,28 +63,25 @@ class CertificateManager(LeaderActor):
 
     def metrics(self) -> Iterator[Sample]:
         """The certificates in use, and the host names with a problem; only on the leader."""
-        for row in rows(self._inventory, self._ports.clock.wall(), {}):
-            if row.serves and row.not_before and row.not_after:
-                labels = (row.source, row.name)
-                yield Sample("argosy_ingress_certificate_remaining_seconds", row.remaining_s or 0.0, labels)
-                yield Sample("argosy_ingress_certificate_lifetime_seconds", row.not_after - row.not_before, labels)
-            for host in row.hosts if row.state is State.MISSING else row.serves:
-                has_problem = row.state not in (State.VALID, State.ENDING)
-                yield Sample("argosy_ingress_certificate_problem", int(has_problem), (host,))
+        now = self._ports.clock.wall()
+        if self._metrics is None or not self._metrics.holds_at(now):
+            self._metrics = CertificateMetrics(self._inventory, now)
+        return self._metrics.samples(now)
 
     def on_lead(self) -> None:
         """Forget what was read in the previous term."""
-        self._inventory, self._paused, self._failures = Inventory(), {}, {}
+        self._inventory, self._paused, self._failures, self._metrics = Inventory(), {}, {}, None
 
     def on_mirror_ready(self) -> None:
         """Read all records."""
-        self._inventory = Inventory()
+        self._inventory, self._metrics = Inventory(), None
         for key, item in self.items(INGRESS).items():
             self.on_change(key, item, None)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Plan again if certificates depend on the key."""
         if self._inventory.put(key, item.value if item is not None else None):
+            self._metrics = None
             if key.startswith(ORDERS) or key == CONFIG:  # a command may have ended a back-off
                 self._end_pauses(key)
             self._plan_in(0.0)

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from actors.ingress.certificate_manager import PLAN_S_MAX
 from actors.operator.command import Command
 from actors.unit.messages import ReadSecrets
+from fleet.ingress import certificate_status
 from fleet.ingress.certificates import ACCOUNT_KEY, AUTHORITY_KEY, BUNDLES, ORDERS
 from fleet.ingress.issuer import AcmeError, Window
 from fleet.ingress.orders import DAY_S, HOUR_S
@@ -351,3 +353,21 @@ def test_lost_keys_are_reported_and_can_be_replaced() -> None:
         assert "authority --replace" in s.rows()[HOST]["problem"]
         assert s.fleet.do("certificate.authority", replace=True)["fingerprint"] != old["fingerprint"]
         s.expect({ACME: "valid", private: "valid"})
+
+
+def test_scrapes_do_not_judge_unchanged_certificates_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    with scene("") as s:
+        s.route(HOST)
+        s.expect({INTERNAL: "valid"})
+        first, judged = s.metrics(), Mock(wraps=certificate_status.choose)
+        monkeypatch.setattr(certificate_status, "choose", judged)
+        s.world.run(10)
+        remaining = "remaining_seconds", "internal", HOST
+        assert s.metrics() == first | {remaining: pytest.approx(first[remaining] - 10, abs=1)}
+        assert not judged.called
+        s.leader().offset += 100 * DAY_S  # no record has changed yet
+        assert s.metrics()["problem", HOST] == 1
+        s.leader().offset -= 100 * DAY_S
+        assert s.metrics()["problem", HOST] == 0
+        s.route(HOST, "public.test,tls=acme")
+        s.wait(lambda: s.metrics().get(("problem", "public.test")) == 1)
