@@ -49,6 +49,7 @@ class Draft(Generic[S]):
     #: for Asserts (True) and Conditions: how many of both were in the spec when an empty value cleared that kind
     cleared_conditions: dict[bool, int] = field(default_factory=dict)
     secret_targets: set[tuple[bool, str]] = field(default_factory=set)  # whether it is a variable, and its name
+    route_names: set[str] = field(default_factory=set)
 
     @property
     def is_legacy(self) -> bool:

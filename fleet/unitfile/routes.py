@@ -19,11 +19,12 @@ def take(draft: Draft[UnitSpec], value: str) -> None:
     spec = draft.spec
     for word in draft.words(value):
         route = routes.parse(word)
-        if any(other.name == route.name for other in spec.routes):
+        if route.name in draft.route_names:
             raise ValueError(f"{route.name} is given twice")
         if len(spec.routes) == routes.UNIT_ROUTES_MAX:
             raise ValueError(f"unit_routes_max: a unit has at most {routes.UNIT_ROUTES_MAX} routes")
         spec.routes += (route,)
+        draft.route_names.add(route.name)
 
 
 def finish(spec: UnitSpec) -> list[tuple[str, str]]:
