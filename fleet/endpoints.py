@@ -11,6 +11,7 @@ from kernel.host_port import PORT_MAX
 
 from .container.section import ContainerSpec
 from .ingress.routes import UNIT_ROUTES_MAX
+from .network.records import NetworkConfig
 from .records import EndpointRecord, NamedPort, PortMapping
 from .scheduling.host_ports import reachable_port
 from .unitfile.spec import UnitSpec
@@ -82,6 +83,22 @@ def is_valid(record: EndpointRecord) -> bool:
         and _HOST.fullmatch(record.address) is not None
         and (not record.container_address or _is_ipv4(record.container_address))
     )
+
+
+def stays_in(record: EndpointRecord, subnet: str, config: NetworkConfig) -> bool:
+    """Whether a valid record leads into the private network only within ``subnet``, which may be empty."""
+    if record.container_address and not (subnet and _is_in(record.container_address, subnet)):
+        return False
+    return not any(_is_in(record.address, network) for network in (config.container_range, config.service_range))
+
+
+def _is_in(host: str, network: str) -> bool:
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return False  # a host name
+    mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
+    return (mapped or address) in ipaddress.IPv4Network(network)
 
 
 def _is_ipv4(text: str) -> bool:

@@ -20,10 +20,20 @@ from brain import commands, kv, locks
 from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.deploy.rollout import Phase
-from fleet.endpoints import is_valid
+from fleet.endpoints import is_valid, stays_in
 from fleet.network import attachments
 from fleet.network.attachments import names_in_member_key
-from fleet.network.records import MEMBERS, NETWORK, PEERS, SUBNETS, MemberRecord, PeerRecord, SubnetRecord
+from fleet.network.records import (
+    CONFIG,
+    MEMBERS,
+    NETWORK,
+    PEERS,
+    SUBNETS,
+    MemberRecord,
+    NetworkConfig,
+    PeerRecord,
+    SubnetRecord,
+)
 from fleet.records import (
     AGENTS,
     ALIVE,
@@ -216,6 +226,17 @@ def _may_put_endpoint(store: Store, agent: str, key: bytes) -> bool:
     return service == _claims(unit, placed.value, _machine(store, agent)).service
 
 
+def _leads_home(store: Store, agent: str, put: PutView) -> bool:
+    """Whether an endpoint record has no address of the private network but those of its machine."""
+    assert put.value is not None, "check_command has read the record"
+    record = EndpointRecord.load(put.value)
+    config, subnet = store.live.get(CONFIG), store.live.get(key_of(SUBNETS, agent))
+    if config is None:
+        return not record.container_address
+    own = SubnetRecord.load(subnet.value).subnet if subnet is not None else ""
+    return stays_in(record, own, NetworkConfig.load(config.value))
+
+
 def _may_put_member(store: Store, agent: str, put: PutView) -> bool:
     """Whether a unit that is placed on a machine names the network in a key, and the address is that machine's."""
     network, _, unit = names_in_member_key(put.key)
@@ -312,7 +333,7 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
     if lease and not has_lease(store, agent, lease, granted):
         raise NotAllowed(f"machine {agent} may attach keys only to its own lease")
     if is_put and key.startswith(ENDPOINTS):
-        return bool(lease) and _may_put_endpoint(store, agent, key)
+        return bool(lease) and _may_put_endpoint(store, agent, key) and _leads_home(store, agent, PutView(write))
     if is_put and ingress_rights.is_own(agent, key):
         return bool(lease) and ingress_rights.may_put(store, agent, key)
     if is_put and key.startswith(MEMBERS):

@@ -20,7 +20,7 @@ from fleet.network import attachments, isolation
 from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.port import Done, NetworkError
 from fleet.network.records import MEMBERS, MemberRecord
-from fleet.records import key_of
+from fleet.records import ALIVE, EndpointRecord, NamedPort, key_of
 from kernel.sim import Faults, SimMachine, World
 
 from .test_overlay import Networked
@@ -197,6 +197,21 @@ def test_an_agent_records_only_its_own_addresses_in_the_networks_of_its_units(fl
         ("systemd-shop/a2/web.service", own),
         ("systemd-blog/a1/db.service", own),
     ):
+        with pytest.raises(NotAllowed):
+            put(*refused)
+
+
+def test_an_agent_leads_no_traffic_to_the_container_of_another_machine(fleet: WithContainers) -> None:
+    own, other = fleet.run("db", "a1", "shop"), fleet.run("web", "a2", "shop")
+
+    def put(address: str, container_address: str) -> None:
+        record = EndpointRecord("db", "db.service", "a1", 1, address, (NamedPort("sql", 5432),), container_address)
+        command = [commands.PUT, record.key, record.dump(), fleet.store.live[key_of(ALIVE, "a1")].lease]
+        rights.permitted(fleet.store, "a1", rights.check_command("a1", "a1", command), 0)
+
+    put("a1", own)
+    put("192.0.2.1", "")
+    for refused in (("a1", other), ("a1", "192.0.2.1"), (other, ""), (other, own), (f"::ffff:{other}", "")):
         with pytest.raises(NotAllowed):
             put(*refused)
 
