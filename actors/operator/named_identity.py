@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 
 from fleet.container import companions, podman_args, words
@@ -20,6 +21,8 @@ _NAME_KEYS = frozenset(("ContainerName", "HostName", "PodName"))
 _OF_INSTANCE = re.compile(r"@\.(network|pod)\b")
 #: A specifier whose value has the instance in it.
 _INSTANCE = re.compile(r"(?<!%)(?:%%)*%[iInNfd]")
+#: A reference to a variable, which the keys of a container may have.
+_VARIABLE = re.compile(r"\$\{?(\w+)")
 #: Keys through which a unit starts, and so creates, others.
 _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess")
 
@@ -46,7 +49,7 @@ def named_identity(unit: str, known: StoredUnits) -> str:
 @lru_cache(256)
 def _identity_setting(text: str, is_numbered: bool) -> str:
     """``is_numbered``: the instance is a number, as after ``unit scale``, which chooses nobody else's name."""
-    settings = syntax.read("", unmarked(text), dialect_of(text)).settings if "%" in text or "@." in text else []
+    settings = syntax.read("", unmarked(text), dialect_of(text)).settings if re.search(r"[%$]|@\.", text) else []
     keys = _IDENTITY_KEYS if is_numbered or ".network" not in text else _IDENTITY_KEYS | _NAME_KEYS
     arguments = (s for s in settings if s.section in companions.SECTIONS and s.key == "PodmanArgs")
     options = podman_args.translated(words.of_section(arguments, words.Findings()), words.Findings())
@@ -57,7 +60,26 @@ def _identity_setting(text: str, is_numbered: bool) -> str:
         if (s.key in keys and _INSTANCE.search(s.value))
         or (s.key in ("Network", "Pod", "PodmanArgs") and _OF_INSTANCE.search(s.value))
     )
+    found += _through_variables(settings, keys | {"PodmanArgs"})
     return next((f"{setting.key}={setting.value}" for setting in found), "")
+
+
+def _through_variables(settings: Sequence[syntax.Setting], keys: frozenset[str]) -> list[syntax.Setting]:
+    """The settings of a container with these keys that have a variable whose value may depend on the instance."""
+    dependent, is_any = {"ARGOSY_UNIT"}, False
+    for source in (s for s in settings if s.section == "Service" and _INSTANCE.search(s.value)):
+        if source.key == "Environment":
+            dependent.update(re.findall(r"\b(\w+)=", source.value))
+        elif source.key.endswith("Directory"):
+            dependent.add(f"{source.key.removesuffix('Directory').upper()}_DIRECTORY")
+        is_any |= source.key in ("EnvironmentFile", "PassEnvironment")
+    return [
+        s
+        for s in settings
+        if s.section in companions.SECTIONS
+        and s.key in keys
+        and any(is_any or name in dependent for name in _VARIABLE.findall(s.value))
+    ]
 
 
 def _started_by(unit: str, text: str) -> list[str]:

@@ -134,6 +134,22 @@ def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored:
     run(*asked("unit.scale", unit="api@", count=1), stored, {"api@1.service": stored})
 
 
+@pytest.mark.parametrize(
+    ("source", "line"),
+    [
+        *(("Environment=WHO=%i", f"{key}=${{WHO}}") for key in ("User", "GroupAdd", "Network", "NetworkAlias")),
+        ('Environment=A=1 "WHO=--network %i"', "PodmanArgs=$WHO"),
+        ("EnvironmentFile=/etc/api/%i", "User=${WHO}"),
+        ("Environment=A=1", "NetworkAlias=${ARGOSY_UNIT}"),
+    ],
+)
+def test_a_variable_does_not_hide_the_name_of_an_instance(source: str, line: str) -> None:
+    start = asked("unit.start", units=["api@disk"])
+    with pytest.raises(Forbidden, match="an administrator starts it first"):
+        run(*start, f"{CONTAINER}{line}\n[Service]\n{source}\n")
+    run(*start, f"{CONTAINER}User=${{OWN}}\nLabel=a=${{WHO}}\n[Service]\nEnvironment=OWN=app\nEnvironment=WHO=%i\n")
+
+
 @pytest.mark.parametrize("line", ["ContainerName=shop-%i", "HostName=%i", "PodmanArgs=--name %i"])
 def test_an_operator_hides_no_service_by_the_name_of_an_instance(line: str) -> None:
     start, stored = asked("unit.start", units=["api@db"]), f"{CONTAINER}{line}\n"
