@@ -247,11 +247,17 @@ def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool
     try:
         return set_routes(wanted, present)
     except NetworkError as error:
-        if config.mode is Mode.ROUTES and "gateway" in str(error):
-            raise NetworkError(
-                f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
-            ) from None
-        raise
+        if config.mode is not Mode.ROUTES or "gateway" not in str(error):
+            raise
+    # the kernel has refused the routes to machines on other links; a check reports those paths
+    accepted = read_routes()[0]
+    off_link = {route for route in wanted - accepted if route.gateway}
+    set_routes(wanted - off_link, accepted)
+    if 2 * len(off_link) > len(plan.peers):  # this machine's link has at most half of the machines
+        raise NetworkError(
+            f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
+        )
+    return wanted - off_link != present
 
 
 @contextlib.contextmanager

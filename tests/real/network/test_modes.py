@@ -19,7 +19,7 @@ ip link set far up
 ip address add 10.77.0.1/24 dev eth0
 exec "$@"
 """
-CHANGES = """
+SETUP = """
 import itertools, pathlib
 from fleet.network.plan import Plan
 from fleet.network.ranges import DEFAULT_RANGES
@@ -29,6 +29,8 @@ from runners.network.programs import run_program
 
 overlay = HostOverlay(pathlib.Path("/run"), "0" * 32, "10.77.0.1", "unix:///run/no-engine", set())
 overlay.identity()
+"""
+CHANGES = """
 peers = (SubnetRecord("10.128.1.0/24", "10.77.0.2", "1" * 42 + "A="),)
 for before, after in itertools.permutations(Mode, 2):
     for mode in (before, after, after):
@@ -38,10 +40,32 @@ overlay.remove()
 left = "".join(map(run_program, (["ip", "link"], ["ip", "route"], ["nft", "list", "ruleset"])))
 assert "argosy" not in left.lower() and "10.128." not in left, left
 """
+OFF_LINK = """
+def apply(*addresses):
+    peers = tuple(SubnetRecord(f"10.128.{n}.0/24", address, "") for n, address in enumerate(addresses, 1))
+    return overlay.apply(Plan(NetworkConfig(Mode.ROUTES, *DEFAULT_RANGES[0]), "10.128.0.0/24", peers))
+
+apply("10.77.0.2", "10.77.0.3")
+for _ in range(2):
+    applied = apply("10.78.0.2", "10.77.0.3")
+    assert not applied.problem and not applied.repaired, applied
+routes = run_program(["ip", "route"])
+assert "10.128.2.0/24 via 10.77.0.3" in routes and "10.128.1.0" not in routes, routes
+assert "--mode vxlan" in apply("10.78.0.2", "10.78.0.3", "10.77.0.3").problem
+"""
+
+
+def run_apart(script: str) -> None:
+    """Run Python code on a machine of its own."""
+    apart = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
+    words = [*apart, "sh", "-ec", MACHINE, "sh", sys.executable, "-c", SETUP + script]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
 
 
 def test_one_pass_completes_each_change_and_removal_leaves_nothing() -> None:
-    apart = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
-    words = [*apart, "sh", "-ec", MACHINE, "sh", sys.executable, "-c", CHANGES]
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+    run_apart(CHANGES)
+
+
+def test_plain_routes_fail_only_on_the_machines_that_are_off_the_link() -> None:
+    run_apart(OFF_LINK)
