@@ -106,7 +106,7 @@ class MachineNetwork(Protocol):
     def nft(self, table: str, script: str, done: Done) -> None:
         """Apply a script to the table of this name, as one transaction; scripts are applied in the order of the calls.
 
-        From then on, :class:`TableLost` is published if the table disappears.
+        From then on, :class:`TableLost` is published if the table is deleted or emptied.
         """
 
     def adopt(self, table: str, done: Callable[[bool | None, BaseException | None], None]) -> None:

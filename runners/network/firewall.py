@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from pathlib import Path
 
 from fleet.network.port import NetworkError
@@ -20,6 +21,27 @@ def table_names() -> set[str]:
     return {
         line.split()[2] for line in run_program(["nft", "list", "tables"]).splitlines() if line.startswith("table ")
     }
+
+
+def lost_tables(names: set[str]) -> set[str]:
+    """Those of Argosy's tables that have been deleted or emptied.
+
+    A table may be large, so only its first base chain is read: that always has rules.
+    """
+    lost, unread = names - table_names(), set(names)
+    for chain in _listed("chain", "chains"):
+        if "hook" in chain and (table := str(chain["table"])) in unread:
+            unread.remove(table)
+            with contextlib.suppress(NetworkError):  # deleted just now, which the next pass finds
+                if not _listed("rule", "chain", str(chain["family"]), table, str(chain["name"])):
+                    lost.add(table)
+    return lost
+
+
+def _listed(kind: str, *what: str) -> list[dict[str, object]]:
+    """The objects of one kind in the output of ``nft list``."""
+    rows = json.loads(run_program(["nft", "--json", "list", *what]))["nftables"]
+    return [row[kind] for row in rows if kind in row]
 
 
 class Table:

@@ -148,7 +148,7 @@ class HostOverlay(Overlay):
             changed["engine"] = False  # it has just started
         was_in_order = self._last is not None and self._last[0] == plan and not self._last[1].problem
         repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
-        lost = tuple(sorted(loaded - firewall.table_names())) if loaded else ()
+        lost = tuple(sorted(firewall.lost_tables(loaded))) if loaded else ()
         applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost)
         self._last = plan, applied
         return applied

@@ -53,6 +53,26 @@ routes = run_program(["ip", "route"])
 assert "10.128.2.0/24 via 10.77.0.3" in routes and "10.128.1.0" not in routes, routes
 assert "--mode vxlan" in apply("10.78.0.2", "10.78.0.3", "10.77.0.3").problem
 """
+FLUSHED = """
+from fleet.network import isolation, translation
+
+plan = Plan(NetworkConfig(Mode.ROUTES, *DEFAULT_RANGES[0]), "10.128.0.0/24", ())
+tables = {
+    ("ip", translation.TABLE): translation.whole_table(plan.subnet, plan.config.service_range, ()),
+    ("ip", isolation.TABLE): isolation.rules(plan.config, plan.bridge_address, (), ()),
+    ("bridge", isolation.PORTS_TABLE): isolation.port_rules(isolation.BridgePorts()),
+}
+watched = set()
+overlay = HostOverlay(pathlib.Path("/run"), "0" * 32, "10.77.0.1", "unix:///run/no-engine", watched)
+for (family, name), script in tables.items():
+    watched.add(name)
+    for verb in ("flush", "delete"):
+        run_program(["nft", "-f", "-"], script)
+        assert overlay.apply(plan).lost_tables == (), name
+        run_program(["nft", verb, "table", family, name])
+        assert overlay.apply(plan).lost_tables == (name,), (verb, name)
+    watched.clear()
+"""
 
 
 def run_apart(script: str) -> None:
@@ -69,3 +89,7 @@ def test_one_pass_completes_each_change_and_removal_leaves_nothing() -> None:
 
 def test_plain_routes_fail_only_on_the_machines_that_are_off_the_link() -> None:
     run_apart(OFF_LINK)
+
+
+def test_a_table_that_is_emptied_or_deleted_is_reported_as_lost() -> None:
+    run_apart(FLUSHED)
