@@ -21,8 +21,9 @@ from ..shim.child import PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG
 from .protocol import SOCKET_FILE, Settings
 from .server import Server
 
-#: The user and group ``nobody``.
-NOBODY = 65534
+#: The id of its user and group, which Debian reserves and systemd leaves unused.  Units that run as ``nobody``, or with
+#: DynamicUser=, cannot signal it.
+OWN_ID = 65529
 #: The least time between two starts of the child, in seconds.
 RESTART_S = 0.2
 
@@ -40,8 +41,8 @@ def main() -> None:
     libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     if os.getuid() == 0:
         os.setgroups([])
-        os.setgid(NOBODY)
-        os.setuid(NOBODY)
+        os.setgid(OWN_ID)
+        os.setuid(OWN_ID)
     if os.fork():
         os._exit(0)
     null = os.open(os.devnull, os.O_RDWR)

@@ -198,7 +198,7 @@ def test_only_this_machine_may_ask() -> None:
 def test_it_drops_privileges(host: Host) -> None:
     for pid in host.pids():
         status = dict(line.split(":\t", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
-        assert status["Uid"].split() == status["Gid"].split() == ["65534"] * 4
+        assert status["Uid"].split() == status["Gid"].split() == ["65529"] * 4
         assert (int(status["CapPrm"], 16), status["NoNewPrivs"], status["Groups"].strip()) == (0, "1", "")
 
 
