@@ -214,7 +214,7 @@ class Machine(StoreClient):
         wanted = PlaceRecord.load(item.value)
         keeps_running = wanted.on_partition == "keep"
         placement = Placement(
-            unit, wanted.content, wanted.hash, wanted.launched, item.create, wanted.run, keeps_running
+            unit, wanted.content, wanted.hash, wanted.launched, item.create, wanted.run, keeps_running, wanted.withdraws
         )
         if self._placements.get(unit) == placement and unit in self._units:
             return

@@ -231,7 +231,7 @@ class UnitManager(Actor):
             workload.quit()  # ``Lost`` follows, then a new connection to the right shim or container
         elif self.service is None:
             self._executor.report()
-        elif not placement.launched:
+        elif not placement.launched or placement.withdraws:
             if self.service.wanted or not is_idle:
                 self._stop_unit()
             self._executor.report()
@@ -258,7 +258,9 @@ class UnitManager(Actor):
         service = self.service
         if service is None:
             return
-        if service.is_up and (self._withdrawal.is_active or self._withdrawal.begin(service.spec)):
+        lingers = self.placement is not None and self.placement.withdraws
+        may_wait = service.is_up and (lingers or not self._status.is_withdrawn)
+        if may_wait and (self._withdrawal.is_active or self._withdrawal.begin(service.spec, lingers)):
             service.wanted = False  # Restart= does not apply any more
             self._executor.report()
         else:
@@ -270,7 +272,7 @@ class UnitManager(Actor):
             self._executor.act(self.service.stop(restarting=self.placement is not None and self.placement.launched))
 
     def _on_withdrawn(self) -> None:
-        self._stop_now()
+        self._stop_unit()
         self._settle()
 
     def _unwanted_run(self, event: workloads.Hello) -> Placement | None:
@@ -281,7 +283,7 @@ class UnitManager(Actor):
         if not is_running or is_stopping:
             return None
         if placement is not None and placement.start == notes.start:
-            return placement if self._withdrawal.is_active or not placement.launched else None
+            return placement if self._withdrawal.is_active or placement.withdraws or not placement.launched else None
         if not notes.content:
             return self._status.loaded if self._withdrawal.is_active else None
         return Placement(self.unit, notes.content, notes.hash, False, notes.fence, notes.run)

@@ -142,6 +142,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     on_partition: str | None = None  # "keep": it runs on while the machine holds no lease
     hold: str | None = None  # why it may not start yet
     blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
+    withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

@@ -33,6 +33,8 @@ KNOWS_DIALECTS = "0.3.0"
 HAS_INGRESS = "0.3.0"
 #: The first version with a private network.
 HAS_NETWORK = "0.3.0"
+#: The first version that takes a unit out of the traffic when its placement says so.
+WITHDRAWS = "0.3.0"
 #: The first version whose leader carries out rolling restarts.
 RESTARTS_IN_STEPS = "0.3.0"
 
@@ -40,6 +42,11 @@ RESTARTS_IN_STEPS = "0.3.0"
 def is_older(version: str, than: str) -> bool:
     """Compare by numbers: 0.9.0 is older than 0.10.0."""
     return [int(part) for part in version.split(".")] < [int(part) for part in than.split(".")]
+
+
+def version_of(record: bytes) -> str:
+    """The version in the record of a machine."""
+    return str(json.loads(record).get("argosy", UNNAMED))
 
 
 def older_voters(records: Iterable[bytes], than: str) -> list[str]:

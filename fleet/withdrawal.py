@@ -8,6 +8,9 @@ from .unitfile.spec import UnitSpec
 DELAY_S = 1.0
 #: Seconds beyond the delay after which a unit is stopped even if the store or an ingress has not answered.
 CONFIRM_S_MAX = 30.0
+#: The sub-states of a unit that is out of the traffic, and has not been signalled yet: it waits for its requests,
+#: and then for the units that stop before it.
+WITHDRAWING, WITHDRAWN = "withdrawing", "withdrawn"
 
 
 def may_have_traffic(spec: UnitSpec) -> bool:
@@ -32,3 +35,13 @@ def delay_of(spec: UnitSpec, has_network: bool) -> float:
 def is_needed(spec: UnitSpec, has_network: bool) -> bool:
     """Whether anything sends traffic by the announcement or the endpoint record of a unit."""
     return bool(spec.announce or spec.routes or delay_of(spec, has_network))
+
+
+def precedes_sidecars(spec: UnitSpec) -> bool:
+    """Whether the sidecars of a unit, or the containers of a pod, wait for its withdrawal."""
+    return bool(spec.announce or spec.routes or spec.withdraw_delay or pod_of(spec) == spec.name.full)
+
+
+def is_sidecar(spec: UnitSpec, main: str) -> bool:
+    """Whether a unit runs beside another one.  Outside a pod, one with its own traffic may be a client instead."""
+    return main in spec.machine_of and (pod_of(spec) == main or not (spec.announce or spec.routes))

@@ -9,6 +9,7 @@ from brain.store import Item
 from fleet.records import REBALANCE, Desired, RebalancePlan
 from fleet.scheduling import placement
 
+from . import sidecars
 from .decisions import Pass
 from .inventory import FAILED_THERE
 from .relations import must_linger
@@ -24,12 +25,12 @@ def drop_unwanted(turn: Pass) -> None:
     for machine, unit, item in view.places_of(turn.units):
         wanted, spec = view.units.get(unit), view.specs.get(unit)
         if wanted is None or wanted.desired is Desired.INACTIVE or spec is None:
-            if not must_linger(view, unit, item):
+            if not must_linger(view, unit, item, machine):
                 turn.remove(unit, machine)
         elif machine in view.alive:
             why = placement.refusal(spec, view.placements.machines[machine], view.placements)
             why = why or placement.port_refusal(spec, view.changed_before(unit, machine), view.placements)
-            if why:
+            if why and not sidecars.must_wait(view, unit, machine):
                 turn.leave(unit, machine, why, "constraint")
 
 

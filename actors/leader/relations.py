@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from brain.store import Item
 from fleet.records import Desired, PlaceRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Phase
 
+from . import sidecars
 from .view import View
 
 
@@ -27,13 +30,17 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     wanted, spec = view.units[unit].on(machine), view.specs[unit]
     hold = None
     if unit in view.involved:
-        if item is not None and must_linger(view, unit, item):
+        if item is not None and must_linger(view, unit, item, machine):
+            if _may_withdraw(view, unit, machine):
+                return replace(PlaceRecord.load(item.value), withdraws=True).dump()
             return item.value
         if wanted.desired is Desired.LAUNCHED:
             place = PlaceRecord.load(item.value) if item is not None else None
             is_released = place is not None and place.launched and place.run_id == wanted.run_id
             check = view.graph.may_stay if is_released else view.graph.may_start
             hold = check(unit, lambda other: phase_of(view, other, machine))
+            if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
+                return item.value
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
     return PlaceRecord(
         wanted.content,
@@ -46,14 +53,28 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     ).dump()
 
 
-def must_linger(view: View, unit: str, item: Item) -> bool:
-    """Whether a unit that is to stop or restart must wait until the units ordered after it have stopped."""
+def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:
+    """Whether a unit that is to stop or restart must wait: for the units ordered after it, or for its main unit."""
     wanted = view.units.get(unit)
     if unit not in view.involved or wanted is None:
         return False
     place = PlaceRecord.load(item.value)
-    ends = wanted.desired is not Desired.LAUNCHED or place.run_id != wanted.run_id
-    return place.launched and ends and bool(view.graph.must_linger(unit, lambda other: _is_stopping(view, other)))
+    if not place.launched or (wanted.desired is Desired.LAUNCHED and place.run_id == wanted.run_id):
+        return False
+    is_followed = bool(view.graph.must_linger(unit, lambda other: _is_stopping(view, other)))
+    return is_followed or sidecars.must_wait(view, unit, machine)
+
+
+def _may_withdraw(view: View, unit: str, machine: str) -> bool:
+    """Whether a unit that lingers leaves the traffic now: its sidecars wait for that, and its clients have stopped."""
+    if not sidecars.is_about_to_withdraw(view, unit, machine):
+        return False
+    waiting = {other for other in sidecars.of(view, unit, machine) if _is_stopping(view, other)}
+    if not waiting:
+        return False
+    if any(view.graph.after.get(other, set()) - waiting - {unit} for other in waiting):
+        return True  # a client may be waiting for one of them
+    return not view.graph.must_linger(unit, lambda other: other not in waiting and _is_stopping(view, other))
 
 
 def _is_stopping(view: View, unit: str) -> bool:

@@ -40,6 +40,7 @@ from fleet.scheduling.dependencies import Graph
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
+from fleet.version import UNNAMED, version_of
 from kernel._aliases import keep_old_names
 
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
@@ -382,6 +383,11 @@ class View:
     def is_known(self, machine: str) -> bool:
         """Whether a machine belongs to the cluster, alive or not."""
         return key_of(MACHINES, machine) in self._items(MACHINES)
+
+    def version(self, machine: str) -> str:
+        """The version of Argosy on a machine."""
+        item = self._items(MACHINES).get(key_of(MACHINES, machine))
+        return version_of(item.value) if item is not None else UNNAMED
 
     def places_of(self, units: Iterable[str]) -> list[tuple[str, str, Item]]:
         """(machine, unit, item) of each placement of these units, in order."""

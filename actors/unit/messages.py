@@ -19,6 +19,7 @@ class Placement:
     fence: int
     run: int = 0  # counts the starts that operators asked for, beyond the first
     keeps_running: bool = False  # while the machine holds no lease
+    withdraws: bool = False  # it leaves the traffic now, and the next placement stops it
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -8,6 +8,7 @@ from fleet.endpoints import Place, record_of
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.unitfile.spec import UnitSpec
+from fleet.withdrawal import WITHDRAWING
 from kernel.actor import Ref, Timer
 from kernel.turns import Turns
 
@@ -19,8 +20,6 @@ from .workload import Workload
 #: Seconds between two reports in which nothing but the service's own status text is new: every report
 #: is a write in the store, and a service may change that text often.
 STATUS_S_MIN = 5.0
-#: The sub-state of a unit that is out of the traffic, and has not been signalled yet.
-WITHDRAWING = "withdrawing"
 
 
 class Reporter:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.service_types import Sub
 from fleet.unitfile.spec import UnitSpec
+from fleet.withdrawal import WITHDRAWING, WITHDRAWN
 
 from .context import UnitContext
 from .health import Health
@@ -25,6 +28,8 @@ class Status:
         self.since = context.ports.clock.wall()
         #: not 0 while the unit is out of the traffic, before a planned stop
         self.withdrawal = 0
+        #: the withdrawal waits for no more requests
+        self.is_withdrawn = False
         #: a run is adopted only to be stopped, and must not be announced again meanwhile
         self.is_muted = False
         self._last_sub: Sub | None = None
@@ -54,7 +59,8 @@ class Status:
 
     def state(self, service: Service | None) -> StateRecord:
         """The unit's state on this machine, in systemd's terms."""
-        return self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
+        state = self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
+        return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:
         """The endpoint record that the unit has while it is up."""

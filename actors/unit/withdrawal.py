@@ -41,13 +41,16 @@ class Withdrawal:
         """Whether the unit is out of the traffic, and waits for its stop."""
         return self._status.withdrawal != 0
 
-    def begin(self, spec: UnitSpec) -> bool:
-        """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once."""
+    def begin(self, spec: UnitSpec, is_awaited: bool) -> bool:
+        """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once.
+
+        ``is_awaited``: other units wait for the report that the withdrawal is over.
+        """
         network = self._context.ports.network
         has_network = network is not None and network.state.config is not None
         has_traffic = withdrawal.is_needed(spec, has_network) and self._status.is_reachable(spec)
         pod = withdrawal.pod_of(spec)
-        if not has_traffic and not pod:
+        if not (has_traffic or pod or is_awaited):
             return False
         number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
         endpoint, delay = self._status.endpoint(spec) if has_traffic else None, withdrawal.delay_of(spec, has_network)
@@ -58,7 +61,7 @@ class Withdrawal:
 
     def end(self) -> None:
         """Stop waiting."""
-        self._status.withdrawal = 0
+        self._status.withdrawal, self._status.is_withdrawn = 0, False
 
     async def _wait(self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str) -> None:
         unit = self._context.unit
@@ -68,6 +71,7 @@ class Withdrawal:
         if self._status.withdrawal == number:
             if missing:
                 logger.warning("%s is stopped, though it may still have requests: %s", unit, missing)
+            self._status.is_withdrawn = True
             self._on_end()
 
     async def _await_requests(self, endpoint: EndpointRecord, delay: float) -> str:

@@ -302,3 +302,48 @@ def test_a_pod_outlasts_the_withdrawal_of_a_container_with_a_route(fleet: WithCo
         fleet.until(lambda: fleet.books.starts == starts + 3)
     else:
         fleet.until(lambda: not any(home in fleet.where(unit) for unit in ("web", "db", "app-pod")))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("verb", ["unit.stop", "unit.restart", "unit.unload"])
+@pytest.mark.parametrize("relation", ["pod", "BindsTo", "PartOf"])
+def test_containers_and_sidecars_outlast_the_withdrawal(fleet: WithContainers, relation: str, verb: str) -> None:
+    routed = "[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s\n"
+    if relation == "pod":
+        main, pod = "app-pod", "[Pod]\nNetwork=shop.network\n" + routed
+        fleet.submit("app.pod", pod)
+        fleet.submit("side.container", "[Container]\nImage=app\nPod=app.pod\n" + companions.embedded("app.pod", pod))
+    else:
+        main, service = "app", "[Service]\nExecStart=/bin/serve\n"
+        fleet.submit("app.service", service + routed)
+        fleet.submit("side.service", f"[Unit]\n{relation}=app.service\n{service}[X-Fleet]\nMachineOf=app.service\n")
+    fleet.do("unit.start", units=[main, "side"])
+    starts = fleet.books.starts
+    fleet.machines[0].host.control.ask(Command(verb, {"units": [main]}), block=False)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    fleet.world.run(4)
+    assert fleet.where(main) == fleet.where("side") != "" and fleet.books.starts == starts
+    if verb == "unit.restart":
+        fleet.until(lambda: fleet.books.starts == starts + 2)
+    else:
+        fleet.until(lambda: not fleet.where(main) + fleet.where("side"))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("event", ["start", "new host process"])
+def test_a_stop_that_waits_for_a_withdrawal_can_be_interrupted(fleet: WithContainers, event: str) -> None:
+    service = "[Service]\nExecStart=/bin/serve\n"
+    fleet.submit("app.service", f"{service}[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s\n")
+    fleet.submit("side.service", f"[Unit]\nBindsTo=app.service\n{service}[X-Fleet]\nMachineOf=app.service\n")
+    fleet.do("unit.start", units=["side"])
+    fleet.do("unit.stop", units=["app"], no_block=True)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    if event == "start":
+        fleet.do("unit.start", units=["side"], no_block=True)
+        fleet.world.run(15)
+        assert [row["active"] for row in fleet.do("unit.list")] == ["active", "active"]
+    else:
+        machine = fleet.machine(fleet.where("app"))
+        assert fleet.stop_host(machine)
+        machine.start()
+        fleet.until(lambda: not fleet.where("app") + fleet.where("side"))

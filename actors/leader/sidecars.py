@@ -1,0 +1,39 @@
+"""Keeps sidecars, and the containers of a pod, up until their main unit has left the traffic."""
+
+from __future__ import annotations
+
+from fleet import withdrawal
+from fleet.records import Desired
+from fleet.version import WITHDRAWS, is_older
+
+from .view import View
+
+
+def of(view: View, main: str, machine: str) -> list[str]:
+    """The sidecars of a unit on a machine."""
+    units = view.followers.intersection(view.by_machine.get(machine, ()))
+    return [unit for unit in units if (spec := view.specs[unit]) is not None and withdrawal.is_sidecar(spec, main)]
+
+
+def must_wait(view: View, unit: str, machine: str) -> bool:
+    """Whether a unit is the sidecar of one whose withdrawal is due or in progress."""
+    spec = view.specs[unit]
+    return spec is not None and any(
+        _is_withdrawing(view, main, machine) or is_about_to_withdraw(view, main, machine)
+        for main in spec.machine_of
+        if main in view.involved and withdrawal.is_sidecar(spec, main)
+    )
+
+
+def is_about_to_withdraw(view: View, unit: str, machine: str) -> bool:
+    """Whether a unit that is to stop or restart is still in the traffic."""
+    spec, state, wanted = view.specs[unit], view.states(unit).get(machine), view.units[unit].on(machine)
+    if spec is None or state is None or state.active not in ("active", "reloading"):
+        return False
+    ends = wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.run_id
+    return ends and withdrawal.precedes_sidecars(spec) and not is_older(view.version(machine), WITHDRAWS)
+
+
+def _is_withdrawing(view: View, unit: str, machine: str) -> bool:
+    state = view.states(unit).get(machine)
+    return state is not None and state.sub == withdrawal.WITHDRAWING
