@@ -13,7 +13,18 @@ from fleet.unitfile.dialect import dialect_of, unmarked
 from ..leader.stored_units import StoredUnits
 
 _IDENTITY_KEYS = frozenset(
-    ("User", "Group", "SupplementaryGroups", "GroupAdd", "NetworkName", "Network", "NetworkAlias", "Service", "Route")
+    (
+        "User",
+        "Group",
+        "SupplementaryGroups",
+        "GroupAdd",
+        "NetworkName",
+        "Network",
+        "NetworkAlias",
+        "Pod",
+        "Service",
+        "Route",
+    )
 )
 #: Keys that give a container a name in the networks of ``.network`` files, where it hides a service with that name.
 _NAME_KEYS = frozenset(("ContainerName", "HostName", "PodName"))

@@ -121,7 +121,7 @@ def test_the_name_of_an_instance_makes_no_operator_root() -> None:
     "stored",
     [
         *(PROCESS + f"{line}\n" for line in ("User=%i", "Group=%i", "SupplementaryGroups=web %I", "Group=%%%i")),
-        *(CONTAINER + f"{line}\n" for line in ("GroupAdd=%i", "Network=app@.network", "NetworkAlias=%i")),
+        *(CONTAINER + f"{line}\n" for line in ("GroupAdd=%i", "Network=app@.network", "NetworkAlias=%i", "Pod=%i.pod")),
         *(CONTAINER + f"PodmanArgs={words}\n" for words in ("--network=%i", "--network-alias %i", "--group-add %i")),
         PROCESS + "[X-Argosy]\nService=%i\n",
     ],
