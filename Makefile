@@ -105,7 +105,7 @@ image: compiled
 compiled: $(WHEEL)
 	mkdir -p $(COMPILED)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
-	tar -c --exclude=__pycache__ --exclude=dist --exclude=build * .ci .gitignore | tar -x -C $(COMPILED)
+	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore | tar -x -C $(COMPILED)
 	$(PYTHON) -m zipfile -e dist/*.whl $(COMPILED)
 	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
