@@ -39,6 +39,8 @@ _SUCCESSOR_SOCKET = "successor.sock"
 #: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
 #: Not ``on-marked-down shutdown-sessions``: it also ends requests that would be tried on another instance.
 _CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
+#: The defaults of a configuration file; without them, HAProxy 2.6 reuses no connection to a server added at runtime.
+_POOL = "pool-max-conn -1 pool-purge-delay 5s"
 #: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen.
 _CLIENT_HEADERS = "'^(x[-_]forwarded[-_]|x[-_]real[-_]ip$|forwarded$)'"
 #: The host name and path of a request, with a final slash so that only whole segments match.
@@ -77,7 +79,7 @@ def certificate_name(host: str, pem: bytes) -> str:
 
 
 def _definition(server: Server) -> str:
-    return f"{server_name(server)} {join_host_port(server.host, server.port)} {_CHECKS}"
+    return f"{server_name(server)} {join_host_port(server.host, server.port)} {_CHECKS} {_POOL}"
 
 
 def add_server(backend: str, server: Server) -> str:

@@ -1,7 +1,7 @@
 """A web server for the tests of the ingress; as a program it serves ``$PORT``, and exits at once on SIGTERM.
 
-It answers with its name, the path and the headers in JSON.  ``/hold`` sends the head at once, and the body after the
-request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
+It answers with its name, the path, the headers and the client's port in JSON.  ``/hold`` sends the head at once, and the
+body after the request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ class _Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         headers = {name.lower(): self.headers.get_all(name) for name in self.headers}
-        body = json.dumps({"name": self.server.name, "path": self.path, "headers": headers}).encode()
+        answer = {"name": self.server.name, "path": self.path, "headers": headers, "port": self.client_address[1]}
+        body = json.dumps(answer).encode()
         head = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         if self.path.endswith("/hold"):
             self.wfile.write(head)

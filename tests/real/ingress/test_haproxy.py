@@ -132,6 +132,17 @@ def trust(pem: bytes) -> str:
     return pem.decode().partition("-----BEGIN PRIVATE")[0]
 
 
+def test_connections_are_reused_to_an_instance_that_was_added_at_runtime(ingress: Ingress) -> None:
+    ingress.route("reuse.test")
+    ingress.route("reuse.test", "reused")
+    ports = set()
+    with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
+        for _ in range(20):
+            connection.request("GET", "/", headers={"Host": "reuse.test"})
+            ports.add(json.load(connection.getresponse())["port"])
+    assert len(ports) < 10
+
+
 def test_the_longest_route_wins_by_whole_segments(ingress: Ingress) -> None:
     ingress.route("shop.test", "front")
     ingress.route("shop.test/api/v2", "new")
