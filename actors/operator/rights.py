@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from fleet.container.engine_keys import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
@@ -257,6 +258,8 @@ def _is_root(user: str) -> bool:
 
 def _root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
+    if spec.container is not None and (key := way_to_machine(spec.container)):
+        return f"has {key}=, by which root in the container is root on the machine: only administrators change it"
     if spec.container is not None:  # the commands may trust what the container has written
         problem = "has commands in [Service], which run as root on the machine: only administrators change it"
         return problem if machine_commands(spec) else ""

@@ -1,4 +1,4 @@
-"""The keys of [Container]: those of Quadlet, podman-systemd.unit(5).
+"""The keys of [Container]: those of Quadlet, podman-systemd.unit(5), and those of ``engine_keys.py``.
 
 Each is in ``KEYS`` (and has an effect, or is refused with the reason) or in ``IGNORED`` (harmless here, with the
 reason).  A handler takes one word of its key, as Podman's command line would: ``words.py`` has split the value, and
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import secrets, syntax
-from . import mounts, networks, values
+from . import engine_keys, mounts, networks, values
 from .section import ContainerSpec
 from .values import absolute, boolean, finite, matching
 
@@ -178,6 +178,13 @@ def _secret(value: str) -> list[secrets.Secret]:
     return [secrets.parse(re.sub(r",[UG]ID=", lambda name: name[0].lower(), ",".join(options).removeprefix("source=")))]
 
 
+def _take_secret(spec: ContainerSpec, value: str) -> None:
+    text, is_inline = re.subn(r",type=inline(?=,|$)", ",type=env", value)
+    spec.secrets += _secret(text)
+    if is_inline:
+        spec.inline_secrets.add(spec.secrets[-1].target)
+
+
 def _ulimit(spec: ContainerSpec, value: str) -> str | None:
     if value == "host":
         return "host has no effect: the container has the limits of the engine"
@@ -280,7 +287,7 @@ KEYS: dict[str, Parser] = {
     "Annotation": _annotation,
     "RunInit": _parsed("run_init", boolean),
     "Volume": mounts.take_volume,
-    "Secret": _listed("secrets", _secret),
+    "Secret": _take_secret,
     "Mount": mounts.take_mount,
     "Tmpfs": mounts.take_tmpfs,
     "VolatileTmp": mounts.take_volatile_tmp,
@@ -331,6 +338,7 @@ KEYS: dict[str, Parser] = {
     "ReloadSignal": _parsed("reload_signal", values.any_signal),
     "LogDriver": _log_driver,
     "LogOpt": _pair("log_options", matching(r"[a-z][a-z0-9-]*", "the name of an option of a log driver")),
+    **engine_keys.KEYS,
     **{key: _refused(reason) for key, reason in REFUSED.items()},
 }
 #: Keys that have no handler, because ``reading.py`` turns them into other keys or into a name of the unit.

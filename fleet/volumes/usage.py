@@ -67,9 +67,8 @@ class Volumes:
     def would_join(self, spec: UnitSpec, volume: str, machine: str) -> bool:
         """Whether a unit without data in a volume has to use a machine's copy of it."""
         copies = self.copies(volume)
-        return (
-            not self.home(volume, spec.name.full) and list(copies) == [machine] and not _is_of_instances(spec, copies)
-        )
+        is_new = not self.home(volume, spec.name.full)
+        return is_new and list(copies) == [machine] and not _is_of_instances(spec, volume, copies)
 
     def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
@@ -132,7 +131,7 @@ class Volumes:
         for volume in spec.volumes:
             copies = self.copies(volume)
             home = self.home(volume, spec.name.full)
-            if copies and (home or not _is_of_instances(spec, copies)):
+            if copies and (home or not _is_of_instances(spec, volume, copies)):
                 homes = {home: copies[home]} if home else copies
                 if machine not in homes:
                     there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
@@ -168,8 +167,10 @@ def is_awaited(operation: VolumeOperation) -> bool:
     return operation.awaited and operation.phase is VolumePhase.FAILED
 
 
-def _is_of_instances(spec: UnitSpec, copies: dict[str, VolumeCopy]) -> bool:
-    """Whether the first user of a volume was an instance of the unit's template."""
+def _is_of_instances(spec: UnitSpec, volume: str, copies: dict[str, VolumeCopy]) -> bool:
+    """Whether the first user of a volume was an instance of the unit's template, which does not ask to join it."""
+    if volume in spec.with_volumes:
+        return False
     first = next(iter(copies.values())).units
     return bool(spec.name.template and first) and names.parse(first[0]).template == spec.name.template
 
