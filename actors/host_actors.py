@@ -28,6 +28,7 @@ from .ingress.ingress import Ingress
 from .ingress.messages import INGRESS
 from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
+from .leader.releases import Releases
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
 from .leader.timers import Timers
@@ -134,6 +135,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
+    system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)

@@ -325,7 +325,7 @@ class JobEnd(Record, frozen=True):
 
     run: tuple[str, int]
     at: float
-    machine: str
+    machine: str  # empty: the run was skipped, because the job has returned to an old version
 
     @property
     def run_id(self) -> RunId:
@@ -636,6 +636,12 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     fetched: float | None = None  # when all had it
     again: bool = False  # an operator resumed it: failed targets are started again
     cause: str = ""  # why it returns to the old version
+    #: once a target has passed its monitoring, the next is changed as soon as the one before is healthy
+    overlaps: bool = False
+    #: the jobs that must complete before anything is changed, each with the hash of its file; see ``gates.py``
+    jobs: dict[str, str] = {}
+    launches: tuple[str, ...] = ()  # units that are started when they have
+    skips_old: bool = False  # it is of a job whose old version has completed: a rollback does not run that again
 
 
 class UnitVersion(Record, frozen=True):

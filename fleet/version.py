@@ -35,6 +35,8 @@ HAS_INGRESS = "0.3.0"
 HAS_NETWORK = "0.3.0"
 #: The first version whose leader carries out rolling restarts.
 RESTARTS_IN_STEPS = "0.3.0"
+#: The first version whose leader carries out releases of applications, and makes rollouts wait for jobs.
+HAS_APPLICATIONS = "0.3.0"
 
 
 def is_older(version: str, than: str) -> bool:

@@ -477,6 +477,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Port": _port,
         "Announce": _parsed("announce", _announce),
         "Service": _service,
+        "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "HealthCheck": _health_check,

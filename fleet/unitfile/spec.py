@@ -218,6 +218,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     announce: str = ""
     #: the value of Service=; empty: see :attr:`service`
     declared_service: str = ""
+    #: the value of Application=, which ``app deploy`` adds
+    application: str = ""
     routes: tuple[Route, ...] = ()
     #: the value of WithdrawDelay=; None: the default of ``fleet/withdrawal.py``
     withdraw_delay: float | None = None
@@ -255,6 +257,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     @property
     def service(self) -> str:
         """The service that the unit is an instance of.  Only a declared name is certain to be a DNS label."""
+        if self.application:
+            return f"{self.declared_service or self.name.prefix.removeprefix(f'{self.application}-')}.{self.application}"
         return self.declared_service or self.name.prefix
 
     @property

@@ -307,12 +307,17 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         # starting a unit that has ended begins a new run, with its own outcome
         has_ended = desired is Desired.LAUNCHED and (
             any(state.is_over for state in fleet.states_of(unit).values())
-            or (unit in known and finished_run(fleet, unit, known[unit].record) is not None)
+            or (unit in known and finished_run(fleet, unit, known[unit].record) is not None and not _remains(known, unit))
         )
         step = known.change(unit, desired, again=again or has_ended)
         if step is not None:
             edits[unit] = step
     return edits
+
+
+def _remains(known: StoredUnits, unit: str) -> bool:
+    spec = known.spec(unit)
+    return spec is not None and spec.remain_after_exit
 
 
 def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], verb: str, desired: Desired) -> Edits:

@@ -116,6 +116,8 @@ def _why_nowhere(
 ) -> str:
     """Why no live machine has the unit."""
     end = finished_run(fleet, unit, record)
+    if end is not None and not end.machine:
+        return "it has returned to a version that is not run again; 'argosy unit restart' runs it"
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
     if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
