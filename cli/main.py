@@ -26,6 +26,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "examples": ("examples", "examples"),
     "cluster": ("commands.cluster", "cluster"),
     "machine": ("commands.machine", "machine"),
+    "app": ("commands.app", "app"),
     "unit": ("commands.unit", "unit"),
     "service": ("commands.service", "service"),
     "kv": ("commands.kv", "kv"),
@@ -46,7 +47,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 #: The same, as the help lists them.
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "unit service volume secret ingress certificate registry kv",
+    "Run services": "app unit service volume secret ingress certificate registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",

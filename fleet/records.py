@@ -531,6 +531,7 @@ class Access(Record, frozen=True):
     units: tuple[str, ...] = ()  # patterns of names; of an operator
     certificate: str = ""  # the suffix of the name in its certificate, which differs for each grant
     token: str = ""  # SHA-256 of the secret in its token, in hexadecimal
+    applications: tuple[str, ...] = ()  # of an operator
 
 
 class AuditEntry(Record, frozen=True):

@@ -16,8 +16,21 @@ from brain.store import Item
 from fleet.apps import release
 from fleet.apps.parts import Run, Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
-from fleet.records import ALIVE, DONE, PLACES, ROLLOUTS, STATES, UNITS, VERSIONS, PlaceRecord, R, StateRecord
-from fleet.records import key_of, name_in, names_in
+from fleet.records import (
+    ALIVE,
+    DONE,
+    PLACES,
+    ROLLOUTS,
+    STATES,
+    UNITS,
+    VERSIONS,
+    PlaceRecord,
+    R,
+    StateRecord,
+    key_of,
+    name_in,
+    names_in,
+)
 from transport.router import Router
 
 from ..operator.commands.versions import StoredVersions
@@ -159,7 +172,9 @@ class Releases(LeaderActor):
         assert record.deployment is not None
         newest = record.releases[-1]
         stored = [self.items(RELEASES).get(release_key(name, number)) for number in (newest.number, record.current)]
-        if any(item is None and n in record.kept for item, n in zip(stored, (newest.number, record.current), strict=True)):
+        if any(
+            item is None and n in record.kept for item, n in zip(stored, (newest.number, record.current), strict=True)
+        ):
             return None  # that mirror is behind
         new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
         is_stopping = self._is_stopping(name)

@@ -246,7 +246,9 @@ class Rollouts(LeaderActor):
         steps = {unit: step for unit in units if (step := stored.change(unit, Desired.LAUNCHED, False)) is not None}
         some = list(steps)[:CHANGES_MAX]
         written = [commands.put(key, after.dump())] if len(some) == len(steps) else []
-        return [commands.modified_at(key, rollouts[key].mod), *map(stored.guard, some)], written + [steps[u] for u in some]
+        return [commands.modified_at(key, rollouts[key].mod), *map(stored.guard, some)], written + [
+            steps[u] for u in some
+        ]
 
     def _instance(self, unit: str, wanted: UnitRecord, states: dict[str, dict[str, Item]]) -> Target:
         """The state of a unit that runs on one machine."""

@@ -38,7 +38,7 @@ AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", blob.READ_HERE.
 #: The verbs that a client without a certificate may send.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.
-MIRRORED_VERBS = ("unit.", "machine.", "volume.")
+MIRRORED_VERBS = ("unit.", "machine.", "volume.", "app.")
 #: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
 CHECK_WAITS_S = 0.25
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from fleet.apps.records import set_of
 from fleet.container.engine_keys import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
@@ -25,7 +26,7 @@ from .commands.edits import UNITS_MAX, instance, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 
-__all__ = ["Forbidden", "check", "check_change", "matches"]
+__all__ = ["Forbidden", "check", "check_change", "check_file", "check_scale", "matches"]
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -64,14 +65,21 @@ def check(
         return
     if right is Right.ADMINISTER or access.role is Role.READER:
         raise Forbidden(f"{verb} needs {right.value}; your role is {access.role}")
+    yours = ", ".join([*access.units, *(f"those of the application {name}" for name in access.applications)])
+    if application := arguments.named_application():  # the command checks its files
+        if application not in access.applications:
+            raise Forbidden(f"{application[:80]} is not your application; your units are {yours}")
+        return
     known = stored()
     units = _units(arguments, known)
     if not units:
-        raise Forbidden(f"{verb}: an operator names the units; yours are {', '.join(access.units)}")
+        raise Forbidden(f"{verb}: an operator names the units; yours are {yours}")
     for unit in units:
-        is_own = unit in access.units if _is_pattern(unit) else matches(access.units, unit)
+        is_own = (
+            unit in access.units if _is_pattern(unit) else matches(access.units, unit) or _is_of(access, unit, known)
+        )
         if not is_own:
-            raise Forbidden(f"{unit} is not one of your units, which are {', '.join(access.units)}")
+            raise Forbidden(f"{unit} is not one of your units, which are {yours}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
         if unit not in known and not _is_pattern(unit) and _leaves_its_directory(names.parse(unit).instance):
@@ -84,10 +92,10 @@ def check(
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
         for file in arguments.files:
-            _check_file(file, known)
+            check_file(file, known)
     elif isinstance(arguments, ScaleArguments):
         for unit in units:
-            _check_scale(unit, arguments.count, known)
+            check_scale(unit, arguments.count, known)
     elif right is Right.ENTER:
         for unit in units:
             _check_session(unit, known, states_of(unit))
@@ -109,6 +117,12 @@ def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     return units
 
 
+def _is_of(access: Access, unit: str, known: StoredUnits) -> bool:
+    """Whether a unit, or its template, belongs to one of the operator's applications."""
+    sets = {set_of(application) for application in access.applications}
+    return any(name in known and known[name].record.set in sets for name in (unit, names.parse(unit).template))
+
+
 def _is_pattern(text: str) -> bool:
     return any(char in text for char in "*?[")
 
@@ -128,7 +142,7 @@ def _check_new_instance(unit: str, known: StoredUnits) -> None:
         )
 
 
-def _check_scale(template: str, count: int, known: StoredUnits) -> None:
+def check_scale(template: str, count: int, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if the number of a new instance would be the id of its user or group."""
     if template not in known:
         return
@@ -137,7 +151,7 @@ def _check_scale(template: str, count: int, known: StoredUnits) -> None:
         _check_new_instance(new, known)
 
 
-def _check_file(file: UnitFile, known: StoredUnits) -> None:
+def check_file(file: UnitFile, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if an operator's file changes more than what the unit runs."""
     unit = names.parse(file.name).full
     content, _ = file.merged()

@@ -9,6 +9,8 @@ from .call import Call, Definition, Right
 from .commands import (
     access,
     actors,
+    app_releases,
+    apps,
     blobs,
     certificates,
     cluster,
@@ -49,6 +51,7 @@ from .commands import (
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
+from .verbs import app as app_verbs
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
 from .verbs import ingress as ingress_verbs
@@ -105,6 +108,15 @@ _ROWS = (
     _define(deploy.FETCH_HERE, ADMINISTER, images.fetch_image),
     _define(deploy.PLAN, READ, plans.plan),
     _define(deploy.APPLY, ADMINISTER, plans.apply),
+    # applications
+    _define(app_verbs.PLAN, READ, app_releases.plan),
+    _define(app_verbs.DEPLOY, OPERATE, app_releases.deploy),
+    _define(app_verbs.ROLLBACK, OPERATE, app_releases.roll_back),
+    _define(app_verbs.RESTART, OPERATE, apps.restart),
+    _define(app_verbs.REMOVE, OPERATE, apps.remove),
+    _define(app_verbs.LIST, LOOK, apps.list_apps),
+    _define(app_verbs.STATUS, READ, apps.show_status),
+    _define(app_verbs.RELEASES, READ, apps.list_releases),
     # machines
     _define(machine.LIST, LOOK, machines.list_machines),
     _define(machine.SHOW, LOOK, machines.show),

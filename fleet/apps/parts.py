@@ -49,7 +49,9 @@ class Seen:
 
     def differs(self, part: Part) -> bool:
         """Whether the unit, the template or an instance has another file."""
-        return bool(self.hash) and any(h != part.hash for h in (self.hash, *(r.state.version for r in self.runs.values())))
+        return bool(self.hash) and any(
+            h != part.hash for h in (self.hash, *(r.state.version for r in self.runs.values()))
+        )
 
     def surplus(self, part: Part) -> list[str]:
         """The numbered instances that a part does not have."""

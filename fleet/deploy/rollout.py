@@ -213,7 +213,9 @@ def _is_settled(target: Target, changed: float | None, goal: str, monitor: float
 
 def monitored_for(record: RolloutRecord, targets: Mapping[str, Target], now: float) -> float | None:
     """Seconds until the next target has been healthy for long enough; None if none is being monitored."""
-    healthy = ((one.since, record.changed[name]) for name, one in targets.items() if one.well and name in record.changed)
+    healthy = (
+        (one.since, record.changed[name]) for name, one in targets.items() if one.well and name in record.changed
+    )
     left = (max(times) + record.policy.monitor - now for times in healthy)
     return min((seconds for seconds in left if seconds > 0), default=None)
 

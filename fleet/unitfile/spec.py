@@ -258,7 +258,9 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     def service(self) -> str:
         """The service that the unit is an instance of.  Only a declared name is certain to be a DNS label."""
         if self.application:
-            return f"{self.declared_service or self.name.prefix.removeprefix(f'{self.application}-')}.{self.application}"
+            return (
+                f"{self.declared_service or self.name.prefix.removeprefix(f'{self.application}-')}.{self.application}"
+            )
         return self.declared_service or self.name.prefix
 
     @property

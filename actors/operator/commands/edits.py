@@ -307,7 +307,11 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         # starting a unit that has ended begins a new run, with its own outcome
         has_ended = desired is Desired.LAUNCHED and (
             any(state.is_over for state in fleet.states_of(unit).values())
-            or (unit in known and finished_run(fleet, unit, known[unit].record) is not None and not _remains(known, unit))
+            or (
+                unit in known
+                and finished_run(fleet, unit, known[unit].record) is not None
+                and not _remains(known, unit)
+            )
         )
         step = known.change(unit, desired, again=again or has_ended)
         if step is not None:

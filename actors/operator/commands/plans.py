@@ -276,9 +276,7 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-async def predict(
-    fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace
-) -> None:
+async def predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules."""
     stored: dict[str, UnitSpec | None] = {}
     for unit in units:

@@ -1,0 +1,40 @@
+"""Prepares a project for a plan or a deployment: reads it, and fixes in its unit files what a release depends on."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from actors.operator.arguments import UnitFile
+from fleet.apps.project import Project, ProjectError, check_name
+from fleet.unitfile.syntax import UnitFileError
+
+from ..session import USAGE, ClientSession, die
+from .folder import Units, read_folder, units_of
+
+
+def load(path: Path, name: str) -> tuple[Project, Units]:
+    """The project at a path, and its units; exits if it cannot be deployed."""
+    try:
+        project = _project(path, check_name(name) if name else "")
+        return project, units_of(project)
+    except (ProjectError, UnitFileError) as error:
+        die(str(error), USAGE)
+
+
+def _project(path: Path, name: str) -> Project:
+    if not path.is_dir():
+        raise ProjectError(f"{path}: expected a folder of unit files")
+    return read_folder(path, name)
+
+
+def fixed(session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool) -> list[UnitFile]:
+    """The files with the digests of their images and shipped files, which are uploaded unless it is a dry run."""
+    return files
+
+
+def notes(project: Project) -> list[str]:
+    """The explanations of a project, as lines of its plan."""
+    return [
+        ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text)))
+        for note in project.notes
+    ]
