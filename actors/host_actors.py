@@ -23,6 +23,9 @@ from transport.router import Router
 from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
+from .images.cleaner import ImageCleaner
+from .images.copier import ImageCopier
+from .images.messages import CLEANER, COPIER
 from .ingress.certificate_manager import CertificateManager
 from .ingress.ingress import Ingress
 from .ingress.messages import INGRESS
@@ -181,6 +184,12 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
         system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
+    if ports.images is not None:  # likewise
+        is_member, router = actors.desk is not None, actors.router
+        system.spawn(
+            ImageCopier, identity.id, is_member, ports.images, ports.rng, raft, router, name=COPIER, limit=LIMIT
+        )
+        system.spawn(ImageCleaner, identity.id, ports.images, ports.clock, raft, router, name=CLEANER, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:
         parts = ports.network, ports.bridge, ports.containers

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.images.port import Images
 from fleet.ingress.issuer import Issuer
 from fleet.ingress.proxy import Proxy
 from fleet.network.attachments import Bridge
@@ -42,3 +43,5 @@ class Ports:
     issuer: Issuer | None = None
     #: None on a machine that cannot run an ingress
     proxy: Proxy | None = None
+    #: None where only the store runs
+    images: Images | None = None

@@ -31,6 +31,8 @@ OPERATES_VOLUMES = "0.3.0"
 KNOWS_DIALECTS = "0.3.0"
 #: The first version that can run the ingress.
 HAS_INGRESS = "0.3.0"
+#: The first version that keeps pushed images, and gives them to its engine.
+KEEPS_IMAGES = "0.3.0"
 #: The first version with a private network.
 HAS_NETWORK = "0.3.0"
 #: The first version whose leader carries out rolling restarts.

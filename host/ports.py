@@ -75,6 +75,7 @@ class HostPorts:
             processes=self._processes,
             containers=self._containers,
             bridge=self._containers.bridge,
+            images=self._containers.images,
             slots=self._slots,
             keyring=keyring,
             volumes=self._volumes,

@@ -18,6 +18,10 @@ from .commands import (
     events,
     explanations,
     identity,
+    image_hosts,
+    image_listings,
+    image_pins,
+    image_pushes,
     images,
     ingress,
     keys,
@@ -54,6 +58,7 @@ from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release,
 from .verbs import app as app_verbs
 from .verbs import cluster as cluster_verbs
 from .verbs import identity as identity_verbs
+from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
 from .verbs import network as network_verbs
 
@@ -148,6 +153,22 @@ _ROWS = (
     _define(volume.WRITE_HERE, ADMINISTER, volume_copies.write_here),
     _define(volume.FINISH_HERE, ADMINISTER, volume_copies.finish_here),
     _define(volume.DELETE_HERE, ADMINISTER, volume_copies.delete_here),
+    # images
+    _define(image_verbs.SHOW, OPERATE, image_pushes.show, is_logged=False),
+    _define(image_verbs.BEGIN, OPERATE, image_pushes.begin, is_logged=False),
+    _define(image_verbs.WRITE, OPERATE, image_pushes.write, is_logged=False),
+    _define(image_verbs.COPY, OPERATE, image_pushes.copy, is_logged=False),
+    _define(image_verbs.PUSH, OPERATE, image_pushes.push),
+    _define(image_verbs.RESOLVE, OPERATE, image_pins.resolve, is_logged=False),
+    _define(image_verbs.LIST, READ, image_listings.list_images),
+    _define(image_verbs.PRUNE, ADMINISTER, image_listings.prune),
+    _define(image_verbs.UNUSED, ADMINISTER, image_listings.list_unused, is_logged=False),
+    _define(image_verbs.SURVEY_HERE, ADMINISTER, image_hosts.survey, is_logged=False),
+    _define(image_verbs.CLAIM_HERE, ADMINISTER, image_hosts.claim, is_logged=False),
+    _define(image_verbs.GATHER_HERE, ADMINISTER, image_hosts.gather, is_logged=False),
+    _define(image_verbs.RELEASE_HERE, ADMINISTER, image_hosts.release, is_logged=False),
+    _define(image_verbs.CLEAN_HERE, ADMINISTER, image_hosts.clean),
+    _define(image_verbs.FIND_HERE, ADMINISTER, image_hosts.find, is_logged=False),
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),

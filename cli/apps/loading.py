@@ -8,6 +8,7 @@ from actors.operator.arguments import UnitFile
 from fleet.apps.project import Project, ProjectError, check_name
 from fleet.unitfile.syntax import UnitFileError
 
+from ..images.project import fix_images
 from ..session import USAGE, ClientSession, die
 from .folder import Units, read_folder, units_of
 
@@ -27,9 +28,9 @@ def _project(path: Path, name: str) -> Project:
     return read_folder(path, name)
 
 
-def fixed(session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool) -> list[UnitFile]:
+def fixed(session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool, pull: bool) -> list[UnitFile]:
     """The files with the digests of their images and shipped files, which are uploaded unless it is a dry run."""
-    return files
+    return fix_images(session, files, project.name, dry_run, refresh=pull)
 
 
 def notes(project: Project) -> list[str]:

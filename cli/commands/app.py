@@ -49,6 +49,7 @@ def app() -> None:
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
     command = click.option("--name", default="", help="The application's name; default: that of the project.")(command)
+    command = click.option("--pull", is_flag=True, help="Ask the registries for the newest image of each tag.")(command)
     return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
 
 
@@ -56,7 +57,7 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @project_options
 @as_json_option
 @pass_session
-def app_plan(session: ClientSession, path: Path, name: str, as_json: bool) -> None:
+def app_plan(session: ClientSession, path: Path, name: str, pull: bool, as_json: bool) -> None:
     """Show what `deploy` would change, and why.
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
@@ -65,7 +66,7 @@ def app_plan(session: ClientSession, path: Path, name: str, as_json: bool) -> No
 
     try:
         project, units = loading.load(path, name)
-        files = loading.fixed(session, project, units.files, dry_run=True)
+        files = loading.fixed(session, project, units.files, dry_run=True, pull=pull)
         plan = session.call(app_verbs.PLAN(files, project.name, units.replicas, is_named=bool(name)))
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
@@ -80,7 +81,7 @@ def app_plan(session: ClientSession, path: Path, name: str, as_json: bool) -> No
 @no_block_option
 @as_json_option
 @pass_session
-def app_deploy(session: ClientSession, path: Path, name: str, no_block: bool, as_json: bool) -> None:
+def app_deploy(session: ClientSession, path: Path, name: str, pull: bool, no_block: bool, as_json: bool) -> None:
     """Make a project the next release of its application.
 
     The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
@@ -89,7 +90,7 @@ def app_deploy(session: ClientSession, path: Path, name: str, no_block: bool, as
     from ..apps import loading
 
     project, units = loading.load(path, name)
-    files = loading.fixed(session, project, units.files, dry_run=False)
+    files = loading.fixed(session, project, units.files, dry_run=False, pull=pull)
     plan = session.call(app_verbs.DEPLOY(files, project.name, units.replicas, is_named=bool(name)))
     plan["notes"] = loading.notes(project)
     _release(session, plan, no_block, as_json)

@@ -64,9 +64,9 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
-    from ..units.files import read_files
+    from ..units.files import read_files, with_builds
 
-    answer = session.call(unit_verbs.SUBMIT(files=read_files(files), replace=replace))
+    answer = session.call(unit_verbs.SUBMIT(files=with_builds(session, read_files(files)), replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
     return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
 
@@ -149,11 +149,12 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
 
 
 def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], no_block: bool) -> Answer:
-    from ..units.files import read_files
+    from ..units.files import read_files, with_builds
 
     named = resolve(units)
     for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-        for warning in session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))["warnings"]:
+        files = with_builds(session, read_files([file]))
+        for warning in session.call(unit_verbs.SUBMIT(files=files, replace=False))["warnings"]:
             warn(warning)  # at once: it may be why the start fails
     known = [one.name for one in named]
     answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)

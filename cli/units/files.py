@@ -15,7 +15,7 @@ from fleet.unitfile.syntax import Problem, UnitFileError
 from kernel.text import TextError
 from kernel.text_file import read_text
 
-from ..session import USAGE, die, warn
+from ..session import USAGE, ClientSession, die, warn
 from .folders import DropInFolders, dropin_files, skipped_note, unit_files
 
 
@@ -44,6 +44,15 @@ def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFil
         for note in reader.take_notes():
             warn(note)
     return found
+
+
+def with_builds(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
+    """The files with the images of their ``.build`` files, which are built and, unless in a dry run, pushed."""
+    if not any(path.endswith(".build") for file in files for path in file.paths):
+        return files
+    from ..images.project import build_images
+
+    return build_images(session, files, dry_run)
 
 
 class FileReader:

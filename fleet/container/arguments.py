@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
 from . import engine_keys, inline_secrets, mounts
 from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
@@ -58,7 +59,7 @@ def create_arguments(
     zone = {"TZ": spec.timezone} if spec.timezone not in ("", "local") else {}
     exposed = [f"{p.port}/{p.protocol}" for p in spec.publish] + spec.expose
     out: dict[str, Any] = {
-        "Image": spec.image,
+        "Image": local_name(spec.image),
         "Env": [f"{key}={value}" for key, value in (zone | environment | spec.environment).items()],
         "Labels": {"argosy.unit": unit, **spec.labels, **labels},
         "StopTimeout": spec.stop_timeout,

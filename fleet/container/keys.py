@@ -123,8 +123,6 @@ def _ports(attribute: str, parse: Callable[[str], list[Any]]) -> Parser:
 
 
 def _image(spec: ContainerSpec, value: str) -> None:
-    if value.endswith(".build"):
-        raise ValueError(f"{value!r}: .build files are not supported; push the image to a registry and name it here")
     spec.image = values.image(value)
 
 

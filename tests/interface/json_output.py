@@ -23,7 +23,9 @@ from transport import ca, tls
 from transport.identity import IdentityFolder
 
 from .. import pki
+from ..image_archives import write_archive
 from ..sim.acme import add_issuers
+from ..sim.images.yard import Disk, SimEngine, SimImages
 from ..sim.ingress.edge import add_proxies
 from ..sim.shell import Shell, open_shell
 from ..sim.slots import Publisher
@@ -103,6 +105,9 @@ network enable
 network status
 network check
 service list
+image push web:1 --input image.tar
+image list
+image prune
 cluster status
 cluster voters
 cluster history
@@ -192,6 +197,7 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
         (folder / "own.pem").write_bytes(own.pem + own.key_pem)
         add_proxies(shell.fleet, patch)
         add_issuers(shell.fleet, patch)
+        write_archive(folder / "image.tar", [b"layer"])
         _equip(shell, folder)
         shell.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", "/var/lib/db", 1.0), b"rows")]
         shell.fleet.data["m1"]["/var/lib/db"] = b"rows"
@@ -206,6 +212,7 @@ def _equip(shell: Shell, folder: Path) -> None:
     """Give the machines slots for releases and a network, and the first one a certificate authority."""
     Publisher(shell.fleet, folder)
     shell.fleet.add_networks()
+    shell.fleet.images_of = lambda machine: SimImages(machine, Disk(folder / machine.name / "images"), SimEngine())
     for machine in shell.fleet.machines:
         (folder / machine.name / "slots").mkdir(parents=True)
         machine.crash()

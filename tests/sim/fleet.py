@@ -114,6 +114,8 @@ class Fleet:
         #: makes the slots of a machine, and says which version its next start is of
         self.slots_of: Callable[[SimMachine], Any] | None = None
         self.has_engines = False
+        #: makes the port for images of a machine
+        self.images_of: Callable[[SimMachine], Any] | None = None
         #: by machine; the host of one without an entry leaves its network alone
         self.networks: dict[str, SimNetwork] = {}
         self._about = about or {}
@@ -179,6 +181,8 @@ class Fleet:
         )  # type: ignore
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
+        if self.images_of is not None:
+            ports = replace(ports, images=self.images_of(machine))
         role = "agent" if machine.name in self.agents else "voter"
         identity = Identity(machine.name, machine.name, machine.name, "http://host", machine.name, {}, role, "sim")
         if machine.name in self.networks:

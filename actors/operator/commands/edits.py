@@ -24,6 +24,7 @@ from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace, batches
+from .image_pins import pin_pushed
 from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
 
 #: The most units in one command, and in one transaction (other commands run between batches).
@@ -122,7 +123,7 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
     has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
-    for file in args.files:
+    for file in await pin_pushed(call, args.files, checked.warnings):
         unit, content = names.parse(file.name).full, file.content
         try:
             content, origins = file.merged()

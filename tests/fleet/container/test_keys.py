@@ -398,7 +398,7 @@ def test_an_image_is_needed() -> None:
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("Image=web.build", ".build files are not supported"),
+        ("Image=web.build", "web.build is missing"),
         ("Image=web.image", "web.image is missing"),
         ("Image=app.image", "app.image is missing"),
         ("Volume=./a:/a", "whose directory is unknown"),

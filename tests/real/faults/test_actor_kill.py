@@ -21,6 +21,8 @@ MORE_ACTORS = (
     "certificates",
     "desk",
     "electorate",
+    "image-cleaner",
+    "images",
     "ingress",
     "names",
     "relay",
