@@ -19,6 +19,7 @@ class Placement:
     fence: int
     run: int = 0  # counts the starts that operators asked for, beyond the first
     keeps_running: bool = False  # while the machine holds no lease
+    withdraws: bool = False  # it leaves the traffic now, and the next placement stops it
 
     @property
     def start(self) -> tuple[str, int, int]:
@@ -87,6 +88,23 @@ class AwaitWithdrawn:
 
     endpoint: EndpointRecord
     seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawsInPod:
+    """Tell the machine: a unit of a pod waits for its requests, for at most ``seconds``."""
+
+    pod: str
+    unit: str
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitPod:
+    """Ask the machine: answer once no other unit of the pod waits for its requests either."""
+
+    pod: str
+    unit: str
 
 
 @dataclass(frozen=True, slots=True)

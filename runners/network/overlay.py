@@ -136,7 +136,7 @@ class HostOverlay(Overlay):
         if has_tunnel and tunnel == self._wireguard.name and tunnel not in links:
             self._wireguard.greet(plan)
         with _noted(problems):
-            changed["forwarding"] = firewall.set_forward_chain(plan.config.container_range)
+            changed["iptables"] = firewall.set_chains(rules.iptables_rules(plan))
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
@@ -148,7 +148,7 @@ class HostOverlay(Overlay):
             changed["engine"] = False  # it has just started
         was_in_order = self._last is not None and self._last[0] == plan and not self._last[1].problem
         repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
-        lost = tuple(sorted(loaded - firewall.table_names())) if loaded else ()
+        lost = tuple(sorted(firewall.lost_tables(loaded))) if loaded else ()
         applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost)
         self._last = plan, applied
         return applied
@@ -177,11 +177,13 @@ class HostOverlay(Overlay):
         """The driver, and whether anything had to change."""
         name = self._tunnel(plan.config.mode)
         present = links.get(name)
-        run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
+        has_deleted = run_batch(f"link delete {other}" for other in links if is_tunnel(other) and other != name)
         if plan.config.mode is Mode.WIREGUARD:
             kind = present.kind if present is not None else self._wireguard.create()
-            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(plan, present, mtu)
-        return "kernel", bool(name) and configure_vxlan(plan, present, self._address, mtu)
+            return "wireguard-go" if kind == "tun" else "kernel", self._wireguard.configure(
+                plan, present, mtu
+            ) or has_deleted
+        return "kernel", (bool(name) and configure_vxlan(plan, present, self._address, mtu)) or has_deleted
 
     def remove(self) -> None:
         self._claim_namespace()
@@ -189,7 +191,7 @@ class HostOverlay(Overlay):
             self._engine.delete()
         run_batch(f"link delete {name}" for name in read_links() if is_tunnel(name) or name == BRIDGE)
         set_routes(set(), read_routes()[0])
-        firewall.delete_forward_chain()
+        firewall.delete_chains()
         self._table.delete()
         self._plan_file.unlink(missing_ok=True)
         self._saved = self._last = None
@@ -245,11 +247,17 @@ def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool
     try:
         return set_routes(wanted, present)
     except NetworkError as error:
-        if config.mode is Mode.ROUTES and "gateway" in str(error):
-            raise NetworkError(
-                f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
-            ) from None
-        raise
+        if config.mode is not Mode.ROUTES or "gateway" not in str(error):
+            raise
+    # the kernel has refused the routes to machines on other links; a check reports those paths
+    accepted = read_routes()[0]
+    off_link = {route for route in wanted - accepted if route.gateway}
+    set_routes(wanted - off_link, accepted)
+    if 2 * len(off_link) > len(plan.peers):  # this machine's link has at most half of the machines
+        raise NetworkError(
+            f"plain routes need all machines on the link of {link}; use 'argosy network enable --mode vxlan'"
+        )
+    return wanted - off_link != present
 
 
 @contextlib.contextmanager

@@ -190,6 +190,24 @@ def test_a_check_names_the_broken_step(site: Site, hook: str, text: str, broken:
     assert all(advice in detail for detail in failed.values())
 
 
+def test_a_firewall_of_iptables_needs_only_the_udp_port(site: Site) -> None:
+    """As with ufw."""
+    rules = ("-m conntrack --ctstate ESTABLISHED", "-i lo", "-p tcp --dport 7001", "-p udp --dport 7002")
+    for text in rules:
+        site[2].ok("iptables", "-A", "INPUT", *text.split(), "-j", "ACCEPT")
+    site[2].ok("iptables", "-P", "INPUT", "DROP")
+    try:
+        assert failures(site) == {}
+    finally:
+        site[2].ok("iptables", "-P", "INPUT", "ACCEPT")
+
+
+def test_an_unchanged_network_is_not_repaired(site: Site) -> None:
+    """Each check makes a pass, which must recognise what the previous ones have set up."""
+    assert "argosy_network_ready 1" in (metrics := curl(site[1], "127.0.0.1:4001/metrics"))
+    assert "argosy_network_repairs_total{" not in metrics
+
+
 def test_a_check_finds_the_mtu_that_cures_a_hanging_download(site: Site) -> None:
     wait_for_traffic(site)
     two = site.address_of("two")
@@ -230,7 +248,7 @@ def test_traffic_and_repairs_need_neither_a_host_nor_a_quorum(site: Site) -> Non
 
 def test_killing_the_actors_changes_nothing(site: Site) -> None:
     before = site[2].ok("pgrep", "wireguard-go"), site.json("network", "status")
-    for path in ("h1/subnets", "h1/network", "h2/network"):
+    for path in ("h1/subnets", "h1/network", "h2/network", "h2/attachments"):
         site.ok("actor", "kill", path)
     wait_until("a clean check", lambda: not failures(site))
     assert site[2].ok("pgrep", "wireguard-go") == before[0]
@@ -277,8 +295,6 @@ def test_machines_without_an_engine_connect_over_ipv6(tmp_path: Path) -> None:
         for mode in ("wireguard", "vxlan", "routes"):
             site.ok("network", "enable", "--mode", mode)
             wait_until(f"a clean check over {mode}", lambda: not failures(site))
-        assert site[1].ok("cat", "/proc/sys/net/ipv4/ip_forward") == site.client.ok(
-            "cat", "/proc/sys/net/ipv4/ip_forward"
-        )
+        assert site[1].ok("cat", "/proc/sys/net/ipv4/ip_forward") == "0\n"
     finally:
         site.stop()

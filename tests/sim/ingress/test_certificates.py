@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from actors.ingress.certificate_manager import PLAN_S_MAX
 from actors.operator.command import Command
 from actors.unit.messages import ReadSecrets
+from fleet.ingress import certificate_status
 from fleet.ingress.certificates import ACCOUNT_KEY, AUTHORITY_KEY, BUNDLES, ORDERS
 from fleet.ingress.issuer import AcmeError, Window
 from fleet.ingress.orders import DAY_S, HOUR_S
@@ -137,6 +139,18 @@ def test_an_acme_certificate_replaces_the_internal_one_renews_itself_and_outlive
         s.expect({})
         assert s.server.issued(HOST) == 2 and not s.stored(ORDERS)
         assert {key.removeprefix(SECRETS).decode() for key in s.stored(SECRETS)} == {ACCOUNT_KEY, AUTHORITY_KEY}
+
+
+def test_the_list_of_routes_shows_where_an_operators_certificate_serves() -> None:
+    def sources() -> list[str]:
+        return [row["tls"] for row in s.fleet.do("ingress.list")["routes"]]
+
+    with scene("") as s:
+        s.route("a.shop.test", "a.shop.test/plain,tls=none", HOST)
+        s.add("*.shop.test", days=30)
+        assert sources() == ["operator", "none", "internal"]
+        s.skip(31 * DAY_S)
+        assert sources() == ["internal", "none", "internal"]
 
 
 def test_the_server_may_ask_for_an_early_renewal() -> None:
@@ -339,3 +353,21 @@ def test_lost_keys_are_reported_and_can_be_replaced() -> None:
         assert "authority --replace" in s.rows()[HOST]["problem"]
         assert s.fleet.do("certificate.authority", replace=True)["fingerprint"] != old["fingerprint"]
         s.expect({ACME: "valid", private: "valid"})
+
+
+def test_scrapes_do_not_judge_unchanged_certificates_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    with scene("") as s:
+        s.route(HOST)
+        s.expect({INTERNAL: "valid"})
+        first, judged = s.metrics(), Mock(wraps=certificate_status.choose)
+        monkeypatch.setattr(certificate_status, "choose", judged)
+        s.world.run(10)
+        remaining = "remaining_seconds", "internal", HOST
+        assert s.metrics() == first | {remaining: pytest.approx(first[remaining] - 10, abs=1)}
+        assert not judged.called
+        s.leader().offset += 100 * DAY_S  # no record has changed yet
+        assert s.metrics()["problem", HOST] == 1
+        s.leader().offset -= 100 * DAY_S
+        assert s.metrics()["problem", HOST] == 0
+        s.route(HOST, "public.test,tls=acme")
+        s.wait(lambda: s.metrics().get(("problem", "public.test")) == 1)

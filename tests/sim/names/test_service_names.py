@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.network import service_names
+from actors.network import followed, service_names
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.container.section import PrivateNetwork
@@ -20,6 +20,7 @@ from fleet.network.port import NetworkState
 from fleet.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
 from fleet.network.services import ADDRESSES, ALIASES, SERVICES
 from fleet.network.translation import TABLE
+from fleet.records import ENDPOINTS
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames
 
@@ -143,6 +144,23 @@ def test_an_alias_leads_to_a_service_or_to_one_instance(world: World) -> None:
     site.wait(lambda: not site.names["a1"].table.networks)
 
 
+def test_a_global_unit_has_an_alias_for_each_machine(world: World) -> None:
+    site = Site(world)
+    text = "[Container]\nImage=probe\nNetwork=shop.network\nHostName=probe-%H\n[X-Fleet]\nGlobal=true\n"
+    site.fleet.do("unit.submit", files=[{"name": "probe.container", "content": text}])
+    site.wait(lambda: site.keys(ALIASES))
+    assert site.keys(ALIASES) == [ALIASES + b"systemd-shop/systemd-probe"]
+    client = Attachment("web.service", "10.128.3.2", (PrivateNetwork("systemd-shop"),))
+    site.machine("a1").host.system.publish(Attached((client,)))
+    members = {"m1": "10.128.0.2", "m2": "10.128.1.2"}
+    for machine, address in members.items():
+        record = MemberRecord(address, (f"probe-{machine}",))
+        site.write(MEMBERS + f"systemd-shop/{machine}/probe.service".encode(), record.dump())
+    world.run(0.5)
+    for machine, address in members.items():
+        assert site.resolve("a1", f"probe-{machine}", client.address).addresses == (address,)
+
+
 def test_a_full_range_is_reported_and_a_new_one_is_used(world: World) -> None:
     site = Site(world, 0, "10.160.0.0/30")
     site.put(a=PORT, b=PORT, c=PORT)
@@ -228,6 +246,8 @@ def test_a_table_that_fails_or_is_lost_is_loaded_again(world: World) -> None:
     network.failure = "nft failed"
     site.run(db=on("m1"))
     site.wait(lambda: "virtual addresses do not work: nft failed" in site.problems("m2"))
+    failed = [(row["machine"], row["step"]) for row in site.fleet.do("network.check") if row["result"] == "failed"]
+    assert failed == [("m2", "names")]
     network.failure = ""
     site.wait(lambda: not site.problems("m2"))
     assert "delete table" in network.scripts[TABLE][-1] and "dnat to" in network.scripts[TABLE][-1]
@@ -255,3 +275,37 @@ def test_a_packet_for_an_address_makes_a_machine_follow_its_service(world: World
     assert demand is not None
     demand.on_address(site.addresses()["db"] or "")
     site.wait(lambda: site.serving("a1", "db"))
+
+
+@pytest.mark.usefixtures("large")
+def test_a_machine_that_uses_many_services_needs_few_watches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Thousands of reads and watches at once, as after a restart, would cost an agent its lease."""
+    monkeypatch.setattr(service_names, "SINGLY_FOLLOWED_MAX", 4)
+    site, agent = Site(world), "a1"
+
+    def watches() -> int:
+        follows = site.machine(agent).host.raft.actor_inbox.actor._follows.values()
+        return sum(follow.message.key.startswith((SERVICES, ENDPOINTS)) for follow in follows)
+
+    site.put(**{f"s{number}": on("m1") for number in range(12)})
+    for number in range(12):
+        site.resolve(agent, f"s{number}")
+    assert watches() == 2
+    site.machine(agent).crash(power=False)
+    site.machine(agent).start()
+    seen: list[int] = []
+    site.do("unit.start", "s7", no_block=True)
+    site.wait(lambda: site.serving(agent, "s7"), note=lambda: seen.append(watches()))
+    assert max(seen) == 2
+    site.do("unit.destroy", "s7")
+    site.wait(lambda: len(site.names[agent].table.services) == 11)
+
+
+def test_a_machine_uses_a_limited_number_of_instances(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(followed, "INSTANCES_MAX", 2)
+    site = Site(world, 0)
+    site.run(**{f"on-{name}": on(name, "Service=db\n") for name in site.names})
+    world.run(1)
+    first, _ = site.serving("m1", "db")
+    site.do("unit.stop", f"on-{first}")
+    site.wait(lambda: site.serving("m1", "db") == sorted(site.names.keys() - {first}))

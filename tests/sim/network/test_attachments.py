@@ -12,6 +12,7 @@ import pytest
 from actors.agent import rights
 from actors.agent.errors import NotAllowed
 from actors.machine import Identity
+from actors.operator.command import Command
 from actors.ports import Ports
 from brain import commands
 from fleet.container import companions
@@ -19,7 +20,7 @@ from fleet.network import attachments, isolation
 from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.port import Done, NetworkError
 from fleet.network.records import MEMBERS, MemberRecord
-from fleet.records import key_of
+from fleet.records import ALIVE, EndpointRecord, NamedPort, key_of
 from kernel.sim import Faults, SimMachine, World
 
 from .test_overlay import Networked
@@ -200,6 +201,21 @@ def test_an_agent_records_only_its_own_addresses_in_the_networks_of_its_units(fl
             put(*refused)
 
 
+def test_an_agent_leads_no_traffic_to_the_container_of_another_machine(fleet: WithContainers) -> None:
+    own, other = fleet.run("db", "a1", "shop"), fleet.run("web", "a2", "shop")
+
+    def put(address: str, container_address: str) -> None:
+        record = EndpointRecord("db", "db.service", "a1", 1, address, (NamedPort("sql", 5432),), container_address)
+        command = [commands.PUT, record.key, record.dump(), fleet.store.live[key_of(ALIVE, "a1")].lease]
+        rights.permitted(fleet.store, "a1", rights.check_command("a1", "a1", command), 0)
+
+    put("a1", own)
+    put("192.0.2.1", "")
+    for refused in (("a1", other), ("a1", "192.0.2.1"), (other, ""), (other, own), (f"::ffff:{other}", "")):
+        with pytest.raises(NotAllowed):
+            put(*refused)
+
+
 def test_addresses_go_round_and_have_a_limit() -> None:
     taken: list[str] = []
     for _ in range(126):
@@ -244,3 +260,90 @@ def test_a_pod_stays_with_the_data_of_its_containers(fleet: WithContainers) -> N
     assert "db.service, which is in this pod" in str(fleet.do("unit.why", unit="app-pod.service"))
     fleet.machine(home).start()
     fleet.until(lambda: fleet.where("db") == fleet.where("web") == home)
+
+
+def test_a_changed_pod_is_applied_with_its_containers(fleet: WithContainers) -> None:
+    def files(network: str) -> list[dict[str, str]]:
+        pod = f"[Pod]\nNetwork={network}.network\n"
+        text = "[Container]\nImage=app\nPod=app.pod\n" + companions.embedded("app.pod", pod)
+        return [{"name": "app.pod", "content": pod}, {"name": "db.container", "content": text}]
+
+    for verb, network in (("unit.apply", "shop"), ("unit.apply", "blog"), ("unit.update", "shop")):
+        fleet.do(verb, files=files(network))
+        fleet.until(lambda: fleet.records() == [f"systemd-{network}/{fleet.where('db')}/app-pod.service"])
+        fleet.world.run(20)
+        assert fleet.where("db") == fleet.where("app-pod") != ""
+        assert {row["sub"] for row in fleet.do("unit.list")} == {"running"}
+
+
+def test_a_pod_moves_with_the_volume_of_a_container(fleet: WithContainers) -> None:
+    submit_pod(fleet, db="Volume=data:/data", web="")
+    fleet.do("unit.start", units=["db", "web"])
+    assert fleet.where("db") != "m1"
+    fleet.data[fleet.where("db")]["data"] = b"rows"
+    fleet.do("volume.start-move", volume="data", machine="m1")
+    fleet.until(lambda: fleet.where("db") == fleet.where("web") == fleet.where("app-pod") == "m1")
+
+
+@pytest.mark.parametrize("verb", ["unit.stop", "unit.restart", "machine.drain"])
+def test_a_pod_outlasts_the_withdrawal_of_a_container_with_a_route(fleet: WithContainers, verb: str) -> None:
+    routed = "[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s"
+    submit_pod(fleet, db="", web=routed)
+    fleet.do("unit.start", units=["app.pod"])
+    fleet.until(lambda: fleet.where("db") == fleet.where("web") == fleet.where("app-pod") != "")
+    home, starts = fleet.where("web"), fleet.books.starts
+    arguments = {"machine": home} if verb == "machine.drain" else {"units": ["app.pod"]}
+    fleet.machines[0].host.control.ask(Command(verb, arguments), block=False)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    fleet.world.run(4)
+    assert all(home in fleet.where(unit) for unit in ("web", "db", "app-pod"))
+    assert verb == "machine.drain" or fleet.books.starts == starts
+    if verb == "unit.restart":
+        fleet.until(lambda: fleet.books.starts == starts + 3)
+    else:
+        fleet.until(lambda: not any(home in fleet.where(unit) for unit in ("web", "db", "app-pod")))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("verb", ["unit.stop", "unit.restart", "unit.unload"])
+@pytest.mark.parametrize("relation", ["pod", "BindsTo", "PartOf"])
+def test_containers_and_sidecars_outlast_the_withdrawal(fleet: WithContainers, relation: str, verb: str) -> None:
+    routed = "[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s\n"
+    if relation == "pod":
+        main, pod = "app-pod", "[Pod]\nNetwork=shop.network\n" + routed
+        fleet.submit("app.pod", pod)
+        fleet.submit("side.container", "[Container]\nImage=app\nPod=app.pod\n" + companions.embedded("app.pod", pod))
+    else:
+        main, service = "app", "[Service]\nExecStart=/bin/serve\n"
+        fleet.submit("app.service", service + routed)
+        fleet.submit("side.service", f"[Unit]\n{relation}=app.service\n{service}[X-Fleet]\nMachineOf=app.service\n")
+    fleet.do("unit.start", units=[main, "side"])
+    starts = fleet.books.starts
+    fleet.machines[0].host.control.ask(Command(verb, {"units": [main]}), block=False)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    fleet.world.run(4)
+    assert fleet.where(main) == fleet.where("side") != "" and fleet.books.starts == starts
+    if verb == "unit.restart":
+        fleet.until(lambda: fleet.books.starts == starts + 2)
+    else:
+        fleet.until(lambda: not fleet.where(main) + fleet.where("side"))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("event", ["start", "new host process"])
+def test_a_stop_that_waits_for_a_withdrawal_can_be_interrupted(fleet: WithContainers, event: str) -> None:
+    service = "[Service]\nExecStart=/bin/serve\n"
+    fleet.submit("app.service", f"{service}[X-Argosy]\nRoute=shop.test\nWithdrawDelay=5s\n")
+    fleet.submit("side.service", f"[Unit]\nBindsTo=app.service\n{service}[X-Fleet]\nMachineOf=app.service\n")
+    fleet.do("unit.start", units=["side"])
+    fleet.do("unit.stop", units=["app"], no_block=True)
+    fleet.until(lambda: any(b'"withdrawing"' in item.value for item in fleet.store.live.values()))
+    if event == "start":
+        fleet.do("unit.start", units=["side"], no_block=True)
+        fleet.world.run(15)
+        assert [row["active"] for row in fleet.do("unit.list")] == ["active", "active"]
+    else:
+        machine = fleet.machine(fleet.where("app"))
+        assert fleet.stop_host(machine)
+        machine.start()
+        fleet.until(lambda: not fleet.where("app") + fleet.where("side"))
