@@ -18,6 +18,7 @@ from fleet.apps.project import Project, ProjectError, check_name
 from fleet.compose.model import EXTENSION
 from fleet.compose.source import Kind, Source, unescaped
 from fleet.compose.translation import translate
+from fleet.unitfile.names import FILE_SUFFIXES
 
 #: The files that Compose looks for in a folder, in its order.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -94,6 +95,8 @@ def read_compose(path: Path, name: str = "", profiles: Sequence[str] = (), origi
     file = compose_file(path)
     if file is None:
         raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
+    if file.name.lower().endswith(FILE_SUFFIXES):
+        raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
     directory = file.parent.resolve()
     program = _Program(find_program(), directory, str(file))
     options = [] if path.is_dir() else ["--file", str(directory / file.name)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import tempfile
 from pathlib import Path
@@ -34,6 +35,13 @@ def write_folder(project: Project, folder: Path) -> None:
             shutil.rmtree(draft)
     except OSError as error:
         raise ProjectError(f"cannot write {folder}: {error.strerror}") from None
+
+
+def summary(project: Project, folder: Path) -> list[str]:
+    """What was written, and how to deploy it."""
+    kept = [f"wrote the values of secrets to {folder / SECRETS}; keep them private"] if project.secrets else []
+    command = shlex.join(("argosy", "app", "deploy", str(folder), "--name", project.name))
+    return [*(f"wrote {folder / name}" for name in sorted(project.files)), *kept, f"deploy them with: {command}"]
 
 
 def _write(project: Project, folder: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from actors.operator.arguments import UnitFile
@@ -10,21 +11,24 @@ from fleet.unitfile.syntax import UnitFileError
 
 from ..images.project import fix_images
 from ..session import USAGE, ClientSession, die
+from .compose import compose_file, read_compose
 from .folder import Units, read_folder, units_of
 
 
-def load(path: Path, name: str) -> tuple[Project, Units]:
+def load(path: Path, name: str, profiles: Sequence[str] = ()) -> tuple[Project, Units]:
     """The project at a path, and its units; exits if it cannot be deployed."""
     try:
-        project = _project(path, check_name(name) if name else "")
+        project = _project(path, check_name(name) if name else "", profiles)
         return project, units_of(project)
     except (ProjectError, UnitFileError) as error:
         die(str(error), USAGE)
 
 
-def _project(path: Path, name: str) -> Project:
-    if not path.is_dir():
-        raise ProjectError(f"{path}: expected a folder of unit files")
+def _project(path: Path, name: str, profiles: Sequence[str]) -> Project:
+    if compose_file(path) is not None:
+        return read_compose(path, name, profiles)
+    if profiles:
+        raise ProjectError(f"{path}: --profile is for Compose files, and this folder has none")
     return read_folder(path, name)
 
 

@@ -46,18 +46,46 @@ def app() -> None:
     """Deploy applications, and roll them back."""
 
 
+pull_option = click.option("--pull", is_flag=True, help="Ask the registries for the newest image of each tag.")
+
+
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
     command = click.option("--name", default="", help="The application's name; default: that of the project.")(command)
-    command = click.option("--pull", is_flag=True, help="Ask the registries for the newest image of each tag.")(command)
+    command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
     return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
+
+
+@app.command("convert")
+@project_options
+@click.option("--out", required=True, type=click.Path(path_type=Path), metavar="DIR", help="A new or empty folder.")
+def app_convert(path: Path, name: str, profiles: tuple[str, ...], out: Path) -> None:
+    """Write the unit files of a Compose file, and explain each choice.
+
+    It needs no cluster.  Deploying the folder means the same as deploying the Compose file.
+    """
+    from fleet.apps.project import ProjectError
+
+    from ..apps import compose, conversion, loading
+
+    try:
+        conversion.check_target(out)
+        project = compose.read_compose(path, name, profiles, origin=out)
+        conversion.write_folder(project, out)
+    except ProjectError as error:
+        die(str(error), USAGE)
+    for line in (*loading.notes(project), *conversion.summary(project, out)):
+        click.echo(line)
 
 
 @app.command("plan")
 @project_options
+@pull_option
 @as_json_option
 @pass_session
-def app_plan(session: ClientSession, path: Path, name: str, pull: bool, as_json: bool) -> None:
+def app_plan(
+    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, as_json: bool
+) -> None:
     """Show what `deploy` would change, and why.
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
@@ -65,7 +93,7 @@ def app_plan(session: ClientSession, path: Path, name: str, pull: bool, as_json:
     from ..apps import loading
 
     try:
-        project, units = loading.load(path, name)
+        project, units = loading.load(path, name, profiles)
         files = loading.fixed(session, project, units.files, dry_run=True, pull=pull)
         plan = session.call(app_verbs.PLAN(files, project.name, units.replicas, is_named=bool(name)))
     except SystemExit as ended:
@@ -78,10 +106,13 @@ def app_plan(session: ClientSession, path: Path, name: str, pull: bool, as_json:
 
 @app.command("deploy")
 @project_options
+@pull_option
 @no_block_option
 @as_json_option
 @pass_session
-def app_deploy(session: ClientSession, path: Path, name: str, pull: bool, no_block: bool, as_json: bool) -> None:
+def app_deploy(
+    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, no_block: bool, as_json: bool
+) -> None:
     """Make a project the next release of its application.
 
     The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
@@ -89,7 +120,7 @@ def app_deploy(session: ClientSession, path: Path, name: str, pull: bool, no_blo
     """
     from ..apps import loading
 
-    project, units = loading.load(path, name)
+    project, units = loading.load(path, name, profiles)
     files = loading.fixed(session, project, units.files, dry_run=False, pull=pull)
     plan = session.call(app_verbs.DEPLOY(files, project.name, units.replicas, is_named=bool(name)))
     plan["notes"] = loading.notes(project)

@@ -58,6 +58,9 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
     options = [*wanted.options, *(f"--tag={tag}" for tag in tags), *([f"--file={file}"] if file else [])]
     with tempfile.TemporaryDirectory(prefix="argosy-build-") as scratch:
         written = Path(scratch) / "id"
+        if wanted.inline:
+            (Path(scratch) / "Dockerfile").write_text(wanted.inline, encoding="utf-8")
+            options.append(f"--file={scratch}/Dockerfile")
         arguments = ("build", "--force-rm", f"--iidfile={written}", *options, "--", context)
         done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty())
         if done.returncode:
@@ -70,6 +73,8 @@ def _local_file(name: str, wanted: BuildFile, folder: Path) -> str:
     context = folder / wanted.context
     if not context.is_dir():
         raise ImageError(f"{folder / name}: the context {context} is not a directory; see SetWorkingDirectory=")
+    if wanted.inline:
+        return ""
     files = [folder / wanted.file] if wanted.file else [context / "Containerfile", context / "Dockerfile"]
     for file in files:
         if file.is_file():

@@ -65,7 +65,7 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
     text.add("pull", "Pull", "always" if build.pull else "")
     for name, value in build.args.items():
         if value and (is_password(name, value) or passwords.spans(value)):
-            text.warn("args", f"{name} looks like a password, and stays in {unit.stem}.build; use build.secrets")
+            text.warn("args", f"{name} looks like a password, which all readers of units can see; use build.secrets")
         text.add_words("args", "BuildArg", [] if value is None else [f"{name}={value}"])
     for name, value in build.labels.items():
         text.add_words("labels", "Label", [f"{name}={value}"])

@@ -38,6 +38,7 @@ class BuildFile:
     context: str  # a directory or a URL
     file: str  # empty: the Containerfile or Dockerfile in the context
     options: list[str]
+    inline: str = ""  # the text of the Dockerfile, instead of a file
 
     @property
     def is_remote(self) -> bool:
@@ -70,7 +71,10 @@ def read(name: str, settings: list[Setting], findings: Findings) -> BuildFile:
         raise ValueError(f"{name}: Variant= needs an Arch=")
     options += _PULL[last.get("Pull", "missing")] + _shared_options(name, given.get("PodmanArgs", []))
     tags = [values.image(tag) for tag in given.get("ImageTag", ())] or [default_tag(name)]
-    return BuildFile(tags, *_paths(name, last.get("SetWorkingDirectory", ""), last.get("File", "")), options)
+    context, file = _paths(name, last.get("SetWorkingDirectory", ""), last.get("File", ""))
+    if "Inline" in given and (file or _URL.match(context)):
+        raise ValueError(f"{name}: Inline= excludes File= and a context that is a URL")
+    return BuildFile(tags, context, file, options, " ".join(given.get("Inline", ())))
 
 
 def _check(word: Word, findings: Findings) -> None:

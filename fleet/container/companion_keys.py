@@ -23,7 +23,7 @@ KEYS = {
     "Network": ("NetworkName", "Internal", "DisableDNS", "DNS", "Driver", "IPAMDriver", "IPv6", "Options"),
     "Build": tuple(
         "ImageTag File SetWorkingDirectory Target BuildArg Environment Label Network Pull Arch Variant Secret "
-        "PodmanArgs".split()
+        "PodmanArgs Inline".split()
     ),
 }
 IGNORED = {

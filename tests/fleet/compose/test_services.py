@@ -6,6 +6,10 @@ from typing import Any
 
 import pytest
 
+from fleet.container import build_file
+from fleet.container.words import Findings
+from fleet.unitfile import syntax
+
 from .projects import HOME, created, lines, notes, project, refusal, spec
 
 
@@ -100,6 +104,12 @@ def test_an_image_is_built_once_for_all_services_that_name_it() -> None:
     assert found.files["web.build"] == (
         '[Build]\nSetWorkingDirectory=./app\nFile=Dockerfile\nTarget=prod\nBuildArg="A=b $c%%"\nPodmanArgs=--no-cache\n'
     )
+
+
+def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
+    dockerfile = 'FROM a\nRUN echo "$A" 100%n \\\n  b\n'
+    text = project({"web": {"build": {"context": HOME, "dockerfile_inline": dockerfile}}}).files["web.build"]
+    assert build_file.read("web.build", syntax.read("", text).settings, Findings()).inline == dockerfile
 
 
 @pytest.mark.parametrize(
