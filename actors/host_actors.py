@@ -31,6 +31,7 @@ from .ingress.ingress import Ingress
 from .ingress.messages import INGRESS
 from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
+from .leader.file_collector import FileCollector
 from .leader.releases import Releases
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
@@ -145,6 +146,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
+    system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors
 

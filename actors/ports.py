@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.files.layout import UnitFolders
 from fleet.images.port import Images
 from fleet.ingress.issuer import Issuer
 from fleet.ingress.proxy import Proxy
@@ -39,6 +40,8 @@ class Ports:
     names: Names | None = None
     #: used only together with ``network``
     bridge: Bridge | None = None
+    #: None where only the store runs
+    files: UnitFolders | None = None
     #: None where only the store runs
     issuer: Issuer | None = None
     #: None on a machine that cannot run an ingress

@@ -393,10 +393,10 @@ class VolumePhase(StrEnum):
 
 
 class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A move or a restore; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
+    """A move, restore or import; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
 
     id: str
-    kind: Literal["move", "restore"]
+    kind: Literal["move", "restore", "import"]
     volume: str  # the one that the operator named
     volumes: tuple[str, ...]  # all that no unit may use meanwhile
     copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it

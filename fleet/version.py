@@ -37,6 +37,8 @@ KEEPS_IMAGES = "0.3.0"
 HAS_NETWORK = "0.3.0"
 #: The first version that takes a unit out of the traffic when its placement says so.
 WITHDRAWS = "0.3.0"
+#: The first version that ships files with units, and keeps versions of secrets.
+SHIPS_FILES = "0.3.0"
 #: The first version whose leader carries out rolling restarts.
 RESTARTS_IN_STEPS = "0.3.0"
 #: The first version whose leader carries out releases of applications, and makes rollouts wait for jobs.

@@ -16,6 +16,7 @@ from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
+from fleet.unitfile.files import FILE_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
 from ..leader.stored_units import StoredUnits
@@ -241,9 +242,9 @@ def _check_text(unit: str, stored: str, content: str) -> None:
 def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
+    exempt = open_keys | {("X-Argosy", FILE_VERSION_KEY)}  # ``commands/shipped.py`` checks whose content it is
     kept, given = (
-        [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in open_keys]
-        for settings in (old, new)
+        [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in exempt] for settings in (old, new)
     )
     if kept != given:
         section, key, _ = min({*kept} ^ {*given} or given)

@@ -41,14 +41,17 @@ from .commands import (
     rollouts,
     routes,
     scaling,
+    secret_versions,
     secrets,
     services,
     sessions,
+    shipped,
     store,
     units,
     update_policy,
     volume_backups,
     volume_copies,
+    volume_imports,
     volume_operations,
     volumes,
 )
@@ -57,6 +60,7 @@ from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
 from .verbs import app as app_verbs
 from .verbs import cluster as cluster_verbs
+from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
 from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
@@ -122,6 +126,11 @@ _ROWS = (
     _define(app_verbs.LIST, LOOK, apps.list_apps),
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
+    # shipped files and versions of secrets
+    _define(file_verbs.OFFER, OPERATE, shipped.offer, is_logged=False),
+    _define(file_verbs.PUT, OPERATE, shipped.put, is_logged=False),
+    _define(file_verbs.PLAN_SECRET, OPERATE, secret_versions.plan, is_logged=False),
+    _define(file_verbs.PIN_SECRET, OPERATE, secret_versions.pin),
     # machines
     _define(machine.LIST, LOOK, machines.list_machines),
     _define(machine.SHOW, LOOK, machines.show),
@@ -137,6 +146,8 @@ _ROWS = (
     _define(volume.FORGET, ADMINISTER, volumes.forget),
     _define(volume.START_MOVE, ADMINISTER, volume_operations.move),
     _define(volume.RESTORE, ADMINISTER, volume_operations.restore),
+    _define(volume.IMPORT, ADMINISTER, volume_imports.begin),
+    _define(volume.IMPORT_PIECE, ADMINISTER, volume_imports.write, is_logged=False),
     _define(volume.CANCEL, ADMINISTER, volume_operations.cancel),
     _define(volume.OPERATION, LOOK, volume_operations.show),
     _define(volume.BACKUPS, ADMINISTER, volume_backups.list_backups, is_logged=False),

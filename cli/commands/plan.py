@@ -15,6 +15,7 @@ from actors.operator.verbs.deploy import PlanArguments
 from fleet.deploy.pruning import set_name
 from fleet.unitfile import names
 
+from ..files.shipping import ship_files
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
@@ -44,7 +45,7 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 def _arguments(session: ClientSession, paths: tuple[str, ...], group: str, prune: bool, is_plan: bool) -> PlanArguments:
     """The arguments of a plan: the unit files, also those in directories, the name of the set, and its origin."""
-    found = read_files((str(Path(path)) for path in paths), with_folders=True)
+    found = ship_files(session, read_files((str(Path(path)) for path in paths), with_folders=True), dry_run=is_plan)
     folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
     origin = origin_of([Path(path) for path in paths], named=bool(group))
     return PlanArguments(

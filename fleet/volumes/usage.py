@@ -21,6 +21,7 @@ STATE_ROOT = DIRECTORY_ROOTS["state"]
 _NAMED_MAX = 3
 #: Seconds after an operation for which capacity stays reserved for the units that it has stopped.
 _RETURN_S = 60.0
+_DOINGS = {"move": "is being moved to", "restore": "is being restored on", "import": "is being imported on"}
 _NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
 
 
@@ -151,7 +152,7 @@ class Volumes:
         """What prevents units from using a volume on a machine, or from creating it there."""
         copies, operations = self.copies(volume), self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
-        does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
+        does = _DOINGS[running[-1].kind if running else "move"]
         if machine in copies:
             return f"{does} {copies[machine].target}" if copies[machine].target else ""
         if running and not copies:
@@ -161,9 +162,7 @@ class Volumes:
         for operation in self._operations_on.get(machine, ()):
             if any(contains(outer, volume) for outer in operation.volumes):
                 if not operation.phase.is_over:
-                    return (
-                        f"is being {'moved to' if operation.kind == 'move' else 'restored on'} {operation.target_name}"
-                    )
+                    return f"{_DOINGS[operation.kind]} {operation.target_name}"
                 if machine in operation.leftovers:
                     return "is being deleted there"
         return ""

@@ -31,6 +31,7 @@ from runners.sim.volumes import SimVolumes
 from transport.router import agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
+from .folders import Disk, SimFolders
 
 UNIT = """[Service]
 ExecStart=/bin/serve
@@ -131,6 +132,7 @@ class Fleet:
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
         self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
+        self.folders: dict[str, Disk] = {}  # shipped files, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.wanted: set[str] = set()
         #: whether some of its units keep running without a lease
@@ -179,6 +181,7 @@ class Fleet:
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
         )  # type: ignore
+        ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
         if self.images_of is not None:

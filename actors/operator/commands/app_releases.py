@@ -37,6 +37,7 @@ from .app_records import catch_up, contents, find_app, unit_states
 from .edits import EDIT_TRIES, CheckedFiles, check_files, is_timer, parse_related, refuse_cycles, refuse_other_names
 from .plans import DIFF_LINES_MAX, PlanRow, predict
 from .route_claims import Reservation, reserve
+from .shipped import require_stored
 
 
 class AppPlan(Struct, frozen=True):
@@ -78,7 +79,7 @@ class _Draft:
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
-    files, new = await _read(call, args)
+    files, new = await _read(call, args, is_plan=True)
     return await _plan(call, await _draft(call, args.name, files, new), files)
 
 
@@ -113,6 +114,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
         else:
             files.services[unit] = parser.load_shared(unit, text)
         await pace.spend(len(text))
+    await require_stored(call, old.texts())
     return await _begin(call, name, files, old, restores=number)
 
 
@@ -129,7 +131,7 @@ def _earlier(name: str, record: AppRecord, to: int) -> int:
     return number
 
 
-async def _read(call: Call, args: DeployArguments) -> tuple[CheckedFiles, Contents]:
+async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release."""
     name = args.name
     await catch_up(call, name)
@@ -139,7 +141,7 @@ async def _read(call: Call, args: DeployArguments) -> tuple[CheckedFiles, Conten
         raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
     if older := call.fleet.older_machines(HAS_APPLICATIONS):
         raise Failed(f"applications need Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(older[:5])}")
-    files = await check_files(call, args)
+    files = await check_files(call, args, is_plan)
     for unit in files.texts:
         spec = files.services.get(unit)
         if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):

@@ -26,6 +26,7 @@ from ..fleet_mirror import FleetMirror
 from ..pace import Pace, batches
 from .image_pins import pin_pushed
 from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
+from .shipped import check_versions
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
@@ -113,8 +114,11 @@ class CheckedFiles(NamedTuple):
         return CheckedFiles({unit: self.texts[unit]}, {unit: self.services[unit]}, {}, [])
 
 
-async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
-    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once."""
+async def check_files(call: Call, args: FilesArguments, is_plan: bool = False) -> CheckedFiles:
+    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once.
+
+    ``is_plan``: the shipped files and the versions of secrets that they name need not be stored yet.
+    """
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
     if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
@@ -146,6 +150,7 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
             break
     if problems:
         raise syntax.UnitFileError(problems)
+    await check_versions(call, checked.texts, is_plan)
     warnings = await about_ingress(call, checked.services) + checked.warnings
     return checked._replace(warnings=limits.shortened(warnings, MESSAGES_MAX))
 

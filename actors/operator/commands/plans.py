@@ -116,7 +116,7 @@ class ApplyPlan:
 
 
 async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
-    checked = await check_files(call, args)
+    checked = await check_files(call, args, is_plan=not isinstance(args, ApplyArguments))
     await parse_related(call, call.fleet.stored_units(), [])
     stored, pace = await read_stored(call), Pace(call.actor)
     units, group, files, specs = stored.units, _group(args), checked.texts, checked.services
