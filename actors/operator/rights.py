@@ -16,7 +16,7 @@ from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
-from fleet.unitfile.files import FILE_VERSION_KEY
+from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
 from ..leader.stored_units import StoredUnits
@@ -43,6 +43,8 @@ _PROCESS_KEYS = frozenset(
 _CONTAINER_KEYS = frozenset(
     {("Unit", "Description"), ("Container", "Environment"), ("Container", "Exec"), ("Container", "Image")}
 )
+#: It may change these too; ``commands/shipped.py`` checks whose versions they name.
+_VERSION_KEYS = frozenset({("X-Argosy", FILE_VERSION_KEY), ("X-Argosy", SECRET_VERSION_KEY)})
 
 #: Characters that are a line break or white space to only some readers of unit files, and control characters.
 _AMBIGUOUS = re.compile(r"[^\S \t]|[\x00-\x08\x0a-\x1f\x7f-\x9f\ufeff]")
@@ -242,7 +244,7 @@ def _check_text(unit: str, stored: str, content: str) -> None:
 def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
-    exempt = open_keys | {("X-Argosy", FILE_VERSION_KEY)}  # ``commands/shipped.py`` checks whose content it is
+    exempt = open_keys | _VERSION_KEYS
     kept, given = (
         [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in exempt] for settings in (old, new)
     )

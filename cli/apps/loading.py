@@ -6,9 +6,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from actors.operator.arguments import UnitFile
-from fleet.apps.project import Project, ProjectError, check_name
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import DeployArguments
+from fleet.apps.project import Project, ProjectError, check_name, scoped
 from fleet.unitfile.syntax import UnitFileError
 
+from ..files.imports import import_folders, imports_of
+from ..files.secret_versions import pin_secrets
+from ..files.shipping import ship_files
 from ..images.project import fix_images
 from ..session import USAGE, ClientSession, die
 from .compose import compose_file, read_compose
@@ -33,8 +38,18 @@ def _project(path: Path, name: str, profiles: Sequence[str]) -> Project:
 
 
 def fixed(session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool, pull: bool) -> list[UnitFile]:
-    """The files with the digests of their images and shipped files, which are uploaded unless it is a dry run."""
-    return fix_images(session, files, project.name, dry_run, refresh=pull)
+    """The files with the versions of their shipped files, images and secrets; a dry run uploads none of them."""
+    files = ship_files(session, files, project.name, dry_run)
+    files = fix_images(session, files, project.name, dry_run, refresh=pull)
+    values = {scoped(project.name, name): value for name, value in project.secrets.items()}
+    return pin_secrets(session, files, project.name, dry_run, values)
+
+
+def import_data(session: ClientSession, project: Project, release: DeployArguments, dry_run: bool) -> list[str]:
+    """Fill the project's new volumes, unless its release would be refused; returns lines of its plan."""
+    folders, plan = imports_of(project, release.files), app_verbs.PLAN.of(release)
+    found = import_folders(session, release.files, folders, dry_run, check=lambda: session.call(plan))
+    return [f"note: {note}" for note in found]
 
 
 def notes(project: Project) -> list[str]:

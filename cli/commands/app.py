@@ -95,10 +95,12 @@ def app_plan(
     try:
         project, units = loading.load(path, name, profiles)
         files = loading.fixed(session, project, units.files, dry_run=True, pull=pull)
-        plan = session.call(app_verbs.PLAN(files, project.name, units.replicas, is_named=bool(name)))
+        release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
+        plan = session.call(app_verbs.PLAN.of(release))
+        imported = loading.import_data(session, project, release, dry_run=True)
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
-    plan["notes"] = loading.notes(project)
+    plan["notes"] = loading.notes(project) + imported
     print_json(plan) if as_json else _show_plan(plan)
     if plan["changes"]:
         raise SystemExit(FAILED)
@@ -122,8 +124,10 @@ def app_deploy(
 
     project, units = loading.load(path, name, profiles)
     files = loading.fixed(session, project, units.files, dry_run=False, pull=pull)
-    plan = session.call(app_verbs.DEPLOY(files, project.name, units.replicas, is_named=bool(name)))
-    plan["notes"] = loading.notes(project)
+    release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
+    imported = loading.import_data(session, project, release, dry_run=False)
+    plan = session.call(app_verbs.DEPLOY.of(release))
+    plan["notes"] = loading.notes(project) + imported
     _release(session, plan, no_block, as_json)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
-from fleet.apps.project import ProjectError, check_name
+from fleet.apps.project import ProjectError, check_name, scoped
 from fleet.files import archive
 from fleet.files.archive import ARCHIVE_BYTES_MAX, PIECE_BYTES
 from fleet.files.records import (
@@ -133,19 +133,23 @@ async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) ->
                 f"submit the unit with the command line of version {SHIPS_FILES} or later"
             )
         if call.keeps_rights and not is_plan:
-            _check_own(call, unit, found.files)
+            _check_own(call, unit, found)
         pinned.append(text)
     if not is_plan:
         await require_stored(call, pinned)
 
 
-def _check_own(call: Call, unit: str, versions: Mapping[str, str]) -> None:
+def _check_own(call: Call, unit: str, wanted: pins.Pins) -> None:
     known = call.fleet.stored_units()
     source = known.source(unit)
-    given = pins.of_unit(known[source].record.content).files if source else {}
-    for version, name in versions.items():
-        if owner_of(version) not in (unit, *call.applications) and version not in given:
+    given = pins.of_unit(known[source].record.content) if source else pins.Pins()
+    for version, name in wanted.files.items():
+        if owner_of(version) not in (unit, *call.applications) and version not in given.files:
             raise Forbidden(f"{unit}: the content of File={name} belongs to {owner_of(version)}; ship your own")
+    own = tuple(scoped(application, "") for application in call.applications)
+    for version, name in wanted.secrets.items():
+        if not name.startswith(own) and version not in given.secrets:
+            raise Forbidden(f"{unit}: {name} is not a secret of your application, so you cannot choose its version")
 
 
 async def require_stored(call: Call, texts: Iterable[str]) -> None:

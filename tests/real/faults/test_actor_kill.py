@@ -21,6 +21,7 @@ MORE_ACTORS = (
     "certificates",
     "desk",
     "electorate",
+    "files",
     "image-cleaner",
     "images",
     "ingress",

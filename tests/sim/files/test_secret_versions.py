@@ -75,6 +75,15 @@ def test_deleting_a_secret_deletes_its_versions(shell: Shell) -> None:
     assert "shop.pw was deleted" in shell.run("unit", "start", "shop-db").output
 
 
+def test_the_operator_of_a_unit_cannot_choose_an_old_value(shell: Shell) -> None:
+    plain = UnitFile(FILE.name, TEXT.replace("[X-Argosy]", "User=app\n[X-Argosy]"))
+    ClientSession().call(unit.SUBMIT(files=[plain]))
+    with_old = pin_secrets(ClientSession(), [plain], "shop", False, {"shop.pw": b"old"})
+    act_as(shell, role="operator", units=["shop-*"])
+    with pytest.raises(Exception, match="cannot choose its version"):
+        ClientSession().try_call(deploy.UPDATE(files=with_old))
+
+
 def test_the_id_of_a_version_depends_on_the_key(shell: Shell) -> None:
     """So the text of a unit does not let a reader test a guess."""
     before = pinned(b"one", dry_run=True)
