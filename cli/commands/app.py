@@ -147,7 +147,10 @@ def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_
         _release(session, plan, no_block, as_json)
         return
     row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
-    Answer(plan | row, f"release {plan['release']} of {name} is {'being ' * no_block}undone").print(as_json)
+    Answer(
+        plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")},
+        f"release {plan['release']} of {name} is {'being ' * no_block}undone",
+    ).print(as_json)
 
 
 def _show_plan(plan: dict[str, Any]) -> None:

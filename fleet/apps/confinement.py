@@ -118,7 +118,9 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
         ("the volume", name) for name in (*(bind.partition(":")[0] for bind in inner.binds), *spec.with_volumes)
     )
     yield from (("the secret", secret.name) for secret in inner.secrets)
-    yield from (("the network", network.name) for network in inner.private_networks)
+    for network in inner.private_networks:
+        yield "the network", network.name
+        yield from ((f"the alias {alias} in the network", network.name) for alias in network.aliases)
     yield from [("the container's name", inner.name)] if inner.name else []
 
 

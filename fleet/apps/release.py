@@ -17,8 +17,8 @@ from .records import RELEASES_KEPT, AppRecord, Change, Contents, Deployment, Par
 
 #: The most edits of one step, each of which is up to three operations of a transaction.
 EDITS_MAX = 30
-#: Seconds for which a new unit without a health check must run before the release counts as live.
-SETTLE_S = 2.0
+#: Seconds for which a new unit must run before the release counts as live, and one whose health check passes.
+SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 #: Seconds after which a release fails whose images have not arrived.
 FETCH_S = 1800.0
 #: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
@@ -233,14 +233,14 @@ class _Turn:
             is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
                 raise _Failure(unit, f"it is not well after {part.policy.deadline:g} s: {run.state.reason}")
-            needs_s = 0.0 if part.is_job or run.is_checked or unit.endswith(".timer") else SETTLE_S
-            is_settled &= not needs_s or self._now - run.state.since >= min(needs_s, part.policy.monitor)
+            needs_s = min(CHECKED_SETTLE_S if run.is_checked else SETTLE_S, part.policy.monitor)
+            is_settled &= part.is_job or not needs_s or self._now - run.state.since >= needs_s
         if progress.stage is not Stage.DONE and all(map(seen.is_up, part.units)):
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, progress.since)
 
     def _check(self, unit: str, run: Run, restarts_max: int | None) -> None:
         """Fail the release if a unit has failed; but a unit without a machine first gets the room of obsolete ones."""
-        if run.state.unplaced:
+        if run.state.unplaced and run.state.failed:
             obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
             for name in obsolete:
                 if not any(edit.unit == name for edit in self._edits) and (edits := self._deletions([name])):
@@ -282,7 +282,8 @@ class _Turn:
         if seen.is_foreign or part is None:
             self._change(name, self._deletions([name]), Stage.BEGUN, Stage.RETURNED)
         elif active is not None:
-            if active.new != part.hash and active.phase is not RolloutPhase.ROLLING_BACK:
+            leads_back = active.new == part.hash and active.phase is not RolloutPhase.WAITING
+            if not leads_back and active.phase is not RolloutPhase.ROLLING_BACK:
                 self._add([Revert(name)])
         elif surplus := seen.surplus(part):
             self._add([Delete(unit) for unit in surplus])

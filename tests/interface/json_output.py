@@ -38,6 +38,8 @@ FILES = {
     "next/web@.service": _SERVICE.format(2) + _WEB,
     "db.service": _SERVICE.format(1) + "StateDirectory=db\n[X-Argosy]\nAffinity=zone=a\n",
     "shop.service": _SERVICE.format(1) + "[X-Argosy]\nRoute=shop.test\nRoute=own.test\n",
+    "blog/db.service": _SERVICE.format(1) + "[X-Argosy]\nUpdate=monitor 0s\n",
+    "next/blog/db.service": _SERVICE.format(2) + "[X-Argosy]\nUpdate=monitor 0s\n",
     "app/job.service": _SERVICE.format(1),
     "unplaced.service": _SERVICE.format(1) + "[X-Fleet]\nMachineMetadata=zone=none\n",
     "invalid.service": "[Service]\nExecStrat=/bin/serve\n",
@@ -70,6 +72,15 @@ unit apply app --yes
 unit stop job
 unit unload job
 unit destroy job
+! app plan blog
+app deploy blog
+app deploy next/blog
+app rollback blog
+app list
+app status blog
+app releases blog
+app restart blog
+app remove blog
 machine drain m3
 machine undrain m3
 cluster rebalance
@@ -146,6 +157,7 @@ release halt
 """
 #: Commands with ``--json`` that the simulator cannot run.
 NOT_RUN = {
+    "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
     "cluster recover": "needs a stopped host",
     "machine add": "needs a machine with sshd",
@@ -154,7 +166,7 @@ NOT_RUN = {
     "unit logs": "simulated units print nothing; its keys are the fields of a line",
 }
 #: Keys that come from the script, not from Argosy: they are recorded as ``*``.
-_DATA = ("m1", "m2", "m3", "zone", "http", "db.service", "restic-password", "registry/localhost")
+_DATA = ("m1", "m2", "m3", "zone", "http", "db.service", "blog-db.service", "restic-password", "registry/localhost")
 _TYPES = {str: "string", int: "number", float: "number", bool: "boolean"}
 
 

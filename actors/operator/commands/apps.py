@@ -110,8 +110,10 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     stored = fleet.stored_units()
     units = [unit for row in services for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
     instances = rows(fleet, [unit for unit in units if not names.parse(unit).is_template])
-    summary = msgspec.structs.astuple(_summary(fleet, name, record, services))
-    return AppStatus(*summary, services=services, instances=instances, releases=_releases(record), token=token)  # type: ignore[misc]
+    row, history = _summary(fleet, name, record, services), _releases(record)
+    return AppStatus(
+        name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
+    )
 
 
 def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:

@@ -73,7 +73,9 @@ def test_a_job_comes_before_the_database_unless_that_is_down(is_up: bool) -> Non
     specs = {unit: parser.load_shared(unit, text) for unit, text in texts.items()}
     new = parts.contents_of(texts, specs, {}, {"shop-web@.service": 1})
     db, job, web = sorted(texts)
-    seen = {name: Seen("old", None, {u: Run(Target("old", is_up), True) for u in new.parts[name].units}) for name in texts}
+    seen = {
+        name: Seen("old", None, {u: Run(Target("old", is_up), True) for u in new.parts[name].units}) for name in texts
+    }
     first = {db: (job,), job: ()} if is_up else {db: (), job: (db,)}
     assert parts.order(new, dict.fromkeys(texts, Change.UPDATE), seen, False) == first | {web: (db, job)}
 
@@ -106,7 +108,9 @@ def test_the_units_of_an_ordinary_project_are_confined() -> None:
         ("[Service]\nExecStartPre=/bin/true", "ExecStartPre=", False),
     ],
 )
-def test_only_administrators_give_a_container_what_is_not_its_applications(lines: str, named: str, may_stay: bool) -> None:
+def test_only_administrators_give_a_container_what_is_not_its_applications(
+    lines: str, named: str, may_stay: bool
+) -> None:
     unit = "shop-web@.service"
     text = readings.to_store(unit, f"[X-Argosy]\nApplication=shop\n[Container]\nImage=web:1\n{lines}\n")[0]
     assert named in confinement.problem("shop", unit, text, "", UNITS)

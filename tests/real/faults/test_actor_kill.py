@@ -27,6 +27,7 @@ MORE_ACTORS = (
     "ingress",
     "names",
     "relay",
+    "releases",
     "routes",
     "secret-keys",
     "service-records",
