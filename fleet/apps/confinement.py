@@ -114,9 +114,8 @@ def _foreign(application: str, unit: str, text: str, units: Collection[str]) -> 
 
 
 def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
-    yield from (
-        ("the volume", name) for name in (*(bind.partition(":")[0] for bind in inner.binds), *spec.with_volumes)
-    )
+    sources = [bind.partition(":")[0] for bind in inner.binds] + [mount.get("Source", "") for mount in inner.mounts]
+    yield from (("the volume", name) for name in (*sources, *spec.with_volumes))
     yield from (("the secret", secret.name) for secret in inner.secrets)
     for network in inner.private_networks:
         yield "the network", network.name

@@ -35,7 +35,7 @@ def stored(files: dict[str, str]) -> dict[str, str]:
 def test_units_volumes_secrets_and_networks_get_the_name_of_the_application() -> None:
     texts = stored(FILES)
     db, web = (parser.load_shared(unit, texts[unit]) for unit in ("shop-db.service", "shop-web@.service"))
-    assert db.container is not None and db.service == "db.shop" and db.volumes == ("shop.data", "shop.logs")
+    assert db.container is not None and db.service == "db.shop" and set(db.volumes) == {"shop.data", "shop.logs"}
     assert db.container.volume_files["shop.data"].uid == 70
     assert [(s.name, s.target) for s in db.container.secrets] == [
         ("shop.password", "PASSWORD"),
@@ -90,6 +90,8 @@ def test_the_units_of_an_ordinary_project_are_confined() -> None:
         ("Secret=blog.password", "secret blog.password", True),
         ("Secret=shop-admin.password", "secret shop-admin.password", True),
         ("Volume=blog.data:/data", "volume blog.data", True),
+        ("Volume=a.volume:/a\n[Volume a.volume]\nVolumeName=blog.data", "volume blog.data", True),
+        ("Volume=a.volume:/a", "volume systemd-a", True),
         ("Volume=%i.data:/data", "volume 0any0.data", True),
         ("Volume=%Hshop.data:/data", "Volume=", True),
         ("Network=a.network\n[Network a.network]\nNetworkName=blog.default", "network blog.default", True),
