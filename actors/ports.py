@@ -41,10 +41,10 @@ class Ports:
     #: used only together with ``network``
     bridge: Bridge | None = None
     #: None where only the store runs
-    files: UnitFolders | None = None
-    #: None where only the store runs
     issuer: Issuer | None = None
     #: None on a machine that cannot run an ingress
     proxy: Proxy | None = None
     #: None where only the store runs
     images: Images | None = None
+    #: None where only the store runs
+    files: UnitFolders | None = None
