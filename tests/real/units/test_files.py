@@ -55,6 +55,7 @@ def sees_the_site(cluster: Cluster, unit: str, times: int = 1) -> None:
     wait_until(f"{unit} to read its files", lambda: cluster.log(unit).count(SEEN) == times)
 
 
+@pytest.mark.thorough
 @as_root
 def test_a_process_has_its_files_and_no_other_user_does(tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
