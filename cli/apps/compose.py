@@ -202,7 +202,9 @@ class _Program:
         lines = dict.fromkeys(map(_message, done.stderr.decode(errors="replace").splitlines()))
         said = [line for line in lines if line and not _HARMLESS.search(line)]
         if done.returncode:
-            raise ProjectError(f"{self._file}: Docker Compose refuses it: " + ("\n".join(said) or "it gives no reason"))
+            reason = "\n".join(said) or "it gives no reason"
+            remedy = "; choose one with --name" if "project name" in reason else ""
+            raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
         return done.stdout, sorted(said)
 
     def decode(self, output: bytes) -> _Document:
