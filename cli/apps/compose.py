@@ -116,7 +116,7 @@ def read_compose(path: Path, name: str = "", profiles: Sequence[str] = (), origi
         config,
         LocalDisk(),
         {key: service.extension for key, service in services.items() if service.extension is not None},
-        frozenset((key, mount.target) for key, mount in mounts if mount.type == "bind" and mount.source[:1] != "/"),
+        {(key, one.target): one.source for key, one in mounts if one.type == "bind" and one.source[:1] != "/"},
         variables,
         sorted({*known} - active),
         warnings,

@@ -75,6 +75,8 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
             unit.text.note("volumes", f"it runs on one machine with {others}, because they share storage")
         if (unit.replicas or 0) > 1 and (own.volumes or own.paths):
             unit.text.note("volumes", "its replicas run on one machine, because they share storage")
+            if any(port.published not in ("", "0") for port in unit.service.ports):
+                unit.text.refuse("ports", "replicas that share storage run on one machine, and cannot share a port")
         for path in sorted(own.paths):
             if machines:
                 unit.text.note("volumes", f"{path} is a path of {machines[0]}; nothing is copied there")

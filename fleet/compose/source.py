@@ -48,10 +48,10 @@ class Source:
     #: the output of ``docker compose config --format json``
     config: bytes
     disk: Disk
-    #: what that output lacks: each service's ``x-argosy``, and the mounts whose source was not written as an absolute
-    #: path, by service and target
+    #: what that output lacks: each service's ``x-argosy``, and by service and target, the sources of mounts that were
+    #: not written as absolute paths
     extensions: Mapping[str, object] = field(default_factory=dict)
-    relative_mounts: frozenset[tuple[str, str]] = frozenset()
+    relative_mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
     #: the values of the variables that secrets and configs come from
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_profiles: Sequence[str] = ()

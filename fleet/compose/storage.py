@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from ..apps.project import Import
 from . import contents, folders
-from .context import Context, Names, Unit, is_within, slug
+from .context import Context, Unit, is_within, slug
 from .model import BindOptions, Mount, Volume
 from .passwords import Passwords
 from .source import Kind
@@ -40,14 +40,13 @@ class Storage:
     def __init__(self, context: Context, passwords: Passwords) -> None:
         self._context = context
         self._passwords = passwords
-        self._names = Names()
+        self._named: dict[str, str] = {}  # by volume, what it was made for
+        self._spelling: dict[str, str] = {}  # of local paths, the same on every computer
         self.needs = {name: Needs() for name in context.units}
         self._lent = {line.split(":")[0] for unit in context.units.values() for line in unit.service.volumes_from}
         self._resolved: dict[str, list[Mount]] = {}
         self._users: dict[str, set[str]] = {}  # by local path
         self._written: set[str] = set()
-        for key in sorted(context.model.volumes, key=lambda key: (slug(key) != key, key)):
-            self._name(key, key)
         for name in context.units:
             for mount in (mount for mount in self._mounts(name) if mount.type == _LOCAL):
                 self._users.setdefault(mount.source, set()).add(name)
@@ -58,8 +57,12 @@ class Storage:
         kind = self._context.kind(mount.source, ("services", name, _ORIGIN))
         return kind is Kind.FILE or (kind is Kind.FOLDER and folders.is_only_read(mount.target))
 
-    def _name(self, thing: object, wish: str) -> str:
-        return self._names.of(thing, wish if len(slug(wish)) > 1 else f"{wish}-data")  # the engine needs two letters
+    def _name(self, unit: Unit, thing: str, wish: str) -> str:
+        """The name of a volume.  It depends on nothing else, so no change of the project hands its data to another."""
+        name = slug(wish if len(slug(wish)) > 1 else f"{wish}-data")  # the engine needs two letters
+        if (other := self._named.setdefault(name, thing)) != thing:
+            unit.text.refuse(_ORIGIN, f"{thing} and {other} would both become the volume {name}; rename one of them")
+        return name
 
     def _mounts(self, name: str) -> list[Mount]:
         """The mounts of a service, with those of ``volumes_from``."""
@@ -86,8 +89,10 @@ class Storage:
             return mount
         path = posixpath.normpath(posixpath.join(source.directory, mount.source))
         is_inside = source.directory != "/" and is_within(path, source.directory)
-        is_local = is_inside or (name, mount.target) in source.relative_mounts
-        return replace(mount, type=_LOCAL if is_local else "bind", source=path)
+        spelling = self._context.shown(path) if is_inside else source.relative_mounts.get((name, mount.target))
+        if spelling:
+            self._spelling.setdefault(path, spelling)
+        return replace(mount, type=_LOCAL if spelling else "bind", source=path)
 
     def translate(self, unit: Unit) -> None:
         """Add the mounts of a service."""
@@ -155,9 +160,7 @@ class Storage:
 
     def _add_data(self, unit: Unit, mount: Mount, kind: Kind) -> None:
         context, path = self._context, mount.source
-        is_inside = is_within(path, context.source.directory)
-        wish = posixpath.relpath(path, context.source.directory) if is_inside else posixpath.basename(path)
-        name = self._name((_LOCAL, path), "project" if wish == "." else wish)
+        name = self._name(unit, context.shown(path), f"{self._spelling[path]}-dir")
         if f"{name}.volume" not in context.companions:
             context.add_companion(f"{name}.volume", "Volume", unit.text.place).add("", "VolumeName", name)
             if kind is Kind.FOLDER:
@@ -187,7 +190,7 @@ class Storage:
             unit.text.note(_ORIGIN, f"the volume at {mount.target} has no name, so each new container gets a new one")
             return
         model, key = self._context.model, mount.source
-        volume, name = model.volumes.get(key, Volume()), self._name(key, key)
+        volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
         if f"{name}.volume" not in self._context.companions:
             self._write_volume(key, name, volume)
         if volume.driver in ("", "local") and volume.driver_opts.get("type") not in ("nfs", "nfs4", "cifs"):

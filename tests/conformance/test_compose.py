@@ -83,7 +83,7 @@ def test_a_project_means_what_it_means_to_compose(shop: Path) -> None:
     assert create["Cmd"] == ["sh", "-c", 'echo "$HOME" 100% $5']
     assert sorted(create["Env"]) == ["EMPTY=", "LINES=a\n\n b\n", "QUOTED=a $b", "URL=postgres://shop:hunter2@db"]
     assert created(found, "db")["Healthcheck"]["Test"] == ["CMD-SHELL", "check $USER"]
-    assert {"Route=shop.example.com", "Volume=uploads.volume:/uploads"} <= lines(found)
+    assert {"Route=shop.example.com", "Volume=uploads-dir.volume:/uploads"} <= lines(found)
     assert found.secrets["token"] == b"a\nb"
     assert "debug.container" not in found.files and "--profile names them: debug" in notes(found)
 

@@ -35,14 +35,22 @@ def test_a_folder_that_one_service_writes_is_a_volume_for_all(files: dict[str, b
     services = {"db": {"volumes": [bind("data/db", "/d")]}, "web": {"volumes": [bind("data/db", "/w", read_only=True)]}}
     found = project(services, files)
     assert created(found)["HostConfig"]["Mounts"] == [
-        {"Type": "volume", "Source": "data-db", "Target": "/w", "ReadOnly": True}
+        {"Type": "volume", "Source": "data-db-dir", "Target": "/w", "ReadOnly": True}
     ]
-    assert found.imports == [Import("data-db.volume", f"{HOME}/data/db")] * imported
+    assert found.imports == [Import("data-db-dir.volume", f"{HOME}/data/db")] * imported
 
 
 def test_a_folder_does_not_take_the_name_of_a_volume() -> None:
     found = project({"web": {"volumes": [bind("data", "/a"), volume("data", "/b")]}}, volumes={"data": {}})
-    assert {"Volume=data-2.volume:/a", "Volume=data.volume:/b"} <= lines(found)
+    assert {"Volume=data-dir.volume:/a", "Volume=data.volume:/b"} <= lines(found)
+    assert "would both become the volume a-b-dir" in refusal(
+        {"web": {"volumes": [bind("a/b", "/a"), bind("a-b", "/b")]}}
+    )
+
+
+def test_replicas_on_one_machine_cannot_share_a_port() -> None:
+    service = {"volumes": [volume("one")], "scale": 2, "ports": [{"target": 1, "published": "1"}]}
+    assert "services.web.ports: replicas that share storage" in refusal({"web": service})
 
 
 @pytest.mark.parametrize(
@@ -107,7 +115,7 @@ def test_volumes_with_options() -> None:
     local = {"driver_opts": {"type": "none", "o": "bind", "device": f"{HOME}/db"}}
     volumes = {"nas": nfs, "old": {"external": True, "name": "pg"}, "local": local}
     found = project({"web": {"volumes": list(map(volume, volumes))}}, {"db/a": b""}, volumes=volumes)
-    assert spec(found).volumes == ("pg", "db")
+    assert spec(found).volumes == ("pg", "db-dir")
     assert "External=yes" in lines(found, "old.volume")
     cifs = {"driver_opts": {"type": "cifs", "o": "username=me,password=hunter2", "device": "//nas/a"}}
     assert "o has a password" in refusal({"web": {"volumes": [volume("nas")]}}, volumes={"nas": cifs})
