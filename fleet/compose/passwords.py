@@ -16,17 +16,17 @@ _SEARCHED_CHARS_MIN, _DISTINCT_CHARS_MIN = 4, 8
 _SEARCHED_MAX = 1000
 _WORD = (
     r"[a-z]*(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credential|(?:api|access|private|master|app|auth)key)s?"
-    r"|pw|psk|keys?|salt|pepper|dsn|jwt"
+    r"|pw|psk|keys?|salt|pepper|dsn"
 )
 _IN_NAME = re.compile(rf"(?:^|_)(?:{_WORD})\d*(?:_|$)")
 _ENDS_NAME = re.compile(
-    rf"(?:^|_)(?:{_WORD}|auth|masterauth|cookie|authorization|webhook(?:_url)?|basicauth_users)_?\d*$"
+    rf"(?:^|_)(?:{_WORD}|jwt|auth|masterauth|cookie|authorization|webhook(?:_url)?|basicauth_users)_?\d*$"
 )
 #: Last words of names whose values only describe a password.
 _ABOUT = re.compile(r"_(?:file|path|dir|name|type|method|algorithm|length|size|expiry|ttl|timeout|lifetime|enabled?)$")
 _FILE = re.compile(r"/run/secrets/[\w.-]+|/[\w./-]+\.(?:pem|key|crt|json|txt)")
 _PUBLIC_NAME = re.compile(r"(?:user|name|db|database|host)$")
-_SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1", "null", "none")
+_SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "0", "1", "null", "none", "bearer", "basic")
 _VALUE = r"""(?:"(?P<double>[^"]+)"|'(?P<single>[^']+)'|(?P<bare>[^\s"';&]+))"""
 _URL = re.compile(r"""(?:://[^\s/:@]*|^[\w.-]+(?=:\S*@(?:tcp|unix)\()):(?P<bare>[^\s"']{1,1000})@""")
 #: What precedes the value in ``NAME=VALUE``, ``"NAME": "VALUE"`` and ``--NAME VALUE``.

@@ -1,11 +1,8 @@
-"""Compose files are read with the real Docker Compose, from conda-forge; ``ARGOSY_COMPOSE`` names another."""
+"""Compose files are read with the real Docker Compose."""
 
 from __future__ import annotations
 
 import json
-import os
-import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,10 +17,10 @@ from cli.main import cli
 from fleet.apps.project import ProjectError
 from fleet.compose import keys, model
 
+from .. import docker_compose
 from ..fleet.compose.projects import created, lines, notes
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("compose")]
-_PREFIX = Path(__file__).parents[2] / ".cache/conda/compose"
 SHOP = """
 services:
   web:
@@ -50,12 +47,7 @@ secrets:
 
 @pytest.fixture(autouse=True)
 def program(monkeypatch: pytest.MonkeyPatch) -> Path:
-    found = Path(os.environ.get("ARGOSY_COMPOSE") or _PREFIX / "bin/docker-compose")
-    if not found.exists():
-        if shutil.which("micromamba") is None:
-            pytest.skip("needs micromamba, which installs Docker Compose from conda-forge")
-        command = ["micromamba", "create", "-qy", "-p", _PREFIX, "-c", "conda-forge", "docker-compose=5.5"]
-        subprocess.run(command, check=True)
+    found = docker_compose.program()
     monkeypatch.setenv("ARGOSY_COMPOSE", str(found))
     return found
 
