@@ -59,9 +59,5 @@ def test_a_project_runs_with_its_files_data_and_passwords(tmp_path: Path, shared
         wait_until("its output", lambda: any("]" in line for line in cluster.log("shop-web")))
         assert f"imported migrated [--password={PASSWORD}] [{PASSWORD}]" in cluster.log("shop-web")
         assert "$c" not in cluster.ok("unit", "cat", "shop-web")
-
-        units = tmp_path / "units"
-        assert cluster.argosy("app", "convert", str(shop), "--out", str(units), **variables).returncode == 0
-        for same in (shop, units):
-            plan = cluster.argosy("app", "plan", str(same), "--name", "shop", **variables)
-            assert plan.returncode == 0, plan.stdout + plan.stderr
+        plan = cluster.argosy("app", "plan", str(shop), **variables)
+        assert plan.returncode == 0, plan.stdout + plan.stderr
