@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from . import secrets
 
@@ -104,10 +105,9 @@ def is_owner(name: str) -> bool:
     return re.fullmatch(_OWNER, name) is not None
 
 
-def problems_of_process(files: Iterable[ShippedFile], has_dynamic_user: bool) -> list[str]:
+def problems_of_process(files: Sequence[ShippedFile], has_dynamic_user: bool) -> list[str]:
     """What is wrong with the files of a unit that runs processes."""
     found: list[str] = []
-    taken: list[str] = []
     for file in files:
         if file.target.startswith("/"):
             found.append(f"target={file.target}: a process finds its files below $ARGOSY_FILES; use a relative path")
@@ -115,10 +115,9 @@ def problems_of_process(files: Iterable[ShippedFile], has_dynamic_user: bool) ->
             found.append("uid= and gid= are for containers; the unit's user can read its files")
         if has_dynamic_user and file.is_private:
             found.append("with DynamicUser= the files belong to root, so mode= must let others read them")
-        own = f"{file.target}/"
-        if other := next((one for one in taken if one.startswith(own) or own.startswith(one)), ""):
-            found.append(f"the targets {other[:-1]} and {file.target} overlap; give one of them another target=")
-        taken.append(own)
+    for outer, inner in pairwise(sorted(f"{file.target}/" for file in files)):
+        if inner.startswith(outer):
+            found.append(f"the targets {outer[:-1]} and {inner[:-1]} overlap; give one of them another target=")
     return found
 
 
