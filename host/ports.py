@@ -93,6 +93,7 @@ class HostPorts:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
         self._files.close()
+        self._containers.images.close()
         self._proxy.close()
         if self._names is not None:
             self._names.close()

@@ -34,7 +34,7 @@ from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
 #: The verbs that an agent may send to the control actor of another machine.
-AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", blob.READ_HERE.name, "image.unused")
+AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", "image.unused", blob.READ_HERE.name)
 #: The verbs that a client without a certificate may send.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.

@@ -42,6 +42,7 @@ class PulledImages(EngineImages):
         self._engine = engine
         self._path = path
         self._lock = threading.Lock()
+        self._root = ""  # the engine's directory
 
     # -- for pulls; these raise the errors of the engine -------------------------------------------
 
@@ -94,9 +95,12 @@ class PulledImages(EngineImages):
     def is_short_of_space(self) -> bool:
         if not self._engine.base_url.startswith("unix://"):
             return False
-        root = _reported(lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()["DockerRootDir"]))
+        if not self._root:
+            self._root = _reported(
+                lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()["DockerRootDir"])
+            )
         try:
-            return space_of(Path(root)).shortage > 0
+            return space_of(Path(self._root)).shortage > 0
         except OSError:  # the host's user may not look there
             return False
 

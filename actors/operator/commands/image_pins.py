@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from brain.store import Store
+from brain.store import Store, prefix_end
 from fleet.container.engine_keys import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.images import names
@@ -49,8 +49,10 @@ async def pin_pushed(call: Call, files: list[UnitFile], warnings: list[str]) -> 
     """The files, in which the tags of pushed images are replaced by what they stand for now."""
     if call.host.ports.images is None or not any(map(_is_container, files)):
         return files
+    has_images = await call.read(lambda store: any(store.range(IMAGES, prefix_end(IMAGES), 0, 1)))
+    if not has_images and not any(names.CLUSTER in part.content for file in files for part in (file, *file.dropins)):
+        return files
     pace, pinned = Pace(call.actor), []
-    await call.read(lambda store: None)  # this replica has every push that has ended
     for file in files:
         named, pins = named_images(file), {}
         for one in named.values():
