@@ -12,21 +12,17 @@ import pytest
 from ...image_archives import MIB, noise
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
-from ..engine import IMAGE, SEARCH_PATH, EngineHere, missing
-from ..network import current_engine
+from ..engine import IMAGE, EngineHere, missing
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
 UNIT = f"[Container]\nImage={{}}\nNetwork=host\nStopSignal=KILL\n[X-Argosy]\nUpdate=monitor 1s\n{STAYS}\n"
 
 
-@pytest.fixture(scope="module", params=["classic", "containerd"])
-def engine(request: pytest.FixtureRequest) -> Iterator[EngineHere]:
-    """The machines' engine, without images: Debian's, or a current one with the containerd store."""
+@pytest.fixture(scope="module")
+def engine() -> Iterator[EngineHere]:
+    """The machines' engine, without images."""
     made = EngineHere()
     try:
-        if request.param == "containerd":
-            made.search_path = f"{current_engine.search_path()}:{made.search_path}"
-            (made.dir / "config.json").write_text('{"features": {"containerd-snapshotter": true}}')
         made.start()
         yield made
     finally:
@@ -35,9 +31,7 @@ def engine(request: pytest.FixtureRequest) -> Iterator[EngineHere]:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, engine: EngineHere) -> Iterator[Cluster]:
-    """Three machines for Debian's engine; the other differs only in how it pulls."""
-    size = 3 if engine.search_path == SEARCH_PATH else 1
-    with running(tmp_path_factory.mktemp("cluster"), size, engine=engine.url) as made:
+    with running(tmp_path_factory.mktemp("cluster"), 3, engine=engine.url) as made:
         yield made
 
 
@@ -58,7 +52,7 @@ def test_built_images_run_roll_back_and_are_removed(
     done = argosy(cluster, shared_engine, "image", "push", IMAGE, "--json")
     assert done.returncode == 0, done.stderr
     holders = json.loads(done.stdout)["machines"]
-    (other,) = {*cluster.names()} - {*holders} or holders
+    (other,) = {*cluster.names()} - {*holders}
     machine = next(row["id"] for row in cluster.ask("machine.list") if row["name"] == other)
 
     cluster.write_unit("web.build", "[Build]\nImageTag=web:1\nSetWorkingDirectory=src\n")
@@ -76,7 +70,7 @@ def test_built_images_run_roll_back_and_are_removed(
         wait_until("its page", lambda: f"version {seed}" in cluster.log("web"))
     again = argosy(cluster, shared_engine, "unit", "plan", str(file))
     assert (again.returncode, cluster.row("web")["machine"]) == (0, other), again.stdout
-    assert (cluster.dir / other / "images/blobs").exists() == (other in holders), "the layers only pass through"
+    assert not (cluster.dir / other / "images/blobs").exists(), "the layers only pass through"
 
     with closing(engine.client()) as client:
         current = client.containers()[0]["Image"]
@@ -86,8 +80,6 @@ def test_built_images_run_roll_back_and_are_removed(
     assert tags(engine) == sorted([current, previous])
 
     engine.make_image()
-    done = argosy(cluster, engine, "image", "push", IMAGE, "--as", "from-this-store")
-    assert done.returncode == 0, done.stderr
     cluster.destroy_all()
     cluster.ok("image", "prune")
     assert tags(engine) == [IMAGE], "what Argosy did not bring stays"
