@@ -120,6 +120,12 @@ def test_an_image_of_a_registry_is_removed_only_if_argosy_pulled_it(
                 pulled.remove_replaced()
                 assert pulled.brought() == [names.canonical(name)]
                 assert pulled.remove(names.canonical(name)) and not left(engine)
+            fetch(engine, tmp_path, image, {})
+            client.import_image_from_data(tar_of({"newer": b""}), f"{registry.host}/box", "2")
+            pulled.remove_replaced()
+            assert (left(engine), pulled.brought()) == ([image], [])
+            client.remove_image(image)
+
             client.pull(image)
             assert fetch(engine, tmp_path, image, {}) == ("", set())
             assert not pulled.brought() and not pulled.remove(image)
