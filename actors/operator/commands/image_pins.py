@@ -47,10 +47,10 @@ def _stored_images(call: Call, unit: str) -> list[str]:
 
 async def pin_pushed(call: Call, files: list[UnitFile], warnings: list[str]) -> list[UnitFile]:
     """The files, in which the tags of pushed images are replaced by what they stand for now."""
-    if call.host.ports.images is None or not any(map(_is_container, files)):
+    if call.host.ports.images is None or not any(_mentions(file, "[Container]") for file in files):
         return files
     has_images = await call.read(lambda store: any(store.range(IMAGES, prefix_end(IMAGES), 0, 1)))
-    if not has_images and not any(names.CLUSTER in part.content for file in files for part in (file, *file.dropins)):
+    if not has_images and not any(_mentions(file, names.CLUSTER) for file in files):
         return files
     pace, pinned = Pace(call.actor), []
     for file in files:
@@ -62,8 +62,8 @@ async def pin_pushed(call: Call, files: list[UnitFile], warnings: list[str]) -> 
     return pinned
 
 
-def _is_container(file: UnitFile) -> bool:
-    return "[Container]" in file.content or any("[Container]" in part.content for part in file.dropins)
+def _mentions(file: UnitFile, text: str) -> bool:
+    return text in file.content or any(text in part.content for part in file.dropins)
 
 
 def _pin_of(pins: dict[str, str], named: Named) -> str:
