@@ -23,11 +23,16 @@ from transport.router import Router
 from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
+from .images.cleaner import ImageCleaner
+from .images.copier import ImageCopier
+from .images.messages import CLEANER, COPIER
 from .ingress.certificate_manager import CertificateManager
 from .ingress.ingress import Ingress
 from .ingress.messages import INGRESS
 from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
+from .leader.file_collector import FileCollector
+from .leader.releases import Releases
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
 from .leader.timers import Timers
@@ -134,12 +139,14 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
+    system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
+    system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors
 
@@ -179,6 +186,12 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
         system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
+    if ports.images is not None:  # likewise
+        is_member, router = actors.desk is not None, actors.router
+        system.spawn(
+            ImageCopier, identity.id, is_member, ports.images, ports.rng, raft, router, name=COPIER, limit=LIMIT
+        )
+        system.spawn(ImageCleaner, identity.id, ports.images, ports.clock, raft, router, name=CLEANER, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:
         parts = ports.network, ports.bridge, ports.containers

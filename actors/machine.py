@@ -17,6 +17,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from brain.store import Item
+from fleet.files.records import piece_key
 from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
 from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
@@ -47,6 +48,7 @@ from .unit.messages import (
     LeaseState,
     MayStart,
     Placement,
+    ReadPiece,
     ReadSecrets,
     ReadSpecifiers,
     Report,
@@ -254,6 +256,8 @@ class Machine(StoreClient):
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
         self._states.delete_stale(states)
+        if self._ports.files is not None:
+            self._ports.files.sweep(self._units)
 
     def _sweep_containers(self) -> None:
         """Remove containers that belong to no unit of this machine."""
@@ -291,6 +295,11 @@ class Machine(StoreClient):
             found = await self.ask(self._secret_keys, Decrypt(found), 8.0)
         return found
 
+    @handles(ReadPiece)
+    async def _on_read_piece(self, message: ReadPiece) -> bytes | None:
+        item = await self._store.get(piece_key(message.version, message.number))
+        return item.value if item is not None else None
+
     @handles(Report)
     def _on_report(self, message: Report) -> None:
         if message.state.unit in self._units:  # otherwise the report was sent before the supervisor ended
@@ -321,6 +330,8 @@ class Machine(StoreClient):
         if ref is not None:
             ref.offer(ActorStop())
         self._states.remove(unit)
+        if self._ports.files is not None:
+            self._ports.files.drop(unit)
         while unit in self._placements:  # it was placed here again meanwhile
             await self.sleep(SUPERVISE_AGAIN_S)
             if unit in self._units:

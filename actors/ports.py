@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.files.layout import UnitFolders
+from fleet.images.port import Images
 from fleet.ingress.issuer import Issuer
 from fleet.ingress.proxy import Proxy
 from fleet.network.attachments import Bridge
@@ -42,3 +44,7 @@ class Ports:
     issuer: Issuer | None = None
     #: None on a machine that cannot run an ingress
     proxy: Proxy | None = None
+    #: None where only the store runs
+    images: Images | None = None
+    #: None where only the store runs
+    files: UnitFolders | None = None

@@ -44,6 +44,14 @@ class Encrypt:
 
 
 @dataclass(frozen=True, slots=True)
+class Fingerprint:
+    """Ask: the id of the version of a secret that has this value; it changes with the key."""
+
+    name: str
+    value: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Decrypt:
     """Ask: the values of stored secrets, by name; fails if one of them cannot be read."""
 
@@ -119,6 +127,11 @@ class SecretKeys(StoreClient):
     async def _on_encrypt(self, message: Encrypt) -> bytes:
         key = await self._current_key()
         return self._keyring.encrypt(key, message.name, message.value, self._nonce())
+
+    @handles(Fingerprint)
+    async def _on_fingerprint(self, message: Fingerprint) -> str:
+        key = await self._current_key()
+        return self._keyring.fingerprint(key, message.name, message.value)
 
     @handles(Decrypt)
     async def _on_decrypt(self, message: Decrypt) -> dict[str, bytes]:

@@ -26,12 +26,14 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "examples": ("examples", "examples"),
     "cluster": ("commands.cluster", "cluster"),
     "machine": ("commands.machine", "machine"),
+    "app": ("commands.app", "app"),
     "unit": ("commands.unit", "unit"),
     "service": ("commands.service", "service"),
     "kv": ("commands.kv", "kv"),
     "lock": ("commands.lock", "lock"),
     "actor": ("commands.actor", "actor"),
     "volume": ("commands.volume", "volume"),
+    "image": ("commands.image", "image"),
     "network": ("commands.network", "network"),
     "secret": ("commands.secret", "secret"),
     "registry": ("commands.secret", "registry"),
@@ -46,7 +48,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 #: The same, as the help lists them.
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
-    "Run services": "unit service volume secret ingress certificate registry kv",
+    "Run services": "app unit service image volume secret ingress certificate registry kv",
     "See what happens": "top events",
     "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",

@@ -31,6 +31,7 @@ DESCRIBED_IN = {
     "Container": ("[Container]",),
     "Volume": ("Volume files",),
     "Image": ("Image files",),
+    "Build": ("Build files",),
     "Network": ("Network files",),
     "Pod": ("Pods",),
     "Timer": ("Timers",),

@@ -326,7 +326,7 @@ class JobEnd(Record, frozen=True):
 
     run: tuple[str, int]
     at: float
-    machine: str
+    machine: str  # empty: the run was skipped, because the job has returned to an old version
 
     @property
     def run_id(self) -> RunId:
@@ -393,10 +393,10 @@ class VolumePhase(StrEnum):
 
 
 class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """A move or a restore; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
+    """A move, restore or import; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
 
     id: str
-    kind: Literal["move", "restore"]
+    kind: Literal["move", "restore", "import"]
     volume: str  # the one that the operator named
     volumes: tuple[str, ...]  # all that no unit may use meanwhile
     copied: tuple[str, ...]  # those whose data is written; a state directory brings the ones inside it
@@ -532,6 +532,7 @@ class Access(Record, frozen=True):
     units: tuple[str, ...] = ()  # patterns of names; of an operator
     certificate: str = ""  # the suffix of the name in its certificate, which differs for each grant
     token: str = ""  # SHA-256 of the secret in its token, in hexadecimal
+    applications: tuple[str, ...] = ()  # of an operator
 
 
 class AuditEntry(Record, frozen=True):
@@ -637,6 +638,12 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     fetched: float | None = None  # when all had it
     again: bool = False  # an operator resumed it: failed targets are started again
     cause: str = ""  # why it returns to the old version
+    #: once a target has passed its monitoring, the next is changed as soon as the one before is healthy
+    overlaps: bool = False
+    #: the jobs that must complete before anything is changed, each with the hash of its file; see ``gates.py``
+    jobs: dict[str, str] = {}
+    launches: tuple[str, ...] = ()  # units that are started when they have
+    skips_old: bool = False  # it is of a job whose old version has completed: a rollback does not run that again
 
 
 class UnitVersion(Record, frozen=True):

@@ -31,12 +31,18 @@ OPERATES_VOLUMES = "0.3.0"
 KNOWS_DIALECTS = "0.3.0"
 #: The first version that can run the ingress.
 HAS_INGRESS = "0.3.0"
+#: The first version that keeps pushed images, and gives them to its engine.
+KEEPS_IMAGES = "0.3.0"
 #: The first version with a private network.
 HAS_NETWORK = "0.3.0"
 #: The first version that takes a unit out of the traffic when its placement says so.
 WITHDRAWS = "0.3.0"
+#: The first version that ships files with units, and keeps versions of secrets.
+SHIPS_FILES = "0.3.0"
 #: The first version whose leader carries out rolling restarts.
 RESTARTS_IN_STEPS = "0.3.0"
+#: The first version whose leader carries out releases of applications, and makes rollouts wait for jobs.
+HAS_APPLICATIONS = "0.3.0"
 
 
 def is_older(version: str, than: str) -> bool:

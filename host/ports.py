@@ -23,6 +23,7 @@ from runners.slots.port import HostSlots
 from runners.storage.disk import RealDisk
 from runners.storage.etcd import EtcdAccess, EtcdClient
 from runners.storage.sealing import SealedFile
+from runners.units.shipped_files import ShippedFiles, root_of
 from runners.volumes.port import MachineVolumes
 from transport import tls
 from transport.tcp import TcpNet
@@ -56,6 +57,7 @@ class HostPorts:
         prefix = f"argosy-{machine[:8]}-"
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
+        self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
         self._proxy = HaproxyPort(folder, Address.parse(config.ingress_http), Address.parse(config.ingress_https))
@@ -75,9 +77,11 @@ class HostPorts:
             processes=self._processes,
             containers=self._containers,
             bridge=self._containers.bridge,
+            images=self._containers.images,
             slots=self._slots,
             keyring=keyring,
             volumes=self._volumes,
+            files=self._files,
             etcd=self._etcd,
             issuer=HostIssuer(),
             proxy=self._proxy,
@@ -88,6 +92,8 @@ class HostPorts:
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        self._files.close()
+        self._containers.images.close()
         self._proxy.close()
         if self._names is not None:
             self._names.close()

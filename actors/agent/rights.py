@@ -21,6 +21,7 @@ from brain.commands import Command, Compare, CompareView, LockView, Operation, P
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid, stays_in
+from fleet.files.records import version_in
 from fleet.network import attachments
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import (
@@ -110,6 +111,8 @@ def check_range(agent: str, key: Any, end: Any) -> None:
     keys, prefixes = _own(agent)
     if end is None and (key.startswith(prefixes) or key in keys or key == key_of(AGENTS, agent) or secret_named(key)):
         return
+    if end is None and version_in(key):  # see uses_file()
+        return
     for prefix in (*_SHARED, *ingress_rights.READABLE, *keys, *prefixes, key_of(PLACES, agent) + b"/"):
         if key.startswith(prefix) and (end is None or key < end <= prefix_end(prefix)):
             return
@@ -155,6 +158,7 @@ class _Claims(NamedTuple):
     secrets: frozenset[str] = frozenset()  # and logins
     service: str = ""
     networks: frozenset[str] = frozenset()
+    files: frozenset[str] = frozenset()  # versions
 
 
 @lru_cache(CLAIMS_MAX)
@@ -164,7 +168,8 @@ def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _
     except ValueError:
         return _Claims()
     networks = frozenset(network.name for network in spec.container.private_networks) if spec.container else frozenset()
-    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service, networks)
+    files = frozenset(spec.file_versions.get(file.source, "") for file in spec.files)
+    return _Claims(spec.announcement.encode(), frozenset(parser.secret_names(spec)), spec.service, networks, files)
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
@@ -181,6 +186,17 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
         return True
     return secrets.is_login(name) and any(
         name in _claims(unit, file, machine).secrets for unit in placed for file in _next_files(store, unit)
+    )
+
+
+def uses_file(store: Store, agent: str, version: str) -> bool:
+    """Whether a unit that is placed on a machine has this version of a shipped file."""
+    prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
+    digest = version.rpartition("/")[2].encode()
+    return any(
+        version in _claims(key[len(prefix) :].decode(), item.value, machine).files
+        for key, item in store.range(prefix, prefix_end(prefix))
+        if digest in item.value
     )
 
 
@@ -378,6 +394,8 @@ def _check_txn(agent: str, name_of_agent: str, txn: TxnView) -> None:
             raise NotAllowed("an agent may compare only single keys")
         if secret_named(compare.key):
             raise NotAllowed("an agent may not compare secrets: it could guess them")
+        if version_in(compare.key):
+            raise NotAllowed("an agent may not compare shipped files: it could guess them")
         check_range(agent, compare.key, None)
         if compare.target == "lease":
             raise NotAllowed("an agent may not compare leases: it could learn those of other machines")

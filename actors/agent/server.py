@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Command
 from brain.store import Store, StoreError
+from fleet.files.records import version_in
 from fleet.records import AGENTS, AgentRecord
 from kernel.actor import handles
 from kernel.mailbox import Promise
@@ -142,11 +143,13 @@ class AgentServer(StoreClient):
 
     async def _range(self, agent: str, message: AgentRange) -> list[Any]:
         rights.check_range(agent, message.key, message.end)
-        secret = rights.secret_named(message.key)
+        secret, file = rights.secret_named(message.key), version_in(message.key)
 
         def read(store: Store) -> list[Any]:
             if secret and not rights.uses_secret(store, agent, secret):
                 raise NotAllowed(f"no unit on machine {agent} uses the secret {secret}")
+            if file and not rights.uses_file(store, agent, file):
+                raise NotAllowed(f"no unit on machine {agent} has the file {file}")
             revision = message.revision or store.revision
             items: list[Any] = []
             size = 0
@@ -194,6 +197,8 @@ class AgentServer(StoreClient):
         rights.check_range(agent, message.key, message.end)
         if rights.secret_named(message.key):
             raise NotAllowed("an agent may read secrets, but not watch them")
+        if version_in(message.key):
+            raise NotAllowed("an agent may read shipped files, but not watch them")
         return self._follows.ask(agent, message)
 
 

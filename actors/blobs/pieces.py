@@ -19,13 +19,19 @@ class Position(Struct, frozen=True):
     offset: Offset = 0
 
 
-class Piece(Struct, frozen=True):
+class Piece(Struct, frozen=True, omit_defaults=True):
     """A part of a blob.  Only the last piece may be empty."""
 
     name: str
     offset: Offset
     data: bytes
     is_last: bool
+    inflated: Offset = 0  # if not 0, ``data`` is compressed with zlib, and stands for this many bytes
+
+    @property
+    def end(self) -> int:
+        """The offset of the next piece."""
+        return self.offset + (self.inflated or len(self.data))
 
 
 class Source(Protocol):

@@ -115,7 +115,7 @@ class Transfer:
 
 def _requeue(pending: deque[Position], batch: list[Position], pieces: list[Piece]) -> None:
     """Blobs that have begun continue first, so that few are incomplete at a time; those the source lacks come last."""
-    begun = [Position(piece.name, piece.offset + len(piece.data)) for piece in pieces if not piece.is_last]
+    begun = [Position(piece.name, piece.end) for piece in pieces if not piece.is_last]
     pending.extendleft(reversed(begun))
     delivered = {piece.name for piece in pieces}
     pending.extend(position for position in batch if position.name not in delivered)

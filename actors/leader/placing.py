@@ -57,7 +57,7 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             turn.leave(unit, machine, "it runs once from now on", "constraint")  # it was a global unit
         if alive:
             continue
-        if view.job_end(unit) is not None:
+        if spec.is_job and view.job_end(unit) is not None:
             if unit not in view.holders:  # a machine that comes back must not run it again
                 for machine in places:
                     turn.delete_place(unit, machine)

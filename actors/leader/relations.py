@@ -16,6 +16,8 @@ from .view import View
 def phase_of(view: View, unit: str, near: str = "") -> Phase:
     """The phase of a unit; of a global one, its phase on the machine ``near``, if it is placed there."""
     wanted, spec = view.units[unit], view.specs[unit]
+    if wanted.desired is Desired.LAUNCHED and view.job_end(unit) is not None:  # even if its machine is lost
+        return Phase.UP if spec is not None and spec.remain_after_exit else Phase.DONE
     machines, states = view.placed.get(unit, set()), view.states(unit)
     if spec is not None and spec.is_global and near in machines:
         machines, states = {near}, {machine: state for machine, state in states.items() if machine == near}
@@ -28,8 +30,9 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
 def place_value(view: View, unit: str, machine: str, item: Item | None = None) -> bytes:
     """The value of a unit's placement on a machine; ``item`` is the stored one."""
     wanted, spec = view.units[unit].on(machine), view.specs[unit]
-    hold = None
-    if unit in view.involved:
+    hold, end = None, view.job_end(unit)
+    is_skipped = end is not None and not end.machine
+    if unit in view.involved and not is_skipped:
         if item is not None and must_linger(view, unit, item, machine):
             if _may_withdraw(view, unit, machine):
                 return replace(PlaceRecord.load(item.value), withdraws=True).dump()
@@ -45,7 +48,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     return PlaceRecord(
         wanted.content,
         wanted.hash,
-        wanted.desired is Desired.LAUNCHED and hold is None,
+        wanted.desired is Desired.LAUNCHED and hold is None and not is_skipped,
         wanted.run,
         "keep" if keeps_running else None,
         hold.reason if hold is not None else None,

@@ -34,7 +34,7 @@ def advance(
     after, chosen = restart.step(record, group, unavailable, deadline, round(now, 3))
     if after == record:
         return None
-    changed = _with_dependents(stored, list(chosen))
+    changed = list(chosen) if record.is_alone else _with_dependents(stored, list(chosen))
     if len(changed) >= TXN_OPERATIONS_MAX:
         why = f"{chosen[0]} has more dependent units than one step can restart ({TXN_OPERATIONS_MAX - 1})"
         after, changed = replace(record, failure=why), []

@@ -8,8 +8,7 @@ leader continues.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container
-from dataclasses import dataclass
+from collections.abc import Container, Mapping
 from functools import lru_cache
 from typing import Any, ClassVar
 
@@ -19,17 +18,19 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.deploy import rollout
+from fleet.deploy import gates, rollout
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.deploy.rollout import Target, surge_names
 from fleet.records import (
     ALIVE,
+    DONE,
     PLACES,
     ROLLOUTS,
     STATES,
     UNITS,
     VERSIONS,
     Desired,
+    JobEnd,
     NextVersion,
     RolloutKind,
     RolloutPhase,
@@ -43,16 +44,16 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.unitfile import names
 from kernel._aliases import keep_old_names
-from kernel.errors import BadRequest
 from transport.router import Router
 
-from ..operator.verbs import deploy as deploy_verbs
 from ..ports import Ports
 from . import restarts
+from .fetches import Fetch, Fetches
 from .leader_actor import LeaderActor, NotWritten, Transaction
 from .scheduler import Unplaced
-from .stored_units import StoredUnits, new_record
+from .stored_units import StoredUnits, new_record, skip
 
 logger = logging.getLogger("argosy.rollouts")
 
@@ -60,23 +61,8 @@ logger = logging.getLogger("argosy.rollouts")
 POLL_S, DEBOUNCE_S = 1.0, 0.05
 #: The maximum number of targets that one step changes.
 CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
-#: Seconds after which a machine that pulls an image is asked again; the pull continues meanwhile.
-FETCH_S = 10.0
-#: The maximum number of images that machines are asked to pull at once.
-FETCHES_MAX = 100
-
-
 #: Each change of a unit or a state asks whether a restart is under way.
 _restart_record = lru_cache(64)(RestartRecord.load)
-
-
-@dataclass(frozen=True, slots=True)
-class _Fetch:
-    """The image that a unit's new version needs on a machine."""
-
-    machine: str
-    unit: str
-    version: str
 
 
 class Rollouts(LeaderActor):
@@ -88,8 +74,7 @@ class Rollouts(LeaderActor):
         super().__init__(ports, raft_ref)
         self._machine = machine
         self._router = router
-        self._fetching: set[_Fetch] = set()
-        self._fetched: dict[_Fetch, str] = {}  # why a machine cannot have an image; empty if it has it
+        self._fetches: dict[str, Fetches] = {}  # of each rollout that waits for images
         self._unplaced: dict[str, str] = {}  # why units had no machine when the scheduler was last asked
         self._armed = False
         self._last = ""  # the rollout that was written last: the others come first next time
@@ -101,8 +86,7 @@ class Rollouts(LeaderActor):
 
     def on_lead(self) -> None:
         """Forget which machines have pulled their images."""
-        self._fetching.clear()
-        self._fetched.clear()
+        self._fetches = {}
 
     def on_mirror_ready(self) -> None:
         """Check whether a rollout is in progress."""
@@ -145,13 +129,14 @@ class Rollouts(LeaderActor):
         """Advance one rollout by a step."""
         self._armed = False
         if self.active and self._pictures:
-            for prefix in (STATES, PLACES):  # there are many of them
+            for prefix in (STATES, PLACES, DONE):  # there are many of them
                 self.follow(prefix, self._is_busy())
         if not self.may_decide:
             return
         transaction = self._forget_destroyed() or self._advance_restarts()
         if transaction is None:
             waiting = self._under_way()
+            self._fetches = {name: one for name, one in self._fetches.items() if name in waiting}
             for name in sorted(waiting, key=lambda name: (name <= self._last, name)):
                 transaction = self._advance(name, waiting[name])
                 if transaction is not None:
@@ -216,9 +201,12 @@ class Rollouts(LeaderActor):
         """The next step of a rollout; None while there is nothing to write."""
         stored = StoredUnits(self.items(UNITS))
         states = self._states()
+        if record.jobs and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING):
+            return self._pass_gate(name, record, stored, states)
         if record.kind is RolloutKind.GLOBAL:
             machines = [machine for machine, unit in self._places() if unit == name]
-            targets = {m: _target(stored[name].record.on(m), states.get(name, {}), m) for m in machines}
+            own = _decoded(states.get(name, {}))
+            targets = {m: target_of(stored[name].record.on(m), own, m) for m in machines}
         else:
             units = stored.instances(name) if record.kind is RolloutKind.TEMPLATE else [name]
             targets = {unit: self._instance(unit, stored[unit].record, states) for unit in units}
@@ -229,8 +217,10 @@ class Rollouts(LeaderActor):
         images = self._images(name, record, targets, contents[record.new]) if is_fetching else {}
         now = self._ports.clock.wall()
         step = rollout.step(replace(record, targets=tuple(sorted(targets))), targets, now, beside, images)
-        if is_fetching and None not in images.values():
-            self._fetched.clear()  # a resumed or repeated rollout pulls again
+        if not is_fetching or None not in images.values():
+            self._fetches.pop(name, None)  # a resumed or repeated rollout pulls again
+        if (seconds := rollout.monitored_for(record, targets, now)) is not None and seconds < POLL_S:
+            self.after(seconds, self._arm)
         guards, edits = self._edits(stored, name, step, contents)
         key = key_of(ROLLOUTS, name)
         item, value = self.items(ROLLOUTS)[key], step.record.dump()
@@ -240,11 +230,34 @@ class Rollouts(LeaderActor):
             logger.info("rollout of %s: %s: %s", name, step.record.phase, step.record.reason)
         return [commands.modified_at(key, item.mod), *guards], [commands.put(key, value), *edits]
 
+    def _pass_gate(
+        self, name: str, record: RolloutRecord, stored: StoredUnits, states: dict[str, dict[str, Item]]
+    ) -> Transaction | None:
+        """The next step of a rollout that waits for jobs."""
+        jobs, rollouts = {}, self.items(ROLLOUTS)
+        for unit in stored.launched(list(record.jobs)):
+            last = rollouts.get(key_of(ROLLOUTS, unit)) or rollouts.get(key_of(ROLLOUTS, names.parse(unit).template))
+            state = self._instance(unit, stored[unit].record, states)
+            jobs[unit] = gates.Job(state, RolloutRecord.load(last.value) if last is not None else None)
+        after, key = gates.step(record, jobs, self._ports.clock.wall()), key_of(ROLLOUTS, name)
+        if after == record:
+            return None
+        units = [unit for unit in record.launches if unit in stored] if not after.jobs else []
+        steps = {unit: step for unit in units if (step := stored.change(unit, Desired.LAUNCHED, False)) is not None}
+        some = list(steps)[:CHANGES_MAX]
+        written = [commands.put(key, after.dump())] if len(some) == len(steps) else []
+        return [commands.modified_at(key, rollouts[key].mod), *map(stored.guard, some)], written + [
+            steps[u] for u in some
+        ]
+
     def _instance(self, unit: str, wanted: UnitRecord, states: dict[str, dict[str, Item]]) -> Target:
         """The state of a unit that runs on one machine."""
+        end = self.items(DONE).get(key_of(DONE, unit))
+        if end is not None and (done := JobEnd.load(end.value)).run_id == wanted.run_id:
+            return Target(wanted.hash, True, since=done.at)
         if wanted.desired is Desired.LAUNCHED and unit not in states and unit in self._unplaced:
             return Target(wanted.hash, False, reason=f"no machine can take it: {self._unplaced[unit]}", unplaced=True)
-        return _target(wanted, states.get(unit, {}))
+        return target_of(wanted, _decoded(states.get(unit, {})))
 
     def _states(self) -> dict[str, dict[str, Item]]:
         """The stored states by unit and machine."""
@@ -273,32 +286,14 @@ class Rollouts(LeaderActor):
         """Ask the targets' machines to pull the new image.  The result is ``images`` of :func:`rollout.step`."""
         found: dict[str, str | None] = {}
         is_global = record.kind is RolloutKind.GLOBAL
+        fetches = self._fetches.setdefault(name, Fetches(self, self._machine, self._router, self._arm))
         for machine, unit in self._places():
             target = machine if is_global else unit
             if (is_global and unit != name) or target not in targets:
                 continue
             if key_of(ALIVE, machine) in self.items(ALIVE):  # else it will run somewhere else
-                what = _Fetch(machine, unit, record.new)
-                found[target] = self._fetched.get(what)
-                if found[target] is None and what not in self._fetching and len(self._fetching) < FETCHES_MAX:
-                    self._fetching.add(what)
-                    self.start_task(self._fetch(what, content))
+                found[target] = fetches.outcome(Fetch(machine, unit, record.new), content)
         return found
-
-    async def _fetch(self, what: _Fetch, content: str) -> None:
-        is_here = what.machine == self._machine
-        control = self.system.find("control") if is_here else self._router.ref(what.machine, "control")
-        term, why = self.term, None
-        try:
-            why = str(await self.ask(control, deploy_verbs.FETCH_HERE(unit=what.unit, content=content), FETCH_S))
-        except Exception as error:  # the next poll asks again
-            if getattr(error, "code", "") == BadRequest.code:
-                why = ""  # an earlier version, which fetches an image when it starts the unit
-        if term == self.term:
-            self._fetching.discard(what)
-            if why is not None:
-                self._fetched[what] = why
-                self._arm()
 
     # -- what a step changes -----------------------------------------------------------------------
 
@@ -306,11 +301,16 @@ class Rollouts(LeaderActor):
         """The conditions and steps that carry out a step of a rollout."""
         record, now = step.record, stored[name].record
         changed: dict[str, UnitRecord | None] = {}  # None: deleted
+        guards: list[Compare] = []
+        edits: list[Operation] = []
         if record.kind is RolloutKind.GLOBAL:
             changed[name] = _next_global(now, step, contents)
         else:
             for unit in step.change[:CHANGES_MAX]:
-                changed[unit] = replace(stored[unit].record, hash=step.version, content=contents[step.version])
+                changed[unit] = new = replace(stored[unit].record, hash=step.version, content=contents[step.version])
+                if record.skips_old:  # each change is a run of its own
+                    changed[unit] = new = replace(new, run=new.run + 1)
+                    edits += [skip(unit, new, self._ports.clock.wall())] if step.version == record.old else []
             for unit in step.restart:
                 changed[unit] = replace(stored[unit].record, run=stored[unit].record.run + 1)
             # a template gets the new file last, unless an operator gave it another one meanwhile
@@ -321,8 +321,6 @@ class Rollouts(LeaderActor):
                 changed[unit] = None
             elif unit not in stored:
                 changed[unit] = replace(new_record(contents[record.new], now), desired=Desired.LAUNCHED)
-        guards: list[Compare] = []
-        edits: list[Operation] = []
         for unit, value in changed.items():
             if value != (stored[unit].record if unit in stored else None):
                 guards.append(stored.guard(unit))
@@ -335,12 +333,15 @@ class Rollouts(LeaderActor):
         return guards, edits
 
 
-def _target(wanted: UnitRecord, states: dict[str, Item], machine: str = "") -> Target:
+def _decoded(states: Mapping[str, Item]) -> dict[str, StateRecord]:
+    return {machine: StateRecord.load(item.value) for machine, item in states.items()}
+
+
+def target_of(wanted: UnitRecord, states: Mapping[str, StateRecord], machine: str = "") -> Target:
     """The state of a unit, on one machine if it is named, compared with what is wanted."""
     if wanted.desired is not Desired.LAUNCHED:
         return Target(wanted.hash, True)
-    for where, item in states.items():
-        state = StateRecord.load(item.value)
+    for where, state in states.items():
         if state.run_id != wanted.run_id or machine not in ("", where):
             continue
         is_checked = "HealthCheck=" not in wanted.content or state.health == "passing" or state.is_over

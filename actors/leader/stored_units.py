@@ -13,7 +13,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.keyspace import SHARED_MAX
 from brain.store import Item
-from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
+from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
@@ -45,6 +45,11 @@ def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
     """
     default = "keep" if template is None else template.on_partition
     return UnitRecord(content, parser.content_hash(content), Desired.INACTIVE, on_partition=default)
+
+
+def skip(unit: str, record: UnitRecord, now: float) -> Operation:
+    """The step by which the wanted run of a job counts as completed, so that no machine starts it."""
+    return commands.put(key_of(DONE, unit), JobEnd(record.run_id, round(now, 3), "").dump())
 
 
 class StoredUnit(NamedTuple):

@@ -419,12 +419,13 @@ class View:
         """Whether a unit ran and has ended; the end of a job is stored, and outlives its machine."""
         if any(state.is_over for state in self.states(unit).values()):
             return True
-        return unit in self.units and self.job_end(unit) is not None
+        spec = self.specs.get(unit)
+        return spec is not None and not spec.remain_after_exit and self.job_end(unit) is not None
 
     def is_well(self, unit: str) -> bool:
         """Whether a unit runs as it is wanted, and is healthy, on a live machine."""
-        wanted = self.units[unit]
-        return any(
+        wanted, end = self.units[unit], self.job_end(unit)
+        return (end is not None and not end.machine) or any(
             state.is_well(wanted.on(machine).run_id) and (machine, unit) in self.places and machine in self.alive
             for machine, state in self.states(unit).items()
         )

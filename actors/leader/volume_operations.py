@@ -124,7 +124,7 @@ class _Run:
         decision = operations.decide(stored.operation, stored.facts)
         if decision is Work.WAIT:
             is_for_units = stored.operation.phase is VolumePhase.STOPPING
-            return POLL_S if is_for_units else RETRY_S
+            return POLL_S if is_for_units or operations.awaits_client(stored.operation) else RETRY_S
         update = await self._attempt(stored.operation, decision) if isinstance(decision, Work) else (stored, decision)
         if update is None:
             return RETRY_S

@@ -13,6 +13,7 @@ from kernel.errors import code_of
 from kernel.ports import Room, VolumeError
 
 from ..blobs import transfer
+from ..blobs.pieces import Piece
 from ..volume_worker import POLL_S, Action, Progress, Step, TakeTicket, Workers
 
 #: Seconds to wait for a machine's answer.
@@ -59,11 +60,30 @@ class VolumeWork:
                 await self._step(operation.source, volume, "delete")
         return operation
 
+    async def open_import(self) -> str:
+        """Open the stream of an import on the target; returns its ticket."""
+        target, volume = self._operation.target, self._operation.volume
+        ticket = await self._ticket(target, volume)
+        await self._step(target, volume, "stage", ticket=ticket)
+        return ticket
+
+    async def write_import(self, ticket: str, offset: int, data: bytes) -> None:
+        """Append to the stream of an import.  Without data, verify what has arrived, and write it to the disk."""
+        target, volume = self._operation.target, self._operation.volume
+        try:
+            await self._workers.streams(target, ticket).write([Piece(volume, offset, data, is_last=not data)])
+        except Exception as error:
+            raise self._named(target, error) from None
+        if not data:
+            await self._step(target, volume, "finish", ticket=ticket)
+
     async def _check(self) -> VolumeOperation:
         operation, total, shared, paths, snapshot = self._operation, 0, [], {}, ""
         for volume in operation.copied:
             if operation.kind == "move":
                 found = await self._step(operation.source, volume, "measure")
+            elif operation.kind == "import":
+                found = Progress(size=operation.total_bytes)
             else:
                 found = await self._step(operation.target, volume, "find")
             room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)

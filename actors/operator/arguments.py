@@ -22,6 +22,10 @@ class Arguments(Struct, frozen=True, omit_defaults=True):
         """The units that the command acts on, as the caller wrote them: what an operator may do depends on them."""
         return []
 
+    def named_application(self) -> str:
+        """The application that the command acts on, if it has one; its operators may then send the command."""
+        return ""
+
 
 class UnitArguments(Arguments, frozen=True):
     """A command about one unit."""

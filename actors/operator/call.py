@@ -99,6 +99,16 @@ class Call:
         """Whether the caller may change what units run, but not as whom, where and with what."""
         return self._who is not None and self._who.access.role is not Role.ADMINISTRATOR
 
+    @property
+    def caller(self) -> str:
+        """The name of who sent the command."""
+        return self._who.name if self._who is not None else "a host"
+
+    @property
+    def applications(self) -> tuple[str, ...]:
+        """The applications of a caller who is an operator."""
+        return self._who.access.applications if self._who is not None else ()
+
     def wall(self) -> float:
         """The Unix time."""
         return self.fleet.wall()

@@ -34,11 +34,11 @@ from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
 #: The verbs that an agent may send to the control actor of another machine.
-AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", blob.READ_HERE.name)
+AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", "image.unused", blob.READ_HERE.name)
 #: The verbs that a client without a certificate may send.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.
-MIRRORED_VERBS = ("unit.", "machine.", "volume.")
+MIRRORED_VERBS = ("unit.", "machine.", "volume.", "app.", "image.")
 #: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
 CHECK_WAITS_S = 0.25
 

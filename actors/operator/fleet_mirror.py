@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from brain.store import Item
+from fleet.apps.records import APPS, RELEASES
 from fleet.deploy.restart import RESTARTS
 from fleet.records import (
     ALIVE,
@@ -65,6 +66,8 @@ MIRRORED = (
     LOCKS,
     VOLUMES,
     VOLUME_OPERATIONS,
+    RELEASES,
+    APPS,
 )
 #: Records that are kept decoded; all are dropped when there are more.
 RECORDS_MAX = 200_000

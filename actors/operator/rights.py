@@ -10,10 +10,13 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from fleet.apps.records import set_of
+from fleet.container.engine_keys import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
+from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
 from ..leader.stored_units import StoredUnits
@@ -24,7 +27,7 @@ from .commands.edits import UNITS_MAX, instance, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 
-__all__ = ["Forbidden", "check", "check_change", "matches"]
+__all__ = ["Forbidden", "check", "check_change", "check_file", "check_scale", "matches"]
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -40,6 +43,8 @@ _PROCESS_KEYS = frozenset(
 _CONTAINER_KEYS = frozenset(
     {("Unit", "Description"), ("Container", "Environment"), ("Container", "Exec"), ("Container", "Image")}
 )
+#: It may change these too; ``commands/shipped.py`` checks whose versions they name.
+_VERSION_KEYS = frozenset({("X-Argosy", FILE_VERSION_KEY), ("X-Argosy", SECRET_VERSION_KEY)})
 
 #: Characters that are a line break or white space to only some readers of unit files, and control characters.
 _AMBIGUOUS = re.compile(r"[^\S \t]|[\x00-\x08\x0a-\x1f\x7f-\x9f\ufeff]")
@@ -63,14 +68,21 @@ def check(
         return
     if right is Right.ADMINISTER or access.role is Role.READER:
         raise Forbidden(f"{verb} needs {right.value}; your role is {access.role}")
+    yours = ", ".join([*access.units, *(f"those of the application {name}" for name in access.applications)])
+    if application := arguments.named_application():  # the command checks its files
+        if application not in access.applications:
+            raise Forbidden(f"{application[:80]} is not your application; your units are {yours}")
+        return
     known = stored()
     units = _units(arguments, known)
     if not units:
-        raise Forbidden(f"{verb}: an operator names the units; yours are {', '.join(access.units)}")
+        raise Forbidden(f"{verb}: an operator names the units; yours are {yours}")
     for unit in units:
-        is_own = unit in access.units if _is_pattern(unit) else matches(access.units, unit)
+        is_own = (
+            unit in access.units if _is_pattern(unit) else matches(access.units, unit) or _is_of(access, unit, known)
+        )
         if not is_own:
-            raise Forbidden(f"{unit} is not one of your units, which are {', '.join(access.units)}")
+            raise Forbidden(f"{unit} is not one of your units, which are {yours}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
         if unit not in known and not _is_pattern(unit) and _leaves_its_directory(names.parse(unit).instance):
@@ -83,10 +95,10 @@ def check(
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
         for file in arguments.files:
-            _check_file(file, known)
+            check_file(file, known)
     elif isinstance(arguments, ScaleArguments):
         for unit in units:
-            _check_scale(unit, arguments.count, known)
+            check_scale(unit, arguments.count, known)
     elif right is Right.ENTER:
         for unit in units:
             _check_session(unit, known, states_of(unit))
@@ -108,6 +120,12 @@ def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     return units
 
 
+def _is_of(access: Access, unit: str, known: StoredUnits) -> bool:
+    """Whether a unit, or its template, belongs to one of the operator's applications."""
+    sets = {set_of(application) for application in access.applications}
+    return any(name in known and known[name].record.set in sets for name in (unit, names.parse(unit).template))
+
+
 def _is_pattern(text: str) -> bool:
     return any(char in text for char in "*?[")
 
@@ -127,7 +145,7 @@ def _check_new_instance(unit: str, known: StoredUnits) -> None:
         )
 
 
-def _check_scale(template: str, count: int, known: StoredUnits) -> None:
+def check_scale(template: str, count: int, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if the number of a new instance would be the id of its user or group."""
     if template not in known:
         return
@@ -136,7 +154,7 @@ def _check_scale(template: str, count: int, known: StoredUnits) -> None:
         _check_new_instance(new, known)
 
 
-def _check_file(file: UnitFile, known: StoredUnits) -> None:
+def check_file(file: UnitFile, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if an operator's file changes more than what the unit runs."""
     unit = names.parse(file.name).full
     content, _ = file.merged()
@@ -226,9 +244,9 @@ def _check_text(unit: str, stored: str, content: str) -> None:
 def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
+    exempt = open_keys | _VERSION_KEYS
     kept, given = (
-        [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in open_keys]
-        for settings in (old, new)
+        [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in exempt] for settings in (old, new)
     )
     if kept != given:
         section, key, _ = min({*kept} ^ {*given} or given)
@@ -257,6 +275,8 @@ def _is_root(user: str) -> bool:
 
 def _root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
+    if spec.container is not None and (key := way_to_machine(spec.container)):
+        return f"has {key}=, by which root in the container is root on the machine: only administrators change it"
     if spec.container is not None:  # the commands may trust what the container has written
         problem = "has commands in [Service], which run as root on the machine: only administrators change it"
         return problem if machine_commands(spec) else ""

@@ -9,6 +9,8 @@ from .call import Call, Definition, Right
 from .commands import (
     access,
     actors,
+    app_releases,
+    apps,
     blobs,
     certificates,
     cluster,
@@ -16,6 +18,10 @@ from .commands import (
     events,
     explanations,
     identity,
+    image_hosts,
+    image_listings,
+    image_pins,
+    image_pushes,
     images,
     ingress,
     keys,
@@ -35,22 +41,28 @@ from .commands import (
     rollouts,
     routes,
     scaling,
+    secret_versions,
     secrets,
     services,
     sessions,
+    shipped,
     store,
     units,
     update_policy,
     volume_backups,
     volume_copies,
+    volume_imports,
     volume_operations,
     volumes,
 )
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
+from .verbs import app as app_verbs
 from .verbs import cluster as cluster_verbs
+from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
+from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
 from .verbs import network as network_verbs
 
@@ -105,6 +117,20 @@ _ROWS = (
     _define(deploy.FETCH_HERE, ADMINISTER, images.fetch_image),
     _define(deploy.PLAN, READ, plans.plan),
     _define(deploy.APPLY, ADMINISTER, plans.apply),
+    # applications
+    _define(app_verbs.PLAN, READ, app_releases.plan),
+    _define(app_verbs.DEPLOY, OPERATE, app_releases.deploy),
+    _define(app_verbs.ROLLBACK, OPERATE, app_releases.roll_back),
+    _define(app_verbs.RESTART, OPERATE, apps.restart),
+    _define(app_verbs.REMOVE, OPERATE, apps.remove),
+    _define(app_verbs.LIST, LOOK, apps.list_apps),
+    _define(app_verbs.STATUS, READ, apps.show_status),
+    _define(app_verbs.RELEASES, READ, apps.list_releases),
+    # shipped files and versions of secrets
+    _define(file_verbs.OFFER, OPERATE, shipped.offer, is_logged=False),
+    _define(file_verbs.PUT, OPERATE, shipped.put, is_logged=False),
+    _define(file_verbs.PLAN_SECRET, OPERATE, secret_versions.plan, is_logged=False),
+    _define(file_verbs.PIN_SECRET, OPERATE, secret_versions.pin),
     # machines
     _define(machine.LIST, LOOK, machines.list_machines),
     _define(machine.SHOW, LOOK, machines.show),
@@ -120,6 +146,8 @@ _ROWS = (
     _define(volume.FORGET, ADMINISTER, volumes.forget),
     _define(volume.START_MOVE, ADMINISTER, volume_operations.move),
     _define(volume.RESTORE, ADMINISTER, volume_operations.restore),
+    _define(volume.IMPORT, ADMINISTER, volume_imports.begin),
+    _define(volume.IMPORT_PIECE, ADMINISTER, volume_imports.write, is_logged=False),
     _define(volume.CANCEL, ADMINISTER, volume_operations.cancel),
     _define(volume.OPERATION, LOOK, volume_operations.show),
     _define(volume.BACKUPS, ADMINISTER, volume_backups.list_backups, is_logged=False),
@@ -136,6 +164,22 @@ _ROWS = (
     _define(volume.WRITE_HERE, ADMINISTER, volume_copies.write_here),
     _define(volume.FINISH_HERE, ADMINISTER, volume_copies.finish_here),
     _define(volume.DELETE_HERE, ADMINISTER, volume_copies.delete_here),
+    # images
+    _define(image_verbs.SHOW, OPERATE, image_pushes.show, is_logged=False),
+    _define(image_verbs.BEGIN, OPERATE, image_pushes.begin, is_logged=False),
+    _define(image_verbs.WRITE, OPERATE, image_pushes.write, is_logged=False),
+    _define(image_verbs.COPY, OPERATE, image_pushes.copy, is_logged=False),
+    _define(image_verbs.PUSH, OPERATE, image_pushes.push),
+    _define(image_verbs.RESOLVE, OPERATE, image_pins.resolve, is_logged=False),
+    _define(image_verbs.LIST, READ, image_listings.list_images),
+    _define(image_verbs.PRUNE, ADMINISTER, image_listings.prune),
+    _define(image_verbs.UNUSED, ADMINISTER, image_listings.list_unused, is_logged=False),
+    _define(image_verbs.SURVEY_HERE, ADMINISTER, image_hosts.survey, is_logged=False),
+    _define(image_verbs.CLAIM_HERE, ADMINISTER, image_hosts.claim, is_logged=False),
+    _define(image_verbs.GATHER_HERE, ADMINISTER, image_hosts.gather, is_logged=False),
+    _define(image_verbs.RELEASE_HERE, ADMINISTER, image_hosts.release, is_logged=False),
+    _define(image_verbs.CLEAN_HERE, ADMINISTER, image_hosts.clean),
+    _define(image_verbs.FIND_HERE, ADMINISTER, image_hosts.find, is_logged=False),
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),

@@ -69,6 +69,14 @@ class ReadSpecifiers:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadPiece:
+    """Ask the machine: a piece of the archive of a shipped file; None if it does not exist."""
+
+    version: str
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class ReadSecrets:
     """Ask the machine: secrets by name; the answer leaves out those that do not exist."""
 

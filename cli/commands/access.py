@@ -26,7 +26,7 @@ POLL_S = 0.5
 _COLUMNS: show.Columns = [
     ("NAME", "name"),
     ("ROLE", "role"),
-    ("UNITS", "units"),
+    ("UNITS", lambda row: [*row["units"], *(f"app:{name}" for name in row.get("applications", ()))]),
     ("BY", lambda row: ", ".join(kind for kind in ("certificate", "token") if row[kind])),
     ("UNTIL", lambda row: show.day(row["ends"])),
     ("STATE", "state"),
@@ -42,13 +42,21 @@ def access() -> None:
 @click.argument("name")
 @click.option("--role", type=click.Choice([role.value for role in Role]), default="reader", show_default=True)
 @click.option("--units", multiple=True, help="An operator's units, as a pattern of names like 'api@*'; repeatable.")
+@click.option("--app", "apps", multiple=True, help="An application that an operator deploys and runs; repeatable.")
 @click.option("--ttl", default="365d", show_default=True, help="How long the access lasts.")
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="The context file; default: NAME.toml.")
 @click.option("--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead.")
 @answers
 @pass_session
 def access_grant(
-    session: ClientSession, name: str, role: str, units: tuple[str, ...], ttl: str, out: Path | None, wants_token: bool
+    session: ClientSession,
+    name: str,
+    role: str,
+    units: tuple[str, ...],
+    apps: tuple[str, ...],
+    ttl: str,
+    out: Path | None,
+    wants_token: bool,
 ) -> Answer:
     """Let a person or program operate the fleet in a role.
 
@@ -59,7 +67,9 @@ def access_grant(
     except (ValueError, OverflowError) as error:
         die(f"--ttl {ttl}: {error}", USAGE)
     if wants_token:
-        answer = session.call(access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s))
+        answer = session.call(
+            access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, applications=list(apps))
+        )
         return Answer(answer, answer["token"])
     from transport import ca, tls
 
@@ -67,7 +77,9 @@ def access_grant(
     if file.exists():
         die(f"--out {file}: exists already; remove it, or name another file", USAGE)
     request, key = ca.make_request()
-    answer = session.call(access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, request=request))
+    answer = session.call(
+        access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, applications=list(apps), request=request)
+    )
     try:
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
         Context(file, tuple(answer["endpoints"]), identity).save()

@@ -57,9 +57,11 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
     Instances that do not become healthy return to their old file.  Exits with 1 when an update was rolled
     back, paused or failed.
     """
-    from ..units.files import read_files
+    from ..files.shipping import ship_files
+    from ..units.files import read_files, with_builds
 
-    answer = session.call(deploy_verbs.UPDATE(files=read_files(files), policy=policy))
+    found = with_builds(session, ship_files(session, read_files(files)))
+    answer = session.call(deploy_verbs.UPDATE(files=found, policy=policy))
     rows = [
         watch_rollout(session, row["unit"], no_block, as_json) if row["change"] in ("rollout", "under way") else row
         for row in answer["units"]

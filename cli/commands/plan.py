@@ -15,10 +15,11 @@ from actors.operator.verbs.deploy import PlanArguments
 from fleet.deploy.pruning import set_name
 from fleet.unitfile import names
 
+from ..files.shipping import ship_files
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
-from ..units.files import read_files
+from ..units.files import read_files, with_builds
 from ..units.origins import origin_of
 from .deploy import watch_rollout
 from .options import as_json_option, no_block_option, pass_session
@@ -42,12 +43,14 @@ def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return command
 
 
-def _arguments(paths: tuple[str, ...], group: str, prune: bool) -> PlanArguments:
+def _arguments(session: ClientSession, paths: tuple[str, ...], group: str, prune: bool, is_plan: bool) -> PlanArguments:
     """The arguments of a plan: the unit files, also those in directories, the name of the set, and its origin."""
-    found = read_files((str(Path(path)) for path in paths), with_folders=True)
+    found = ship_files(session, read_files((str(Path(path)) for path in paths), with_folders=True), dry_run=is_plan)
     folder = next((Path(path).resolve().name for path in paths if Path(path).is_dir()), "default")
     origin = origin_of([Path(path) for path in paths], named=bool(group))
-    return PlanArguments(found, set=group or set_name(folder), prune=prune, origin=origin)
+    return PlanArguments(
+        with_builds(session, found, is_plan), set=group or set_name(folder), prune=prune, origin=origin
+    )
 
 
 def _plan(session: ClientSession, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
@@ -75,7 +78,7 @@ def unit_plan(session: ClientSession, paths: tuple[str, ...], group: str, prune:
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
     """
-    arguments = _arguments(paths, group, prune)
+    arguments = _arguments(session, paths, group, prune, is_plan=True)
     try:
         plan = _plan(session, arguments, prune and not group)
     except SystemExit as ended:
@@ -131,7 +134,7 @@ def unit_apply(
 
     --prune refuses to act if units of the set may belong to another application; --set settles that.
     """
-    arguments, needs_origin = _arguments(paths, group, prune), prune and not group
+    arguments, needs_origin = _arguments(session, paths, group, prune, is_plan=False), prune and not group
     asks = not token and not yes and not as_json and sys.stdout.isatty()
     if asks:
         plan = _plan(session, arguments, needs_origin)

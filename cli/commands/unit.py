@@ -64,9 +64,11 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
-    from ..units.files import read_files
+    from ..files.shipping import ship_files
+    from ..units.files import read_files, with_builds
 
-    answer = session.call(unit_verbs.SUBMIT(files=read_files(files), replace=replace))
+    found = with_builds(session, ship_files(session, read_files(files)))
+    answer = session.call(unit_verbs.SUBMIT(files=found, replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
     return Answer(answer["units"], *lines, warnings=answer["warnings"], hint="'argosy unit start UNIT' runs one")
 
@@ -84,19 +86,22 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
     from fleet.unitfile import parser, syntax
     from runners.processes.supervisor import missing
 
+    from ..files.shipping import Shipment
     from ..output.screen import console
     from ..units.files import FileReader
 
     found = []
     for path in files:
-        reader = FileReader()
+        reader, shipment = FileReader(), Shipment()
         try:
             file = reader.read(path)
             whole, origins = file.merged()
             problems, notes = parser.verify(file.name, whole, file.path, origins, has_systemd=not missing())
+            if not problems:
+                shipment.add(file)
         except syntax.UnitFileError as error:
             problems, notes = error.problems, []
-        notes = reader.take_notes() + notes
+        notes = reader.take_notes() + notes + shipment.notes
         listed = [asdict(problem) for problem in problems]
         found.append({"file": path, "accepted": not problems, "problems": listed, "notes": notes})
         if not as_json:
@@ -149,11 +154,13 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
 
 
 def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], no_block: bool) -> Answer:
-    from ..units.files import read_files
+    from ..files.shipping import ship_files
+    from ..units.files import read_files, with_builds
 
     named = resolve(units)
     for file in (one.file for one in named if one.file):  # fleetctl starts files, too
-        for warning in session.call(unit_verbs.SUBMIT(files=read_files([file]), replace=False))["warnings"]:
+        files = with_builds(session, ship_files(session, read_files([file])))
+        for warning in session.call(unit_verbs.SUBMIT(files=files, replace=False))["warnings"]:
             warn(warning)  # at once: it may be why the start fails
     known = [one.name for one in named]
     answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import secrets
+import shutil
 import signal
 import subprocess
 import sys
@@ -22,6 +23,7 @@ from runners import boot as launcher
 from runners.containers import engine_networks
 from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
+from runners.units.shipped_files import root_of
 from transport import tls
 
 from ..session import TIMED_OUT, ClientSession, default_context, die
@@ -257,6 +259,7 @@ def stop_cluster(folder: Path) -> None:
             _signal(pid, signal.SIGKILL)
         kill_marked(str(home))
         Credentials(home).clear()
+        shutil.rmtree(root_of(home), ignore_errors=True)
     for home in homes(folder):
         engine_networks.remove_all(home)
 

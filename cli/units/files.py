@@ -10,12 +10,12 @@ from pathlib import Path
 
 from actors.operator.arguments import DropIn, UnitFile
 from fleet.container import companions
-from fleet.unitfile import dropins, limits, names, syntax
+from fleet.unitfile import dropins, limits, names, pins, syntax
 from fleet.unitfile.syntax import Problem, UnitFileError
 from kernel.text import TextError
 from kernel.text_file import read_text
 
-from ..session import USAGE, die, warn
+from ..session import USAGE, ClientSession, die, warn
 from .folders import DropInFolders, dropin_files, skipped_note, unit_files
 
 
@@ -51,6 +51,15 @@ def read_files(paths: Iterable[str], with_folders: bool = False) -> list[UnitFil
     return found
 
 
+def with_builds(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
+    """The files with the images of their ``.build`` files, which are built and, unless in a dry run, pushed."""
+    if not any(path.endswith(".build") for file in files for path in file.paths):
+        return files
+    from ..images.project import build_images
+
+    return build_images(session, files, dry_run)
+
+
 class FileReader:
     """Reads the files of one command, up to its limits.  Its methods raise :class:`UnitFileError`."""
 
@@ -75,6 +84,8 @@ class FileReader:
         files, others = unit_files(folder)
         found = [self.read(str(file)) for file in files]
         skipped = [other for other in others if not self._folders.is_used(other) and not self.has_added(other)]
+        shipped = {source.partition("/")[0] for file in found for source in _sources(file)}
+        skipped = [other for other in skipped if other.name not in shipped]
         self._note(skipped_note(folder, skipped, "a unit file, or a folder with drop-ins of one"))
         if not found:
             raise _error(folder, f"there are no unit files ({', '.join(f'*{end}' for end in names.FILE_SUFFIXES)})")
@@ -201,6 +212,13 @@ def _aliases(content: str, name: names.UnitName) -> list[names.UnitName]:
                 with suppress(names.NameError_):
                     found.append(names.parse(word))
     return [alias for alias in found[: limits.ENTRIES_MAX] if alias.is_template == name.is_template]
+
+
+def _sources(file: UnitFile) -> list[str]:
+    """What a file or its drop-ins name in ``File=``."""
+    return [
+        source for text in (file.content, *(part.content for part in file.dropins)) for source in pins.sources(text)
+    ]
 
 
 def _size(parts: list[DropIn]) -> int:

@@ -6,6 +6,7 @@ snapshots and its backups hold ciphertext only.  AES-256-GCM, with the secret's 
 
 from __future__ import annotations
 
+import hmac
 import re
 
 from kernel.errors import CodedError
@@ -53,6 +54,11 @@ class Keyring:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
         return EncryptedSecret(key, nonce, AESGCM(self.keys[key]).encrypt(nonce, value, name.encode())).dump()
+
+    def fingerprint(self, key: str, name: str, value: bytes) -> str:
+        """An id for a value of a secret, from which nobody without the key can guess the value."""
+        derived = hmac.digest(self.keys[key], b"argosy: versions of secrets", "sha256")
+        return hmac.digest(derived, name.encode() + b"\0" + value, "sha256")[:16].hex()
 
     def lacks(self, stored: bytes) -> bool:
         """Whether a stored secret is encrypted with a key that is not here."""

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
-from . import mounts
+from . import engine_keys, inline_secrets, mounts
 from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
@@ -58,15 +59,15 @@ def create_arguments(
     zone = {"TZ": spec.timezone} if spec.timezone not in ("", "local") else {}
     exposed = [f"{p.port}/{p.protocol}" for p in spec.publish] + spec.expose
     out: dict[str, Any] = {
-        "Image": spec.image,
+        "Image": local_name(spec.image),
         "Env": [f"{key}={value}" for key, value in (zone | environment | spec.environment).items()],
         "Labels": {"argosy.unit": unit, **spec.labels, **labels},
         "StopTimeout": spec.stop_timeout,
         "AttachStdin": False,
         "AttachStdout": False,
         "AttachStderr": False,
-        "Tty": False,
-        "OpenStdin": False,
+        "Tty": spec.has_tty,
+        "OpenStdin": spec.opens_stdin,
         "HostConfig": _host_config(spec, ports),
     }
     optional: dict[str, Any] = {
@@ -75,6 +76,7 @@ def create_arguments(
         "User": f"{spec.user}:{spec.group}" if spec.group else spec.user,
         "WorkingDir": spec.working_dir,
         "Hostname": spec.hostname,
+        "Domainname": spec.domain_name,
         "StopSignal": spec.stop_signal,
         "ExposedPorts": {port: {} for port in exposed},
         "Volumes": {target: {} for target in spec.anonymous_volumes},
@@ -143,6 +145,11 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
         "Annotations": spec.annotations,
         "IpcMode": "shareable" if spec.is_pod else "",
         "UsernsMode": "host" if spec.shares_users else "",
+        "Privileged": spec.is_privileged,
+        "Runtime": spec.runtime,
+        "CpusetCpus": spec.cpu_set,
+        "DeviceCgroupRules": spec.device_rules,
+        **{engine_keys.NAMESPACES[kind]: "host" for kind in spec.host_namespaces},
     }
     out.update({key: value for key, value in optional.items() if value})
     return out
@@ -263,8 +270,9 @@ def run_arguments(
     ``kept``: what :func:`secret_names` asked for; raises ``ValueError`` if one of the
     container's is missing, or cannot be a variable.
     """
-    of_secrets, files = secrets.resolve(spec.secrets, kept)
+    of_secrets, files = secrets.resolve(inline_secrets.others(spec), kept)
     create = create_arguments(spec, unit, environment | of_secrets, labels, ports, of_service)
+    create = inline_secrets.filled(create, spec, kept)
     preparation = Preparation(
         tuple(spec.directories),
         tuple(spec.optional_devices),

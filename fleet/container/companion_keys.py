@@ -1,4 +1,4 @@
-"""The keys of ``.volume``, ``.image`` and ``.network`` files (podman-systemd.unit(5))."""
+"""The keys of ``.volume``, ``.image``, ``.network`` and ``.build`` files (podman-systemd.unit(5))."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ KEYS = {
     "Volume": ("VolumeName", "Driver", "Device", "Type", "Options", "Copy", "Label", "User", "Group", "UID", "GID"),
     "Image": ("Image", "Policy", "Retry", "RetryDelay", "OS", "Arch", "Variant"),
     "Network": ("NetworkName", "Internal", "DisableDNS", "DNS", "Driver", "IPAMDriver", "IPv6", "Options"),
+    "Build": tuple(
+        "ImageTag File SetWorkingDirectory Target BuildArg Environment Label Network Pull Arch Variant Secret "
+        "PodmanArgs Inline".split()
+    ),
 }
 IGNORED = {
     "Volume": {"ServiceName": _NO_SERVICE},
@@ -39,6 +43,12 @@ IGNORED = {
         "Label": "the network is no object of the engine",
         "NetworkDeleteOnStop": "a network exists for as long as it has members",
     },
+    "Build": {
+        "ServiceName": _NO_SERVICE,
+        "Annotation": "the manifest of a pushed image has no annotations; use Label=",
+        "ForceRM": "intermediate containers are always removed",
+        **dict.fromkeys(("AuthFile", "TLSVerify", "Retry", "RetryDelay"), "the client's engine pulls the base images"),
+    },
 }
 REFUSED = {
     "Volume": {**_COMMON, "Image": "the Docker Engine makes no volumes of images"},
@@ -48,6 +58,11 @@ REFUSED = {
         "DecryptionKey": "the Docker Engine does not decrypt images",
     },
     "Network": _COMMON,
+    "Build": {
+        **dict.fromkeys(("ContainersConfModule", "GlobalArgs"), _FOR_PODMAN),
+        **dict.fromkeys(("DNS", "DNSOption", "DNSSearch", "GroupAdd", "Volume"), "docker build has no such option"),
+        "IgnoreFile": "docker build reads .dockerignore in the context",
+    },
 }
 #: Sections that describe the service which Quadlet would make of the file.
 _OF_SERVICE = ("Unit", "Service", "Install", "Quadlet")
@@ -67,7 +82,7 @@ class ImageFile:
     defaults: list[Word]  # for the container's own keys
 
 
-def _words(name: str, settings: list[Setting], findings: Findings) -> list[Word]:
+def own_words(name: str, settings: list[Setting], findings: Findings) -> list[Word]:
     """The words of a file's own section that have an effect."""
     kind = companions.KINDS[name[name.rindex(".") :]]
     known = {*KEYS[kind], *IGNORED[kind], *REFUSED[kind]}
@@ -94,7 +109,7 @@ def _words(name: str, settings: list[Setting], findings: Findings) -> list[Word]
 
 def image_file(name: str, settings: list[Setting], user: Setting, findings: Findings) -> ImageFile:
     """Read an ``.image`` file; ``user``: the assignment that names it.  Raises ``ValueError``."""
-    given = {word.key: word for word in _words(name, settings, findings)}
+    given = {word.key: word for word in own_words(name, settings, findings)}
     if "Image" not in given:
         raise ValueError(f"{name} needs an Image=")
     system, machine, variant = (given[key].text if key in given else "" for key in ("OS", "Arch", "Variant"))
@@ -114,7 +129,7 @@ def network_file(
     """Read a ``.network`` file; returns the network and its name servers.  Raises ``ValueError``."""
     network = PrivateNetwork(expand(_default_name(name)))
     servers: list[str] = []
-    for word in _words(name, settings, findings):
+    for word in own_words(name, settings, findings):
         try:
             if word.key == "DNS":
                 servers += map(values.address, expand(word.text).replace(",", " ").split())
@@ -156,7 +171,7 @@ def volume_file(name: str, settings: list[Setting], expand: Expand, findings: Fi
     """Read a ``.volume`` file; raises ``ValueError``."""
     volume = VolumeSpec(expand(_default_name(name)))
     given: dict[str, Word] = {}
-    for word in _words(name, settings, findings):
+    for word in own_words(name, settings, findings):
         try:
             given[word.key] = Word(word.key, expand(word.text), word.setting)
             _take(volume, word.key, given[word.key].text)

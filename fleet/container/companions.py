@@ -19,15 +19,15 @@ from . import mounts, podman_args, words
 from .words import Findings, Word
 
 #: The suffixes of the files, each with the name of its section.
-KINDS = {".volume": "Volume", ".image": "Image", ".network": "Network", ".pod": "Pod"}
+KINDS = {".volume": "Volume", ".image": "Image", ".network": "Network", ".pod": "Pod", ".build": "Build"}
 #: Those that are no units.
-SUFFIXES = (".volume", ".image", ".network")
+SUFFIXES = (".volume", ".image", ".network", ".build")
 #: The sections that make a unit a container.
 SECTIONS = ("Container", "Pod")
 #: The maximum number of such files for one container.
 FILES_MAX = 50
 DIRECTORY_KEY = "X-Directory"
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(volume|image|network|pod)")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(volume|image|network|pod|build)")
 _HEADER = re.compile(r"^[ \t]*\[([^\]\n]*)\][ \t\r]*$", re.MULTILINE)
 
 
@@ -64,7 +64,7 @@ def directory_of(settings: Iterable[Setting]) -> str:
 
 def user_of(name: str) -> str:
     """The text of the simplest container that uses this file."""
-    if name.endswith(".image"):
+    if name.endswith((".image", ".build")):
         return f"[Container]\nImage={name}\n"
     line = f"Network={name}" if name.endswith(".network") else f"Volume={name}:/any"
     return f"[Container]\nImage=any\n{line}\n"
@@ -120,7 +120,7 @@ def resolved(word: Word, of_file: Callable[[str], str], of_path: Callable[[str],
         return of_path(text) if text.startswith(".") else of_file(text) if text.endswith(".volume") else text
 
     text = word.text
-    if word.key == "Image" and text.endswith(".image"):
+    if word.key == "Image" and text.endswith((".image", ".build")):
         return of_file(text)
     if word.key == "EnvironmentFile":
         path = text.removeprefix("-")

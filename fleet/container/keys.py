@@ -1,4 +1,4 @@
-"""The keys of [Container]: those of Quadlet, podman-systemd.unit(5).
+"""The keys of [Container]: those of Quadlet, podman-systemd.unit(5), and those of ``engine_keys.py``.
 
 Each is in ``KEYS`` (and has an effect, or is refused with the reason) or in ``IGNORED`` (harmless here, with the
 reason).  A handler takes one word of its key, as Podman's command line would: ``words.py`` has split the value, and
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import secrets, syntax
-from . import mounts, networks, values
+from . import engine_keys, mounts, networks, values
 from .section import ContainerSpec
 from .values import absolute, boolean, finite, matching
 
@@ -123,8 +123,6 @@ def _ports(attribute: str, parse: Callable[[str], list[Any]]) -> Parser:
 
 
 def _image(spec: ContainerSpec, value: str) -> None:
-    if value.endswith(".build"):
-        raise ValueError(f"{value!r}: .build files are not supported; push the image to a registry and name it here")
     spec.image = values.image(value)
 
 
@@ -176,6 +174,13 @@ def _annotation(spec: ContainerSpec, value: str) -> str:
 def _secret(value: str) -> list[secrets.Secret]:
     options = sorted(value.split(","), key=lambda option: not option.startswith("source="))
     return [secrets.parse(re.sub(r",[UG]ID=", lambda name: name[0].lower(), ",".join(options).removeprefix("source=")))]
+
+
+def _take_secret(spec: ContainerSpec, value: str) -> None:
+    text, is_inline = re.subn(r",type=inline(?=,|$)", ",type=env", value)
+    spec.secrets += _secret(text)
+    if is_inline:
+        spec.inline_secrets.add(spec.secrets[-1].target)
 
 
 def _ulimit(spec: ContainerSpec, value: str) -> str | None:
@@ -280,7 +285,7 @@ KEYS: dict[str, Parser] = {
     "Annotation": _annotation,
     "RunInit": _parsed("run_init", boolean),
     "Volume": mounts.take_volume,
-    "Secret": _listed("secrets", _secret),
+    "Secret": _take_secret,
     "Mount": mounts.take_mount,
     "Tmpfs": mounts.take_tmpfs,
     "VolatileTmp": mounts.take_volatile_tmp,
@@ -331,6 +336,7 @@ KEYS: dict[str, Parser] = {
     "ReloadSignal": _parsed("reload_signal", values.any_signal),
     "LogDriver": _log_driver,
     "LogOpt": _pair("log_options", matching(r"[a-z][a-z0-9-]*", "the name of an option of a log driver")),
+    **engine_keys.KEYS,
     **{key: _refused(reason) for key, reason in REFUSED.items()},
 }
 #: Keys that have no handler, because ``reading.py`` turns them into other keys or into a name of the unit.

@@ -12,7 +12,7 @@ from .section import ContainerSpec, VolumeSpec
 from .values import absolute
 
 PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
-_OPTIONS = ("ro", "rw", "z", "Z", "U", "nocopy", *PROPAGATION)
+_OPTIONS = ("ro", "rw", "z", "Z", "U", "nocopy", "create", *PROPAGATION)
 #: Options that say what the engine does anyway.
 _DEFAULTS = ("copy", "dev", "exec", "suid", "rbind", "cached", "delegated", "consistent", "consistency")
 #: Options of Podman that the Docker Engine lacks.
@@ -55,10 +55,11 @@ def take_volume(spec: ContainerSpec, value: str) -> str | None:
             raise ValueError(f"option {option!r} is not one of {', '.join(_OPTIONS)}")
     absolute(target)
     warning = _take_chown(spec, source, target) if "U" in options else None
-    options = [option for option in options if option != "U"]
+    options = [option for option in options if option not in ("U", "create")]
+    creates = not {"z", "Z", "create"}.isdisjoint(written.split(","))
     if source in spec.volume_files:
         spec.mounts.append(_volume(spec.volume_files[source], target, "ro" in options, "nocopy" in options))
-    elif source.startswith("/") and not {"z", "Z"} & {*options}:
+    elif source.startswith("/") and not creates:
         spec.volumes.append(bind(source, target, options))
     elif source.startswith("/") or values.VOLUME_NAME.fullmatch(source):
         # only this form relabels; it also creates a missing source
@@ -227,7 +228,7 @@ def writable_paths(spec: ContainerSpec) -> list[str]:
     """The paths of the machine that the container can write to."""
     found = [m["Source"] for m in spec.volumes + spec.mounts if m["Type"] == "bind" and not m["ReadOnly"]]
     for written in spec.binds:
-        source, _, options = written.split(":", 2) if written.startswith("/") else ("", "", "ro")
+        source, _, options = f"{written}:".split(":")[:3] if written.startswith("/") else ("", "", "ro")
         if "ro" not in options.split(","):
             found.append(source)
     volumes = spec.volume_files.values()

@@ -14,6 +14,8 @@ _WITH_VALUE = {
         "AddHost": "--add-host",
         "Annotation": "--annotation",
         "ContainerName": "--name",
+        "CpuSet": "--cpuset-cpus",
+        "DeviceRule": "--device-cgroup-rule",
         "DNS": "--dns",
         "DNSOption": "--dns-option --dns-opt",
         "DNSSearch": "--dns-search",
@@ -40,6 +42,7 @@ _WITH_VALUE = {
         "PidsLimit": "--pids-limit",
         "PublishPort": "--publish -p",
         "Pull": "--pull",
+        "Runtime": "--runtime",
         "Secret": "--secret",
         "ShmSize": "--shm-size",
         "StopSignal": "--stop-signal",
@@ -56,7 +59,15 @@ _WITH_VALUE = {
     for flag in flags.split()
 }
 _SWITCHES = {"--init": "RunInit", "--read-only": "ReadOnly", "--read-only-tmpfs": "ReadOnlyTmpfs"}
+_SWITCHES |= {
+    "--privileged": "Privileged",
+    "--tty": "Tty",
+    "-t": "Tty",
+    "--interactive": "OpenStdin",
+    "-i": "OpenStdin",
+}
 _HINTS = {"--cpus": "CPUQuota= in [Service]", "--cpu-shares": "CPUWeight= in [Service]"}
+_HINTS |= dict.fromkeys(("--pid", "--ipc", "--uts", "--cgroupns"), "HostNamespace=")
 
 
 def translated(words: list[Word], findings: Findings) -> Iterator[Word]:

@@ -13,6 +13,7 @@ from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
 from . import (
     assembly,
+    build_file,
     companion_keys,
     companions,
     keys,
@@ -143,6 +144,8 @@ class _Reader:
     def _of_file(self, name: str, user: Word) -> str:
         """The image or the volume that a file describes."""
         settings = self._file(name, user)
+        if name.endswith(".build"):  # a drop-in replaces this name once the image is pushed
+            return build_file.read(name, settings, self.findings).tags[0]
         if name.endswith(".image"):
             image = companion_keys.image_file(name, settings, user.setting, self.findings)
             self.inner.platform, self._defaults = image.platform, image.defaults

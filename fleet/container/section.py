@@ -83,6 +83,10 @@ class ContainerSpec:
     labels: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
     run_init: bool = False
+    has_tty: bool = False
+    opens_stdin: bool = False
+    runtime: str = ""  # empty: the engine's default
+    domain_name: str = ""
     # storage
     binds: list[str] = field(default_factory=list)
     #: Volume= with a path, as mounts: unlike binds, these do not create a missing source
@@ -114,6 +118,7 @@ class ContainerSpec:
     dns_options: list[str] = field(default_factory=list)
     dns_search: list[str] = field(default_factory=list)
     secrets: list[Secret] = field(default_factory=list)
+    inline_secrets: set[str] = field(default_factory=set)  # the targets of those with type=inline
     # limits and privileges
     memory: int = 0  # bytes; 0: no limit
     memory_and_swap: int = 0  # bytes; 0: twice the memory; from [Service]'s MemorySwapMax=
@@ -128,6 +133,10 @@ class ContainerSpec:
     masked: list[str] = field(default_factory=list)
     unmasked: list[str] = field(default_factory=list)  # patterns
     shares_users: bool = False  # UserNS=host
+    is_privileged: bool = False
+    host_namespaces: list[str] = field(default_factory=list)
+    device_rules: list[str] = field(default_factory=list)
+    cpu_set: str = ""
     sysctls: dict[str, str] = field(default_factory=dict)
     no_new_privileges: bool = False
     seccomp_profile: str = ""

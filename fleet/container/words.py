@@ -36,9 +36,11 @@ _FORMS = {
         Form.TEXT_OR_EMPTY: "Entrypoint ReadOnlyTmpfs HttpProxy Copy",
         Form.COMMAND: "Exec ReloadCmd",
         Form.LINES: "AddHost ContainersConfModule DNS DNSOption DNSSearch ExposeHostPort GroupAdd Network NetworkAlias "
-        "PublishPort Tmpfs Ulimit Volume",
-        Form.NAMES: "AddCapability AddDevice DropCapability GIDMap LogOpt RemapGid RemapUid Sysctl UIDMap",
-        Form.ARGUMENTS: "Annotation Environment EnvironmentFile GlobalArgs Label Mask Mount PodmanArgs Secret Unmask",
+        "ImageTag PublishPort Tmpfs Ulimit Volume DeviceRule",
+        Form.NAMES: "AddCapability AddDevice DropCapability GIDMap LogOpt RemapGid RemapUid Sysctl UIDMap "
+        "HostNamespace",
+        Form.ARGUMENTS: "Annotation BuildArg Environment EnvironmentFile GlobalArgs Label Mask Mount PodmanArgs "
+        "Inline Secret Unmask",
     }.items()
     for key in keys.split()
 }

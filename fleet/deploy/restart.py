@@ -26,6 +26,7 @@ class RestartRecord(Record, frozen=True):
     restarted: tuple[str, ...]  # those that are not healthy again yet
     since: float  # the last progress, in seconds since 1970
     failure: str = ""  # why nothing more is restarted
+    is_alone: bool = False  # the units that require them are not restarted with them
 
     @property
     def units(self) -> list[str]:
@@ -64,7 +65,7 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
     chosen = (*(unit for unit in waiting if unit in down), *healthy[: max(0, unavailable - len(down))])[:STEP_UNITS_MAX]
     left = {unit: run for unit, run in waiting.items() if unit not in chosen}
     if (left, restarted) != (record.waiting, record.restarted):
-        return Step(RestartRecord(left, (*restarted, *chosen), now), chosen)
+        return Step(replace(record, waiting=left, restarted=(*restarted, *chosen), since=now), chosen)
     if now - record.since > deadline:
         unit = (*restarted, *down)[0]
         return Step(replace(record, failure=f"{unit} is not healthy after {deadline:g} s: {down[unit].reason}"))

@@ -93,7 +93,8 @@ class Step:
         """Whether instances with the new version run beside the targets."""
         record = self.record
         phase = record.resume or Phase.ROLLING if record.phase is Phase.PAUSED else record.phase
-        return record.surge > 0 and not record.fetch and phase in (Phase.CANARY, Phase.WAITING, Phase.ROLLING)
+        has_begun = not record.fetch and not record.jobs
+        return record.surge > 0 and has_begun and phase in (Phase.CANARY, Phase.WAITING, Phase.ROLLING)
 
 
 def begin(
@@ -210,6 +211,15 @@ def _is_settled(target: Target, changed: float | None, goal: str, monitor: float
     return changed is None or now - max(target.since, changed) >= monitor
 
 
+def monitored_for(record: RolloutRecord, targets: Mapping[str, Target], now: float) -> float | None:
+    """Seconds until the next target has been healthy for long enough; None if none is being monitored."""
+    healthy = (
+        (one.since, record.changed[name]) for name, one in targets.items() if one.well and name in record.changed
+    )
+    left = (max(times) + record.policy.monitor - now for times in healthy)
+    return min((seconds for seconds in left if seconds > 0), default=None)
+
+
 def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target], now: float) -> Step:
     """Change more targets to the new version, as far as the policy allows."""
     how, targets = record.policy, survey.targets
@@ -231,7 +241,9 @@ def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target
             detail = f"{healthy} of {len(first)} canaries are healthy: promote, or roll back"
             return Step(replace(record, phase=Phase.WAITING, reason=detail))
         todo, width = [name for name in todo if name in first], how.canary
-    chosen = todo[: max(0, width - len(survey.moving))]
+    is_proven = record.overlaps and any(name in record.changed for name in survey.settled)
+    busy = [name for name in survey.moving if not (is_proven and targets[name].well)]
+    chosen = todo[: max(0, width - len(busy))]
     ailing = [name for name in chosen if not targets[name].well and name not in record.ailing]
     record = replace(
         record,

@@ -11,7 +11,7 @@ from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
 from ..scheduling.dependencies import RELATIONS
-from . import command_lines, conditions, ignored, names, quoting, routes, secrets, syntax, values
+from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values
 from .draft import Draft
 from .quoting import Backslash
 from .spec import DIRECTORY_ROOTS, UnitSpec
@@ -349,6 +349,16 @@ def _secret(draft: Draft[UnitSpec], value: str) -> list[secrets.Secret]:
     return [secret]
 
 
+def _file(draft: Draft[UnitSpec], value: str) -> None:
+    if len(draft.spec.files) == files.FILES_MAX:
+        raise ValueError(f"unit_files_max: a unit has at most {files.FILES_MAX} File=; name their folder")
+    draft.spec.files += (files.parse(files.source_of(value), draft.expand(files.options_of(value))),)
+
+
+def _version(attribute: str, parse: Callable[[str], tuple[str, str]]) -> Handler:
+    return lambda draft, value: getattr(draft.spec, attribute).update([parse(value)])
+
+
 def _health_check(draft: Draft[UnitSpec], value: str) -> None:
     draft.health["kind"], draft.health["target"] = values.health_check(draft.expand(value))
     is_command = draft.health["kind"] == "exec"
@@ -477,6 +487,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Port": _port,
         "Announce": _parsed("announce", _announce),
         "Service": _service,
+        "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "HealthCheck": _health_check,
@@ -499,6 +510,9 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Update": _parsed("update", rollout.policy),
         "RemoveAfter": _duration("remove_after"),
         "Secret": _list("secrets", _secret),
+        "SecretVersion": _version("secret_versions", files.parse_secret_version),
+        "File": _file,
+        "FileVersion": _version("file_versions", files.parse_file_version),
         "Keys": _list("keys", _keys),
         "SharedVolumes": _words("shared_volumes"),
         "WithVolumes": _words("with_volumes"),

@@ -26,7 +26,7 @@ _OF_QUADLET = {
     ".volume": "a .volume file is a part of the containers that name it in Volume=",
     ".image": "an .image file is a part of the containers that name it in Image=",
     ".network": "a .network file is a part of the containers that name it in Network=",
-    ".build": ".build files are not supported; push the image to a registry, and name it in Image=",
+    ".build": "a .build file is a part of the containers that name it in Image=",
     ".kube": "the Docker Engine does not run Kubernetes YAML; write a .container file for each container",
     ".artifact": "the Docker Engine does not mount OCI artifacts; put the files into an image or a volume",
 }

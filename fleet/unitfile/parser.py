@@ -124,10 +124,14 @@ def verify(
 
 
 def secret_names(spec: UnitSpec) -> list[str]:
-    """The secrets, and logins of registries, that a unit needs for its start."""
-    if spec.container is not None:
-        return container.secret_names(spec.container)
-    return list(dict.fromkeys(secret.name for secret in spec.secrets))
+    """The stored names of the secrets, or of their fixed versions, and of the logins that a unit needs to start."""
+    needed = container.secret_names(spec.container) if spec.container is not None else used_secrets(spec)
+    return [spec.secret_versions.get(name, name) for name in needed]
+
+
+def used_secrets(spec: UnitSpec) -> list[str]:
+    """The names in a unit's ``Secret=``."""
+    return list(dict.fromkeys(secret.name for secret in (spec.container or spec).secrets))
 
 
 def _read_submitted(

@@ -14,10 +14,10 @@ from .spec import UnitSpec
 
 #: What an operator chooses, and what follows from it.
 _COMMANDS = "exec_condition exec_start_pre exec_start exec_start_post exec_reload exec_stop exec_stop_post"
-_OPEN_OF_PROCESS = frozenset(f"description environment {_COMMANDS}".split())
+_OPEN_OF_PROCESS = frozenset(f"description environment file_versions secret_versions {_COMMANDS}".split())
 _OPEN_OF_CONTAINER = frozenset(
     f"container.{name}" for name in "image platform pull retry retry_delay exec environment passed_variables".split()
-) | {"description"}
+) | {"description", "file_versions", "secret_versions"}
 #: What may differ between the dialects for the same lines, and gives a unit no access to anything.
 _HARMLESS = frozenset(("legacy_architecture", "legacy_environment_files", "timeout_stop_sec", "health")) | {
     f"container.{name}"

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from ..container import assembly, service
-from ..container.section import ContainerSpec
+from ..container.section import ContainerSpec, mounted_at
 from ..scheduling import placement
 from ..volumes import usage
-from . import routes, syntax
+from . import files, routes, syntax
 from .draft import Draft
 from .spec import ExecCommand, HealthCheck, UnitSpec
 
@@ -41,6 +41,7 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     problems += _finish_type(draft, given)
     problems += _placement_problems(spec)
     problems += _finish_volumes(spec, given)
+    problems += [("File", text) for text in _file_problems(spec)] if spec.files else []
     if draft.health.get("kind"):
         spec.health = HealthCheck(**draft.health)
         if spec.health.kind in ("http", "tcp") and "PORT" in spec.health.target and not spec.ports:
@@ -69,8 +70,8 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
         spec.type = "simple"  # there is no console whose messages could be mixed up
     if spec.type == "dbus":
         spec.type = "exec"
-    if spec.type == "simple" and spec.secrets:
-        spec.type = "exec"  # its start may wait for the secrets, and TimeoutStartSec= ends that
+    if spec.type == "simple" and (spec.secrets or spec.files):
+        spec.type = "exec"  # its start may wait for them, and TimeoutStartSec= ends that
     if spec.notify_access == "none" and (spec.notifies or spec.watchdog_sec):
         spec.notify_access = "main"
     if spec.type != "oneshot":
@@ -125,6 +126,13 @@ def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
     if spec.exec_stop or spec.exec_stop_post:
         inner.stop_commands_timeout = spec.timeout_stop_sec
     spec.timeout_stop_sec = float(inner.stop_timeout) if inner.stop_timeout >= 0 else syntax.INFINITY
+
+
+def _file_problems(spec: UnitSpec) -> list[str]:
+    if spec.container is None:
+        return files.problems_of_process(spec.files, spec.has_dynamic_user)
+    of_secrets = [secret.target for secret in spec.container.secrets if not secret.is_variable]
+    return files.problems_of_container(spec.files, mounted_at(spec.container) + of_secrets)
 
 
 def _placement_problems(spec: UnitSpec) -> Problems:

@@ -58,6 +58,16 @@ def check_name(name: str) -> str:
     return name
 
 
+def version_of(name: str, version_id: str) -> str:
+    """The name under which a version of a secret is stored; no other secret can have it."""
+    return f"{name}@{version_id}"
+
+
+def is_version(name: str) -> bool:
+    """Whether a stored secret is a version of another."""
+    return "@" in name
+
+
 def login_of(registry: str) -> str:
     """The name under which the login of a registry is stored; no other secret can have it."""
     if not _REGISTRY.match(registry):
@@ -116,20 +126,21 @@ def parse(value: str, in_container: bool = True) -> Secret:
         check_name(name),
         kind == "env",
         target,
-        _number(given, "uid", owner, 10),
-        _number(given, "gid", owner, 10),
-        _number(given, "mode", mode, 8),
+        number(given, "uid", owner, 10),
+        number(given, "gid", owner, 10),
+        number(given, "mode", mode, 8),
     )
 
 
-def _number(given: dict[str, str], key: str, default: int, base: int) -> int:
+def number(given: dict[str, str], key: str, default: int, base: int) -> int:
+    """The option ``mode``, ``uid`` or ``gid``; raises ``ValueError``."""
     if key not in given:
         return default
     text = given[key]
     try:
-        number = int(text, base)
+        value = int(text, base)
     except ValueError:
-        number = -1
-    if not 0 <= number <= (0o777 if key == "mode" else 2**31 - 1):
+        value = -1
+    if not 0 <= value <= (0o777 if key == "mode" else 2**31 - 1):
         raise ValueError(f"{key}={text} is not {'a mode like 0400' if key == 'mode' else 'a user or group id'}")
-    return number
+    return value

@@ -14,6 +14,7 @@ from ..ingress.routes import Route
 from ..scheduling.constraints import Affinity, Rule
 from ..unit_identity import KeyRight
 from . import legacy, names, syntax, variables
+from .files import ShippedFile
 from .secrets import Secret
 
 
@@ -212,12 +213,19 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     # [X-Argosy]
     #: secrets of a process; a container has its own
     secrets: list[Secret] = msgspec.field(default_factory=list)
+    #: the stored names of the versions that a release has fixed, by secret
+    secret_versions: dict[str, str] = msgspec.field(default_factory=dict)
+    files: tuple[ShippedFile, ...] = ()
+    #: the content of each, by its source (``fleet/files/records.py``)
+    file_versions: dict[str, str] = msgspec.field(default_factory=dict)
     #: keys of the store that the unit may read or write where access is restricted
     keys: list[KeyRight] = msgspec.field(default_factory=list)
     ports: list[tuple[str, int]] = msgspec.field(default_factory=list)
     announce: str = ""
     #: the value of Service=; empty: see :attr:`service`
     declared_service: str = ""
+    #: the value of Application=, which ``app deploy`` adds
+    application: str = ""
     routes: tuple[Route, ...] = ()
     #: the value of WithdrawDelay=; None: the default of ``fleet/withdrawal.py``
     withdraw_delay: float | None = None
@@ -255,6 +263,10 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     @property
     def service(self) -> str:
         """The service that the unit is an instance of.  Only a declared name is certain to be a DNS label."""
+        if self.application:
+            return (
+                f"{self.declared_service or self.name.prefix.removeprefix(f'{self.application}-')}.{self.application}"
+            )
         return self.declared_service or self.name.prefix
 
     @property
@@ -270,6 +282,11 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
         if self.on_partition or default == "stop":  # for a unit with volumes it is "stop", unless its file says keep
             return self.on_partition == "keep"
         return self.is_global or not (self.type == "oneshot" or has_timer)
+
+    @property
+    def has_dynamic_user(self) -> bool:
+        """Whether systemd chooses its user at each start."""
+        return dict(self.native).get("DynamicUser", "no").lower() not in syntax.FALSE
 
     @property
     def is_job(self) -> bool:

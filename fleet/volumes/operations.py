@@ -2,6 +2,7 @@
 
     move:     checking -> stopping -> copying  -> switching -> done
     restore:  checking -> copying  -> stopping -> switching -> done
+    import:   as a restore of a volume that no machine has, but a client copies the data
 
 New data is written to a staging directory, and old data is deleted only after ``done``.  Every phase before may end in
 ``failed``, which releases the volumes on the machine that had them, so that their units start there again.  Only a
@@ -26,10 +27,13 @@ RUNNING_MAX, VOLUMES_MAX = 4, 16
 KEPT_MAX, KEPT_S = 100, 7 * 24 * 3600.0
 #: Seconds for which an operation waits for a machine without a lease, and for units to stop.
 MACHINE_WAIT_S, STOP_WAIT_S = 15.0, 900.0
+#: Seconds for which an import waits for the next piece.
+CLIENT_WAIT_S = 90.0
 CANCELED = "it was canceled"
 
 CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
 _ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING, COPYING, STOPPING, SWITCHING)}
+_ORDER["import"] = _ORDER["restore"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,13 +90,23 @@ def may_cancel(operation: VolumeOperation) -> bool:
     return operation.phase in (CHECKING, STOPPING, COPYING)
 
 
+def awaits_client(operation: VolumeOperation) -> bool:
+    """Whether it is an import that takes data."""
+    return operation.kind == "import" and operation.phase is COPYING
+
+
+def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:
+    """An import after a sign of life from its client; ``is_staged``: all data is on the target's disk."""
+    return replace(operation, phase=STOPPING if is_staged else COPYING, since=now, done_bytes=size)
+
+
 def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
     """The next step of an operation."""
     if operation.phase.is_over:
         return _tidy(operation, facts)
     if reason := _obstacle(operation, facts):
         return _end(operation, facts, reason)
-    if _absent(operation, facts):
+    if _absent(operation, facts) or awaits_client(operation):
         return Work.WAIT
     if operation.phase is STOPPING:
         return Work.WAIT if facts.users else advance(operation, facts)
@@ -157,6 +171,8 @@ def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
     if absent := _absent(operation, facts):
         must_wait = is_in_place(operation) and not may_cancel(operation) and operation.target in facts.known
         return f"{absent} was lost" if facts.absent_s >= MACHINE_WAIT_S and not must_wait else ""
+    if awaits_client(operation) and facts.now - operation.since >= CLIENT_WAIT_S:
+        return f"the client has sent nothing for {CLIENT_WAIT_S:.0f} s"
     if operation.phase is STOPPING and facts.users and facts.now - operation.since >= STOP_WAIT_S:
         return f"{', '.join(facts.users[:3])} did not stop within {STOP_WAIT_S / 60:.0f} minutes"
     return ""
@@ -215,7 +231,7 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
 
 def summary(operation: VolumeOperation) -> str:
     """One line about an operation, without its repository: every role may read it."""
-    what = f"move to {operation.target_name}" if operation.kind == "move" else f"restore on {operation.target_name}"
+    what = f"{operation.kind} {'to' if operation.kind == 'move' else 'on'} {operation.target_name}"
     if operation.phase is FAILED:
         return f"{what} failed: {operation.reason}"
     return f"{what}: {activity(operation)}{_progress(operation)}"

@@ -12,7 +12,6 @@ from kernel.errors import BadRequest, Failed
 from ..scheduling import placement
 from ..scheduling.placement import Placements
 from ..unitfile.spec import UnitSpec
-from ..unitfile.syntax import FALSE
 from .operations import VOLUMES_MAX
 from .usage import contains, used
 
@@ -58,6 +57,37 @@ def restore(state: Placements, wanted: Collection[str], volume: str, source: str
     return plan
 
 
+def fill(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
+    """An import creates a volume, and replaces none."""
+    if copies := state.volumes.copies(volume):
+        raise Failed(f"volume {volume} exists on {min(copy.machine for copy in copies.values())}; it is not replaced")
+    return restore(state, wanted, volume, source, target)
+
+
+def first_home(state: Placements, specs: list[UnitSpec], volume: str) -> str:
+    """A machine for a new volume: its units can run there, and so can all that must run beside them."""
+    group = [spec for spec in specs if volume in spec.volumes]
+    if not group:
+        raise BadRequest(f"no unit keeps {volume} on one machine: it is unused, shared, or of a global unit")
+    for member in group:  # it grows
+        group += [spec for spec in specs if not any(spec is one for one in group) and _are_tied(spec, member)]
+    inside = {spec.name.full for spec in group}
+    group = [replace(spec, machine_of=[peer for peer in spec.machine_of if peer not in inside]) for spec in group]
+    preferred, reasons = placement.choose(group[0], state).machine, []
+    for machine in sorted(state.machines.values(), key=lambda machine: (machine.id != preferred, machine.name)):
+        refusals = ((spec, placement.refusal(spec, machine, state)) for spec in group)
+        reason = next((f"{spec.name.full} on {machine.name}: {why}" for spec, why in refusals if why), "")
+        if not reason:
+            return machine.id
+        reasons.append(reason)
+    raise Failed(f"no machine can run the units of the volume {volume}: {'; '.join(reasons[:3])}")
+
+
+def _are_tied(one: UnitSpec, other: UnitSpec) -> bool:
+    shares_volume = not set(one.volumes).isdisjoint(other.volumes)
+    return shares_volume or one.name.full in other.machine_of or other.name.full in one.machine_of
+
+
 def _overlapping(known: Collection[str], group: Collection[str]) -> set[str]:
     return {one for one in known if any(contains(one, other) or contains(other, one) for other in group)}
 
@@ -88,15 +118,11 @@ def _plan(
                 why = "Global=" if spec.is_global else "SharedVolumes="
                 where = state.machines[machine].name
                 raise Failed(f"{unit} uses {min(unbound)} on {where} with {why}; 'argosy unit unload {unit}' first")
-    dynamic = {volume for spec in users if _has_dynamic_user(spec) for volume in spec.volumes}
+    dynamic = {volume for spec in users if spec.has_dynamic_user for volume in spec.volumes}
     private = sorted(dynamic.intersection(copied))
     units = tuple(spec.name.full for spec in users)
     placed = tuple(unit for unit in units if unit in state.where)
     return Plan(tuple(sorted(group)), tuple(sorted(copied)), units, placed, tuple(private))
-
-
-def _has_dynamic_user(spec: UnitSpec) -> bool:
-    return dict(spec.native).get("DynamicUser", "no").lower() not in FALSE
 
 
 def _check_other_volumes(state: Placements, group: set[str], users: list[UnitSpec], target: str) -> None:

@@ -21,6 +21,7 @@ STATE_ROOT = DIRECTORY_ROOTS["state"]
 _NAMED_MAX = 3
 #: Seconds after an operation for which capacity stays reserved for the units that it has stopped.
 _RETURN_S = 60.0
+_DOINGS = {"move": "is being moved to", "restore": "is being restored on", "import": "is being imported on"}
 _NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/\0]+)+")
 
 
@@ -67,9 +68,8 @@ class Volumes:
     def would_join(self, spec: UnitSpec, volume: str, machine: str) -> bool:
         """Whether a unit without data in a volume has to use a machine's copy of it."""
         copies = self.copies(volume)
-        return (
-            not self.home(volume, spec.name.full) and list(copies) == [machine] and not _is_of_instances(spec, copies)
-        )
+        is_new = not self.home(volume, spec.name.full)
+        return is_new and list(copies) == [machine] and not _is_of_instances(spec, volume, copies)
 
     def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
@@ -132,7 +132,7 @@ class Volumes:
         for volume in spec.volumes:
             copies = self.copies(volume)
             home = self.home(volume, spec.name.full)
-            if copies and (home or not _is_of_instances(spec, copies)):
+            if copies and (home or not _is_of_instances(spec, volume, copies)):
                 homes = {home: copies[home]} if home else copies
                 if machine not in homes:
                     there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
@@ -152,7 +152,7 @@ class Volumes:
         """What prevents units from using a volume on a machine, or from creating it there."""
         copies, operations = self.copies(volume), self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
-        does = "is being restored on" if running and running[-1].kind == "restore" else "is being moved to"
+        does = _DOINGS[running[-1].kind if running else "move"]
         if machine in copies:
             return f"{does} {copies[machine].target}" if copies[machine].target else ""
         if running and not copies:
@@ -162,9 +162,7 @@ class Volumes:
         for operation in self._operations_on.get(machine, ()):
             if any(contains(outer, volume) for outer in operation.volumes):
                 if not operation.phase.is_over:
-                    return (
-                        f"is being {'moved to' if operation.kind == 'move' else 'restored on'} {operation.target_name}"
-                    )
+                    return f"{_DOINGS[operation.kind]} {operation.target_name}"
                 if machine in operation.leftovers:
                     return "is being deleted there"
         return ""
@@ -175,8 +173,10 @@ def is_awaited(operation: VolumeOperation) -> bool:
     return operation.awaited and operation.phase is VolumePhase.FAILED
 
 
-def _is_of_instances(spec: UnitSpec, copies: dict[str, VolumeCopy]) -> bool:
-    """Whether the first user of a volume was an instance of the unit's template."""
+def _is_of_instances(spec: UnitSpec, volume: str, copies: dict[str, VolumeCopy]) -> bool:
+    """Whether the first user of a volume was an instance of the unit's template, which does not ask to join it."""
+    if volume in spec.with_volumes:
+        return False
     first = next(iter(copies.values())).units
     return bool(spec.name.template and first) and names.parse(first[0]).template == spec.name.template
 

@@ -24,6 +24,8 @@ from .engine_pace import Pace
 
 #: Times of the last lines that are remembered, to find the position again.
 COUNTED_MAX = 1000
+#: A longer line of a container with a terminal is cut.
+TERMINAL_LINE_BYTES_MAX = 16 * 1024
 _SECOND = 1_000_000
 #: Microseconds by which a request starts earlier, because the engine gets the time as a float.
 _SINCE_EARLIER = 1000
@@ -161,7 +163,7 @@ class Tail:
     ) -> Iterator[tuple[int, bytes, bool]]:
         """Time and text of the lines that are not in the log, and whether lines before each are gone."""
         has_gap = bool(copied)
-        for frame in frames:
+        for frame in _whole_lines(frames):
             self.frames += 1
             stamp, _, line = frame.partition(b" ")
             moment = self._seconds(stamp[:19]) * _SECOND + int(stamp[20:].rstrip(b"Z")[:6].ljust(6, b"0"))
@@ -196,6 +198,19 @@ class Tail:
             self._closed = True
             os.close(self._log.fd)
         self.stop()
+
+
+def _whole_lines(frames: Iterable[bytes]) -> Iterator[bytes]:
+    """The output of a container with a terminal has no frames: the library hands it over byte by byte."""
+    line = bytearray()
+    for frame in frames:
+        if len(frame) > 1:
+            yield frame
+        elif frame == b"\n":
+            yield bytes(line).removesuffix(b"\r")
+            line.clear()
+        elif len(line) < TERMINAL_LINE_BYTES_MAX:
+            line += frame
 
 
 def write_note(folder: Path, text: str) -> None:

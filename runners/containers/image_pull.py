@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any
 
 from fleet.container.arguments import ImageSource
+from fleet.images import names
+from kernel.errors import Failed
 
+from ..images.port import HostImages
 from .engine import EngineUnavailable, Refused, interrupt_stream
 from .engine_calls import EngineCalls
 
@@ -26,11 +30,17 @@ class Cancelled(Exception):
     """The start of the container was cancelled."""
 
 
+def shown(image: str) -> str:
+    """The name of an image in a unit's state."""
+    return names.shortened(image) if names.pushed_digest(image) else image
+
+
 class ImagePull:
     """One pull."""
 
-    def __init__(self, calls: EngineCalls, unit: str) -> None:
+    def __init__(self, calls: EngineCalls, images: HostImages, unit: str) -> None:
         self._calls = calls
+        self._images = images
         self._unit = unit
         self._cancelled = asyncio.Event()
         self._stream: Any = None
@@ -46,8 +56,10 @@ class ImagePull:
 
         Raises ``Refused`` with the engine's reason, and ``EngineUnavailable`` if the engine does not answer.
         """
-        image = source.image
-        is_present = await self._calls.call(self._unit, lambda: self._calls.engine.has_image(image))
+        image = shown(source.image)
+        if names.pushed_digest(source.image):  # it never changes, and no registry is involved
+            source = replace(source, pull="missing")
+        is_present = await self._is_present(source)
         if source.pull == "never" and not is_present:
             raise Refused(f"image {image} is not on this machine, and Pull=never forbids pulling it", NOT_THERE)
         if source.pull == "never" or (source.pull == "missing" and is_present):
@@ -56,7 +68,7 @@ class ImagePull:
         pause = source.retry_delay
         for left in range(source.retries, -1, -1):
             try:
-                await self._pull(source)
+                await self._pull(source, is_present)
                 break
             except (Refused, EngineUnavailable) as error:
                 self._raise_if_cancelled()
@@ -69,10 +81,35 @@ class ImagePull:
             pause *= 2
         return True
 
-    async def _pull(self, source: ImageSource) -> None:
+    async def _is_present(self, source: ImageSource) -> bool:
+        return await self._calls.call(self._unit, lambda: self._calls.engine.has_image(names.local_name(source.image)))
+
+    async def _pull(self, source: ImageSource, is_present: bool) -> None:
+        def from_registry() -> None:
+            self._pull_in_thread(source)
+            self._images.engine.note(source.image, is_present)
+
         async with self._calls.pulls:
             self._raise_if_cancelled()
-            await self._unless_cancelled(self._calls.stream(lambda: self._pull_in_thread(source)))
+            is_pushed = names.pushed_digest(source.image)
+            await self._unless_cancelled(self._from_cluster(source) if is_pushed else self._calls.stream(from_registry))
+
+    async def _from_cluster(self, source: ImageSource) -> None:
+        name = names.local_name(source.image)
+
+        def from_endpoint() -> None:
+            self._pull_in_thread(replace(source, image=endpoint.image, login=endpoint.login, platform=""))
+            self._images.engine.rename(endpoint.image, name)
+            self._images.engine.note(name, was_present=False)
+
+        async with self._images.endpoint(names.pushed_digest(source.image)) as endpoint:
+            if await self._is_present(source):  # another unit's pull has brought it
+                return
+            try:
+                await endpoint.open()
+                await self._calls.stream(from_endpoint)
+            except (Failed, OSError, Refused) as error:  # with status 0 it is tried again: a holder may return
+                raise Refused(names.shortened(endpoint.problem or str(error)), 0) from error
 
     def _pull_in_thread(self, source: ImageSource) -> None:
         def begun(stream: Any) -> None:

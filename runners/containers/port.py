@@ -20,6 +20,7 @@ from fleet.container.arguments import ImageSource
 from fleet.workloads import Event
 
 from ..container_guard import RECORD_FILE
+from ..images.port import HostImages
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
 from .bridge import MachineBridge
@@ -60,6 +61,7 @@ class Containers(workloads.Containers):
         self._loop = loop
         self._calls = EngineCalls(self.engine, loop)
         self.bridge = MachineBridge(self._calls, base)
+        self.images = HostImages(self.engine, loop, base / "images")
         self._stand_ins = StandIns(self.engine, cluster)
         self._context = ContainerContext(
             self._calls,
@@ -70,6 +72,7 @@ class Containers(workloads.Containers):
             prefix,
             Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
             self.bridge,
+            self.images,
         )
         self._handles: dict[str, ContainerHandle] = {}
         self._sweep_grace_s = sweep_grace_s
@@ -118,6 +121,7 @@ class Containers(workloads.Containers):
             handle.close()
         for task in (*self._tasks.values(), *self._fetches.values()):
             task.cancel()
+        self.images.close()
         self.engine.close()
 
     # -- images and the engine -------------------------------------------------------------------
@@ -134,7 +138,7 @@ class Containers(workloads.Containers):
         if source.image == pods.IMAGE:  # it is made when the pod starts
             return ""
         try:
-            await ImagePull(self._calls, unit).run(source, lambda: None)
+            await ImagePull(self._calls, self.images, unit).run(source, lambda: None)
         except (Refused, EngineUnavailable) as error:
             return str(error)
         return ""

@@ -63,7 +63,7 @@ class Preparer:
         """Those of the directories in which the image has files; a container that never starts shows them."""
         if not folders:
             return []
-        body = {"Image": self._run.source.image, "Cmd": ["none"], "Labels": self._labels, "NetworkDisabled": True}
+        body = {"Image": self._run.create["Image"], "Cmd": ["none"], "Labels": self._labels, "NetworkDisabled": True}
         probe = self._engine.create(body, "", self._run.source.platform)
         try:
             return [path for path in folders if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]

@@ -14,6 +14,7 @@ from fleet.workloads import Ended
 from kernel.atomic_file import write_atomically
 
 from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
+from ..images.port import HostImages
 from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
 from .bridge import MachineBridge
@@ -43,6 +44,7 @@ class ContainerContext:
     prefix: str  # of names
     boot_id: str
     bridge: MachineBridge
+    images: HostImages
 
     def folder(self, unit: str) -> Path:
         """Where the record and the log of a unit are."""

@@ -13,7 +13,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
-from .image_pull import Cancelled, ImagePull
+from .image_pull import Cancelled, ImagePull, shown
 from .networking import Connector
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
@@ -54,7 +54,7 @@ class ContainerStart:
         self._generation = str(record.notes.get("fence", ""))
         self._fenced = fenced
         self._report = report
-        self._image = ImagePull(context.calls, unit)
+        self._image = ImagePull(context.calls, context.images, unit)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
         self._connector = Connector(context, unit, wanted.networking)
 
@@ -125,7 +125,7 @@ class ContainerStart:
 
     async def _pull(self) -> None:
         source = self._wanted.source
-        if await self._image.run(source, lambda: self._report(Pulling(source.image))):
+        if await self._image.run(source, lambda: self._report(Pulling(shown(source.image)))):
             self._report(Pulled())
         self._raise_if_cancelled()
 

@@ -34,6 +34,7 @@ LISTINGS = (
     "access list",
     "access log",
     "volume list",
+    "image list",
 )
 
 

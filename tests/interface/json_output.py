@@ -23,7 +23,9 @@ from transport import ca, tls
 from transport.identity import IdentityFolder
 
 from .. import pki
+from ..image_archives import write_archive
 from ..sim.acme import add_issuers
+from ..sim.images.yard import Disk, SimEngine, SimImages
 from ..sim.ingress.edge import add_proxies
 from ..sim.shell import Shell, open_shell
 from ..sim.slots import Publisher
@@ -36,6 +38,8 @@ FILES = {
     "next/web@.service": _SERVICE.format(2) + _WEB,
     "db.service": _SERVICE.format(1) + "StateDirectory=db\n[X-Argosy]\nAffinity=zone=a\n",
     "shop.service": _SERVICE.format(1) + "[X-Argosy]\nRoute=shop.test\nRoute=own.test\n",
+    "blog/db.service": _SERVICE.format(1) + "[X-Argosy]\nUpdate=monitor 0s\n",
+    "next/blog/db.service": _SERVICE.format(2) + "[X-Argosy]\nUpdate=monitor 0s\n",
     "app/job.service": _SERVICE.format(1),
     "unplaced.service": _SERVICE.format(1) + "[X-Fleet]\nMachineMetadata=zone=none\n",
     "invalid.service": "[Service]\nExecStrat=/bin/serve\n",
@@ -68,6 +72,15 @@ unit apply app --yes
 unit stop job
 unit unload job
 unit destroy job
+! app plan blog
+app deploy blog
+app deploy next/blog
+app rollback blog
+app list
+app status blog
+app releases blog
+app restart blog
+app remove blog
 machine drain m3
 machine undrain m3
 cluster rebalance
@@ -103,6 +116,9 @@ network enable
 network status
 network check
 service list
+image push web:1 --input image.tar
+image list
+image prune
 cluster status
 cluster voters
 cluster history
@@ -141,6 +157,7 @@ release halt
 """
 #: Commands with ``--json`` that the simulator cannot run.
 NOT_RUN = {
+    "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
     "cluster recover": "needs a stopped host",
     "machine add": "needs a machine with sshd",
@@ -149,7 +166,7 @@ NOT_RUN = {
     "unit logs": "simulated units print nothing; its keys are the fields of a line",
 }
 #: Keys that come from the script, not from Argosy: they are recorded as ``*``.
-_DATA = ("m1", "m2", "m3", "zone", "http", "db.service", "restic-password", "registry/localhost")
+_DATA = ("m1", "m2", "m3", "zone", "http", "db.service", "blog-db.service", "restic-password", "registry/localhost")
 _TYPES = {str: "string", int: "number", float: "number", bool: "boolean"}
 
 
@@ -192,6 +209,7 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
         (folder / "own.pem").write_bytes(own.pem + own.key_pem)
         add_proxies(shell.fleet, patch)
         add_issuers(shell.fleet, patch)
+        write_archive(folder / "image.tar", [b"layer"])
         _equip(shell, folder)
         shell.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", "/var/lib/db", 1.0), b"rows")]
         shell.fleet.data["m1"]["/var/lib/db"] = b"rows"
@@ -206,6 +224,7 @@ def _equip(shell: Shell, folder: Path) -> None:
     """Give the machines slots for releases and a network, and the first one a certificate authority."""
     Publisher(shell.fleet, folder)
     shell.fleet.add_networks()
+    shell.fleet.images_of = lambda machine: SimImages(machine, Disk(folder / machine.name / "images"), SimEngine())
     for machine in shell.fleet.machines:
         (folder / machine.name / "slots").mkdir(parents=True)
         machine.crash()

@@ -51,6 +51,7 @@ def unit_keys() -> Iterator[str]:
         "volume": ({"Volume": [*companion_keys.KEYS["Volume"], *companion_keys.IGNORED["Volume"]]},),
         "image": ({"Image": [*companion_keys.KEYS["Image"], *companion_keys.IGNORED["Image"]]},),
         "network": ({"Network": [*companion_keys.KEYS["Network"], *companion_keys.IGNORED["Network"]]},),
+        "build": ({"Build": [*companion_keys.KEYS["Build"], *companion_keys.IGNORED["Build"]]},),
         "pod": ({"Pod": [*pods.KEYS, *pods.IGNORED]},),
     }
     for suffix, of_suffix in tables.items():

@@ -68,6 +68,7 @@ class EngineHere:
     def __init__(self) -> None:
         self.dir = Path(tempfile.mkdtemp(prefix="argosy-engine-"))
         self.url = f"unix://{self.dir}/engine.sock"
+        self.search_path = SEARCH_PATH
         self.process: subprocess.Popen[bytes] | None = None
         self.runtime: subprocess.Popen[bytes] | None = None
         (self.dir / "config.json").write_text("{}")
@@ -77,7 +78,7 @@ class EngineHere:
 
     def start(self) -> None:
         """Start the engine and wait until it answers."""
-        environment = {**os.environ, "PATH": SEARCH_PATH}
+        environment = {**os.environ, "PATH": self.search_path}
         address = f"{self.dir}/runtime.sock"
         with (self.dir / "log").open("ab") as log:
             if self.runtime is None:

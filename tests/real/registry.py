@@ -64,6 +64,13 @@ class Registry(ThreadingHTTPServer):
 class _Handler(BaseHTTPRequestHandler):
     server: Registry
 
+    def handle(self) -> None:
+        """The containerd store tries TLS first, and falls back only if it gets a status line."""
+        if self.rfile.peek(1).startswith(b"\x16"):
+            self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
+        else:
+            super().handle()
+
     def do_GET(self) -> None:
         unknown = b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
         kind, data = self.server.served.get(self.path, ("application/json", unknown))

@@ -31,6 +31,7 @@ from runners.sim.volumes import SimVolumes
 from transport.router import agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
+from .folders import Disk, SimFolders
 
 UNIT = """[Service]
 ExecStart=/bin/serve
@@ -114,6 +115,8 @@ class Fleet:
         #: makes the slots of a machine, and says which version its next start is of
         self.slots_of: Callable[[SimMachine], Any] | None = None
         self.has_engines = False
+        #: makes the port for images of a machine
+        self.images_of: Callable[[SimMachine], Any] | None = None
         #: by machine; the host of one without an entry leaves its network alone
         self.networks: dict[str, SimNetwork] = {}
         self._about = about or {}
@@ -129,6 +132,7 @@ class Fleet:
         self.agents = [f"a{n}" for n in range(1, agents + 1)]
         self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
+        self.folders: dict[str, Disk] = {}  # shipped files, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.wanted: set[str] = set()
         #: whether some of its units keep running without a lease
@@ -177,8 +181,11 @@ class Fleet:
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
         )  # type: ignore
+        ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
+        if self.images_of is not None:
+            ports = replace(ports, images=self.images_of(machine))
         role = "agent" if machine.name in self.agents else "voter"
         identity = Identity(machine.name, machine.name, machine.name, "http://host", machine.name, {}, role, "sim")
         if machine.name in self.networks:

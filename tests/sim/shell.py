@@ -26,9 +26,9 @@ SERVICE = "[Service]\nExecStart=/bin/serve\n"
 class Shell:
     """Runs ``argosy`` as root on the first machine."""
 
-    def __init__(self, world: World, size: int) -> None:
+    def __init__(self, world: World, size: int, agents: int = 0) -> None:
         self.world = world
-        self.fleet = Fleet(1, size, world)
+        self.fleet = Fleet(1, size, world, agents=agents)
         self.fleet.start()
         self.fleet.do("cluster.status")
         #: Sits between client and host, to imitate another version of either.
@@ -61,9 +61,9 @@ class Shell:
 
 
 @contextmanager
-def open_shell(size: int = 1) -> Iterator[Shell]:
+def open_shell(size: int = 1, agents: int = 0) -> Iterator[Shell]:
     with World(1, Faults()) as world, pytest.MonkeyPatch.context() as patch:
-        shell = Shell(world, size)
+        shell = Shell(world, size, agents)
 
         def try_ask(_: ClientSession, verb: str, timeout: float | None = None, **args: Any) -> Any:
             world.run(0.05)  # so that a command which polls sees progress

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Store, prefix_end
+from fleet.apps.project import ProjectError, check_name
 from fleet.records import ACCESS, AUDIT, MACHINES, REFUSALS, Access, AuditEntry, Role, key_of, name_in
 from fleet.version import KNOWS_ROLES, older_voters
 from kernel._aliases import keep_old_names
@@ -86,11 +87,17 @@ def _asked(args: GrantArguments, now: float) -> Access:
     role, ttl_s, units = Role(args.role), args.ttl_s or ACCESS_S, tuple(args.units)
     if not ACCESS_S_MIN <= ttl_s <= ACCESS_S_MAX:
         raise BadRequest(f"--ttl: {ACCESS_S_MIN} to {ACCESS_S_MAX} seconds, not {ttl_s}")
-    if (role is Role.OPERATOR) != bool(units):
-        raise BadRequest("--units: an operator has patterns of units, like 'api@*'; other roles have none")
+    if (role is Role.OPERATOR) != bool(units or args.applications):
+        raise BadRequest("--units: an operator has patterns of units, like 'api@*', or an --app; other roles have none")
+    try:
+        applications = tuple(check_name(name) for name in args.applications[: PATTERNS_MAX + 1])
+    except ProjectError as error:
+        raise BadRequest(f"--app: {error}") from None
+    if len(applications) > PATTERNS_MAX:
+        raise BadRequest(f"--app: at most {PATTERNS_MAX} applications")
     if len(units) > PATTERNS_MAX or not all(0 < len(pattern) <= PATTERN_CHARS_MAX for pattern in units):
         raise BadRequest(f"--units: at most {PATTERNS_MAX} patterns of 1 to {PATTERN_CHARS_MAX} characters")
-    return Access(role, round(now + ttl_s, 3), units)
+    return Access(role, round(now + ttl_s, 3), units, applications=applications)
 
 
 async def revoke(call: Call, args: NameArguments) -> bool:
@@ -114,6 +121,7 @@ class AccessRow(Struct):
     state: str
     certificate: bool
     token: bool
+    applications: tuple[str, ...]
 
 
 async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
@@ -134,6 +142,7 @@ async def list_access(call: Call, _: Arguments) -> list[AccessRow]:
             state="valid" if access.ends > now else "ended",
             certificate=bool(access.certificate) or name == FOUNDER,
             token=bool(access.token),
+            applications=access.applications,
         )
         for name, access in found.items()
     ]

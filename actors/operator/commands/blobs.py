@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ...blobs.kinds import RELEASE, VOLUME, Kind, find_kind
+from ...blobs.kinds import LAYER, RELEASE, VOLUME, Kind, find_kind
 from ...blobs.pieces import BlobStore, Piece
 from ...volume_worker import StreamStore, Workers
 from ..call import Call
 from ..verbs.blob import ReadArguments, WriteArguments
+from .image_hosts import layer_store
 from .release_chunks import chunk_store
 
 
@@ -20,6 +21,7 @@ def _stream_store(call: Call, ticket: str) -> StreamStore:
 STORES: dict[Kind, Callable[[Call, str], BlobStore]] = {
     RELEASE: lambda call, _: chunk_store(call),
     VOLUME: _stream_store,
+    LAYER: layer_store,
 }
 
 

@@ -24,7 +24,9 @@ from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace, batches
+from .image_pins import pin_pushed
 from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
+from .shipped import check_versions
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
@@ -112,8 +114,11 @@ class CheckedFiles(NamedTuple):
         return CheckedFiles({unit: self.texts[unit]}, {unit: self.services[unit]}, {}, [])
 
 
-async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
-    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once."""
+async def check_files(call: Call, args: FilesArguments, is_plan: bool = False) -> CheckedFiles:
+    """Merge unit files with their drop-ins, and check them; raises the problems of all files at once.
+
+    ``is_plan``: the shipped files and the versions of secrets that they name need not be stored yet.
+    """
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
     if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
@@ -122,7 +127,7 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
     has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
-    for file in args.files:
+    for file in await pin_pushed(call, args.files, checked.warnings):
         unit, content = names.parse(file.name).full, file.content
         try:
             content, origins = file.merged()
@@ -145,6 +150,7 @@ async def check_files(call: Call, args: FilesArguments) -> CheckedFiles:
             break
     if problems:
         raise syntax.UnitFileError(problems)
+    await check_versions(call, checked.texts, is_plan)
     warnings = await about_ingress(call, checked.services) + checked.warnings
     return checked._replace(warnings=limits.shortened(warnings, MESSAGES_MAX))
 
@@ -307,12 +313,21 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         # starting a unit that has ended begins a new run, with its own outcome
         has_ended = desired is Desired.LAUNCHED and (
             any(state.is_over for state in fleet.states_of(unit).values())
-            or (unit in known and finished_run(fleet, unit, known[unit].record) is not None)
+            or (
+                unit in known
+                and finished_run(fleet, unit, known[unit].record) is not None
+                and not _remains(known, unit)
+            )
         )
         step = known.change(unit, desired, again=again or has_ended)
         if step is not None:
             edits[unit] = step
     return edits
+
+
+def _remains(known: StoredUnits, unit: str) -> bool:
+    spec = known.spec(unit)
+    return spec is not None and spec.remain_after_exit
 
 
 def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], verb: str, desired: Desired) -> Edits:

@@ -21,6 +21,8 @@ from .snapshots import take_snapshot
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
+#: Why a job is not run.
+SKIPPED = "it got its file without being run, as in a rollback; 'argosy unit restart' runs it"
 #: The most machines whose refusal a short explanation shows.
 REFUSALS_SHOWN = 3
 
@@ -116,6 +118,8 @@ def _why_nowhere(
 ) -> str:
     """Why no live machine has the unit."""
     end = finished_run(fleet, unit, record)
+    if end is not None and not end.machine:
+        return SKIPPED
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
     if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
@@ -194,6 +198,8 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
     hold = start_hold(fleet, unit)
     held = f", held: {hold.hold}" if hold is not None else ""
     state = next(iter(fleet.states_of(unit).values()), None)
+    if (record := fleet.unit(unit)) and (end := finished_run(fleet, unit, record)) and not end.machine:
+        return f"placed on {on}; {SKIPPED}"
     if state is None:
         return f"placed on {on}{held or ', which has not started it yet'}"
     details = [f"{state.active} ({state.sub}){held}"]

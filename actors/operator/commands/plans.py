@@ -44,9 +44,10 @@ from .edits import (
     refuse_many_units,
     refuse_other_names,
 )
+from .gates import gates_of, in_order
 from .route_claims import reserve
 from .scaling import surplus
-from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
+from .versions import NO_GATE, Begun, Gate, PlannedChange, StoredVersions, begin, read_stored, transact
 
 #: The most lines of a diff that a plan shows for one unit.
 DIFF_LINES_MAX = 200
@@ -104,6 +105,7 @@ class ApplyPlan:
     seen: dict[str, UnitSnapshot]
     origin: Origin  # with its application; without a place if the units keep the origins that they have
     warnings: list[str]
+    gates: dict[str, Gate]  # by unit or template
 
     def names(self, *changes: str) -> list[str]:
         """The units with these changes."""
@@ -114,7 +116,7 @@ class ApplyPlan:
 
 
 async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
-    checked = await check_files(call, args)
+    checked = await check_files(call, args, is_plan=not isinstance(args, ApplyArguments))
     await parse_related(call, call.fleet.stored_units(), [])
     stored, pace = await read_stored(call), Pace(call.actor)
     units, group, files, specs = stored.units, _group(args), checked.texts, checked.services
@@ -151,16 +153,19 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
         gone = [unit for unit in verdict.gone if unit not in mentioned]
         rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
     await _check_routes(call, rows, files, units)
-    await _predict(call.fleet, [row for row in rows if row.unit not in timed], checked, units, pace)
+    await predict(call.fleet, [row for row in rows if row.unit not in timed], checked, units, pace)
     seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
     if verdict.is_guess and not args.prune and not origin.listed:
         origin = replace(origin, place="")  # whose files these are stays open until an apply that prunes
-    return ApplyPlan(
-        rows, token, files, timed, counts, seen, replace(origin, application=verdict.application), warnings
-    )
+    gates = gates_of(call.fleet, checked, {row.unit: row.change for row in rows}, timed)
+    for row in rows:
+        if (gate := gates.get(row.unit)) is not None and gate.jobs and not row.reason:
+            row.reason = f"after {', '.join(gate.jobs)}"
+    origin = replace(origin, application=verdict.application)
+    return ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
 
 
 async def _check_routes(call: Call, rows: list[PlanRow], files: dict[str, str], units: StoredUnits) -> None:
@@ -271,9 +276,7 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-async def _predict(
-    fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace
-) -> None:
+async def predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules."""
     stored: dict[str, UnitSpec | None] = {}
     for unit in units:
@@ -345,20 +348,28 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
 
     def update(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         check(made.seen[unit].rollout == stored.revision(ROLLOUTS, unit))  # else somebody rolls it out, or did
-        return begin(stored, unit, made.files[unit], None, call.wall())
+        return begin(stored, unit, made.files[unit], None, call.wall(), gate=made.gates.get(unit, NO_GATE))
 
     check(args.plan == made.token)
     units = sorted({*made.files, *made.names("create", "start", "destroy")})
     await call.fleet.catch_up(UNITS, await change_units(call, units, edit))
-    begun = [await transact(call, partial(update, unit=unit)) for unit in made.names("update")]
+    updated = in_order({*made.names("update"), *made.gates}, made.gates)
+    begun = [await transact(call, partial(update, unit=unit)) for unit in updated]
     rollouts = [one.unit for one in begun if one.change == "rollout"]
-    return Applied(made.rows, made.token, made.warnings, rollouts)
+    held = _held(made)  # clients start the units that have a machine
+    rows = [replace(row, machine="") if row.unit in held else row for row in made.rows]
+    return Applied(rows, made.token, made.warnings, rollouts)
+
+
+def _held(made: ApplyPlan) -> set[str]:
+    """The units that are started when a job has completed."""
+    return {unit for gate in made.gates.values() for unit in gate.launches}
 
 
 def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:
     """The steps that create, start and destroy units; new files of known units come later."""
     edits: Edits = {}
-    destroyed = set(made.names("destroy"))
+    destroyed, held = set(made.names("destroy")), _held(made)
     for unit in left:
         key = key_of(UNITS, unit)
         if unit in destroyed:
@@ -373,7 +384,7 @@ def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str])
             set=group,
             origin=made.origin if made.origin.place else record.origin if record.set == group else None,
             replicas=made.counts.get(unit, record.replicas),
-            desired=Desired.LAUNCHED if runs else record.desired,
+            desired=Desired.LOADED if unit in held else Desired.LAUNCHED if runs else record.desired,
         )
         if changed != stored:
             edits[unit] = commands.put(key, changed.dump())

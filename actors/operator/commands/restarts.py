@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from brain import commands
 from brain.commands import Compare, Operation
 from fleet.deploy.restart import RESTARTS, RestartRecord
@@ -22,7 +24,7 @@ from .listings import UnitRow, rows
 TEMPLATES_MAX = 100
 
 
-async def restart_rolling(call: Call, args: ChangeArguments) -> list[UnitRow]:
+async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = False) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     fleet = call.fleet
     if older := fleet.older_machines(RESTARTS_IN_STEPS):
@@ -31,7 +33,7 @@ async def restart_rolling(call: Call, args: ChangeArguments) -> list[UnitRow]:
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()
         groups = _groups(fleet, args.units)
-        if revision := await call.transaction(*_begin(fleet, groups, call.wall())):
+        if revision := await call.transaction(*_begin(fleet, groups, call.wall(), is_alone)):
             break
     else:
         raise Failed("too many concurrent changes to the same units; nothing was changed")
@@ -78,7 +80,9 @@ def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) 
             raise Failed(f"{owner} is being rolled out ({rollout.phase}); see 'argosy unit rollout {owner}'")
 
 
-def _begin(fleet: FleetMirror, groups: dict[str, list[str]], now: float) -> tuple[list[Compare], list[Operation]]:
+def _begin(
+    fleet: FleetMirror, groups: dict[str, list[str]], now: float, is_alone: bool
+) -> tuple[list[Compare], list[Operation]]:
     """The transaction that begins the restarts; one that is under way gets the further units."""
     known = fleet.stored_units()
     guards, steps = [], []
@@ -89,7 +93,7 @@ def _begin(fleet: FleetMirror, groups: dict[str, list[str]], now: float) -> tupl
             restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)
             record = RestartRecord(active.waiting | record.waiting, restarted, record.since)
         guards.append(commands.modified_at(key, fleet.items(RESTARTS)[key].mod if active is not None else 0))
-        steps.append(commands.put(key, record.dump()))
+        steps.append(commands.put(key, replace(record, is_alone=is_alone).dump()))
     return guards, steps
 
 

@@ -22,6 +22,7 @@ from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_other_names
 from .route_claims import reserve
+from .shipped import require_stored
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
 
 
@@ -98,6 +99,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
         begun = begin(stored, unit, version.content, None, call.wall())
         return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps, begun.files)
 
+    await require_stored(call, change(await read_stored(call)).files.values())
     return await transact(call, change)
 
 

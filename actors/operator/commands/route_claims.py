@@ -12,6 +12,7 @@ from typing import NamedTuple
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
+from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict, family
 from fleet.ingress.records import CONFIG, LAST_CLAIM
 from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutRecord, key_of, load_versions, name_in
@@ -47,6 +48,7 @@ class _Snapshot(NamedTuple):
     revision: int  # of the last claim
     units: dict[bytes, Item]  # those that may have routes
     rollouts: list[tuple[str, Item, Item]]  # of those that may have had some: the unit, its rollout and its versions
+    releases: list[Item]  # between which applications are changing
 
 
 def _with(store: Store, prefix: bytes, text: str) -> dict[bytes, Item]:
@@ -62,11 +64,19 @@ def _snapshot(store: Store) -> _Snapshot:
         for unit, item in versions.items()
         if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
     ]
-    return _Snapshot(last.mod if last is not None else 0, _with(store, UNITS, MARK), rollouts)
+    return _Snapshot(last.mod if last is not None else 0, _with(store, UNITS, MARK), rollouts, _releases(store))
+
+
+def _releases(store: Store) -> list[Item]:
+    keys = []
+    for key, item in _with(store, APPS, '"deployment"').items():
+        record = AppRecord.load(item.value)
+        keys += [release_key(name_in(APPS, key), number) for number in (record.current, record.releases[-1].number)]
+    return [store.live[key] for key in keys if key in store.live and MARK.encode() in store.live[key].value]
 
 
 async def _held(snapshot: _Snapshot, pace: Pace) -> list[Claim]:
-    """The claims of the stored units, and of both files of each rollout, which may end with either."""
+    """The claims of the stored units, and of both sides of each rollout and release, which may end with either."""
     held: list[Claim] = []
     for key, item in snapshot.units.items():
         held += stored_claims(name_in(UNITS, key), item)
@@ -79,6 +89,10 @@ async def _held(snapshot: _Snapshot, pace: Pace) -> list[Claim]:
             for unit, content in ((unit, content) for unit in units for content in files):
                 held += claims_of(unit, content)
                 await pace.spend(len(content))
+    for item in snapshot.releases:
+        for name, part in Contents.load(item.value).parts.items():
+            held += (claim for unit in (name, *part.units) for claim in claims_of(unit, part.content))
+            await pace.spend(len(part.content))
     return held
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from brain import commands
 from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
+from fleet.files.records import SECRET_VERSIONS
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.records import SECRETS, key_of, name_in
 from fleet.unitfile import secrets
@@ -30,24 +31,29 @@ async def put(call: Call, args: SetArguments) -> bool:
     name, value = args.stored_name(), args.value
     if args.registry:
         value = to_json({"username": args.username, "password": args.password})
+    await check_value(call, name, value)
+    stored = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
+    await call.change(commands.put(key_of(SECRETS, name), stored))
+    return True
+
+
+async def check_value(call: Call, name: str, value: bytes) -> None:
+    """Refuse a value that is too large, or one more secret than a cluster keeps."""
     if not 0 < len(value) <= secrets.SECRET_BYTES_MAX:
         raise BadRequest(f"secret_bytes_max: a secret has 1 to {secrets.SECRET_BYTES_MAX} bytes, this one {len(value)}")
     known = await call.read(_names)
     if name not in known and len(known) >= secrets.SECRETS_MAX:
         raise Failed(f"secrets_max: {secrets.SECRETS_MAX} secrets are kept already")
-    stored = await call.ask(_keys(call), Encrypt(name, value), KEYS_S)
-    await call.change(commands.put(key_of(SECRETS, name), stored))
-    return True
 
 
 async def rotate(call: Call, _: Arguments) -> Any:
     """Make a new key, and encrypt every secret with it."""
-    return await call.ask(_keys(call), Rotate(), ROTATION_S)
+    return await call.ask(keys_actor(call), Rotate(), ROTATION_S)
 
 
 async def show_recovery_key(call: Call, _: Arguments) -> Any:
     """The keys that all secrets are encrypted with."""
-    return await call.ask(_keys(call), Export(), KEYS_S)
+    return await call.ask(keys_actor(call), Export(), KEYS_S)
 
 
 async def recover(call: Call, args: RecoverArguments) -> Any:
@@ -57,7 +63,7 @@ async def recover(call: Call, args: RecoverArguments) -> Any:
             raise ValueError("it is empty")
     except ValueError as error:
         raise BadRequest(f"not a recovery key, as 'argosy secret recovery-key' prints it: {error}") from None
-    return await call.ask(_keys(call), Import(args.keys), KEYS_S)
+    return await call.ask(keys_actor(call), Import(args.keys), KEYS_S)
 
 
 async def list_names(call: Call, _: Arguments) -> list[dict[str, str]]:
@@ -67,21 +73,23 @@ async def list_names(call: Call, _: Arguments) -> list[dict[str, str]]:
 
 
 async def delete(call: Call, args: SecretArguments) -> bool:
-    """Delete a secret; units that run keep their copy."""
+    """Delete a secret and all its versions; units that run keep their copy."""
     name = args.stored_name()
     key = key_of(SECRETS, name)
-    if not await call.transaction([commands.compare(key, "version", "!=", 0)], [commands.delete(key)]):
+    versions = [key_of(below, secrets.version_of(name, "")) for below in (SECRETS, SECRET_VERSIONS)]
+    steps = [commands.delete(key), *(commands.delete_range(prefix, prefix_end(prefix)) for prefix in versions)]
+    if not await call.transaction([commands.compare(key, "version", "!=", 0)], steps):
         raise Missing(f"no login is stored for {args.registry}" if args.registry else f"unknown secret {name}")
     return True
 
 
 def _names(store: Store) -> list[str]:
-    """Without the keys of certificates, which have their own commands and limits."""
+    """Without versions and the keys of certificates, which have their own limits."""
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
-    return [name for name in names if not name.startswith(SECRETS_PREFIX)]
+    return [name for name in names if not name.startswith(SECRETS_PREFIX) and not secrets.is_version(name)]
 
 
-def _keys(call: Call) -> Any:
+def keys_actor(call: Call) -> Any:
     """The actor that encrypts on this host."""
     found = call.actor.system.find("secret-keys")
     if found is None:

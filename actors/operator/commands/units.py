@@ -26,6 +26,7 @@ from .edits import (
     Edits,
     change_units,
     check_files,
+    finished_run,
     is_timer,
     new_meanings,
     parts,
@@ -223,6 +224,8 @@ def _start_failure(fleet: FleetMirror, unit: str) -> str:
 def _is_started(fleet: FleetMirror, unit: str) -> bool:
     if is_timer(unit):
         return key_of(TIMERS, unit) in fleet.items(TIMERS)
+    if (record := fleet.unit(unit)) is not None and finished_run(fleet, unit, record) is not None:
+        return True
     if not fleet.placements_of(unit) or start_hold(fleet, unit) is not None:
         return False
     states = _current_states(fleet, unit)

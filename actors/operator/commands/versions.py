@@ -52,6 +52,17 @@ class Begun(Struct, frozen=True, omit_defaults=True):
     to: str = ""  # the hash of the file that a rollback returns to
 
 
+class Gate(Struct, frozen=True):
+    """What a rollout has to do with jobs; ``RolloutRecord`` describes the fields."""
+
+    jobs: dict[str, str] = {}
+    launches: tuple[str, ...] = ()
+    skips_old: bool = False
+
+
+NO_GATE = Gate()
+
+
 @dataclass(slots=True)
 class StoredVersions:
     """Units with their versions and rollouts, at one revision of the store."""
@@ -137,9 +148,18 @@ async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[
 
 
 def begin(
-    stored: StoredVersions, unit: str, content: str, how: RolloutPolicy | None, now: float
+    stored: StoredVersions,
+    unit: str,
+    content: str,
+    how: RolloutPolicy | None,
+    now: float,
+    of_release: bool = False,
+    gate: Gate = NO_GATE,
 ) -> PlannedChange[Begun]:
-    """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started."""
+    """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started.
+
+    ``of_release``: the machines have the image, and instances with a health check are monitored side by side.
+    """
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
     digest = parser.content_hash(content)
@@ -148,13 +168,13 @@ def begin(
     targets = stored.units.instances(unit) if is_template else [unit]
     active = stored.active(unit)
     if active is None:
-        if all(stored.units[name].record.hash == digest for name in (unit, *targets)):
+        if not gate.launches and all(stored.units[name].record.hash == digest for name in (unit, *targets)):
             return PlannedChange(Begun(unit, "none"), [], [])
     elif active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return PlannedChange(Begun(unit, "under way"), [], [])
-    kept = commands.put(key_of(VERSIONS, unit), dump_list(_with_version(stored, unit, digest, content, now)))
+    kept = commands.put(key_of(VERSIONS, unit), dump_list(with_version(stored, unit, digest, content, now)))
     guards = [stored.guard(ROLLOUTS, unit), stored.guard(VERSIONS, unit)]
-    is_at_rest = not stored.units.launched(targets)
+    is_at_rest = not stored.units.launched(targets) and not gate.launches
     if spec is None or (is_at_rest and len(targets) <= AT_ONCE_MAX):
         return _replace_files(stored, unit, targets, content, now, guards, kept)
     policy = how or spec.update
@@ -163,6 +183,10 @@ def begin(
     kind = RolloutKind.TEMPLATE if is_template else RolloutKind.GLOBAL if spec.is_global else RolloutKind.UNIT
     old = active.old if active is not None else stored.units[unit].record.hash
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)
+    record = replace(record, jobs=dict(gate.jobs), launches=gate.launches, skips_old=gate.skips_old)
+    if of_release:
+        is_checked = spec.health is not None or (spec.container is not None and spec.container.has_health)
+        record = replace(record, fetch=False, overlaps=is_checked)
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
     steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]
@@ -199,7 +223,7 @@ def _surge_left(stored: StoredVersions, unit: str, active: RolloutRecord | None)
     return {name for name in surge_names(unit, active) if name in stored.units} if active is not None else set()
 
 
-def _with_version(stored: StoredVersions, unit: str, digest: str, content: str, now: float) -> list[UnitVersion]:
+def with_version(stored: StoredVersions, unit: str, digest: str, content: str, now: float) -> list[UnitVersion]:
     """The versions to keep of a unit: with the one that is stored and the one that comes."""
     record, versions = stored.units[unit].record, stored.versions_of(unit)
     if not any(version.hash == record.hash for version in versions):

@@ -42,6 +42,7 @@ _EXPLAINED_MAX = 3
 _PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], plans.Plan]] = {
     "move": plans.move,
     "restore": plans.restore,
+    "import": plans.fill,
 }
 
 
@@ -81,7 +82,7 @@ async def move(call: Call, args: StartMoveArguments) -> OperationRow:
     if not fleet.is_alive(source):
         how = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
         raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {how}")
-    return await _begin(call, _draft(call, "move", volume, source, target))
+    return await begin_operation(call, draft_operation(call, "move", volume, source, target))
 
 
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:
@@ -103,14 +104,17 @@ async def restore(call: Call, args: RestoreArguments) -> OperationRow:
     if not target and not fleet.is_alive(source):
         raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
     await open_repository(call.actor, address)
-    draft = _draft(call, "restore", volume, source, target or source)
+    draft = draft_operation(call, "restore", volume, source, target or source)
     replaces = args.overwrite or is_in_place(draft)
-    return await _begin(
+    return await begin_operation(
         call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces, awaited=not source)
     )
 
 
-def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: str, target: str) -> VolumeOperation:
+def draft_operation(
+    call: Call, kind: Literal["move", "restore", "import"], volume: str, source: str, target: str
+) -> VolumeOperation:
+    """An operation that is not planned yet; refuses it if one of the machines cannot take part."""
     fleet, now = call.fleet, call.wall()
     if not fleet.is_alive(target):
         raise Failed(f"{fleet.machine_name(target)} is lost")
@@ -118,7 +122,8 @@ def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: st
     old += [fleet.machine_name(m) for m in (source, target) if fleet.is_alive(m) and is_too_old(fleet, m)]
     if old:
         names = ", ".join(sorted(set(old)))
-        raise Failed(f"a {kind} needs version {OPERATES_VOLUMES} on {names}: finish the upgrade first")
+        what = "an import" if kind == "import" else f"a {kind}"
+        raise Failed(f"{what} needs version {OPERATES_VOLUMES} on {names}: finish the upgrade first")
     known = all_copies(fleet).get((volume, source))
     return VolumeOperation(
         id=call.host.ports.rng.token()[:16],
@@ -137,14 +142,14 @@ def _draft(call: Call, kind: Literal["move", "restore"], volume: str, source: st
     )
 
 
-async def _begin(call: Call, draft: VolumeOperation) -> OperationRow:
+async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
     """Plan an operation and store it, unless it conflicts with another."""
     fleet = call.fleet
     for _ in range(ATTEMPTS_MAX):
         last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
         await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
         for other in running_on(fleet, draft.volume):
-            if _request(other) == _request(draft) and not other.canceled:
+            if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
                 return _row(fleet, other)
         operation = _planned(fleet, draft)
         guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)

@@ -34,6 +34,7 @@ class GrantArguments(NameArguments, frozen=True, kw_only=True):
     ttl_s: int = ACCESS_S
     units: list[str] = []
     request: bytes | None = None
+    applications: list[str] = []  # of an operator
 
 
 class AuditLogArguments(Arguments, frozen=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..arguments import Arguments
+from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
 
 
@@ -88,6 +88,22 @@ class RestoreArguments(Arguments, frozen=True):
     overwrite: bool = False
 
 
+class ImportArguments(FilesArguments, frozen=True):
+    """A new volume, the files of the units that will use it, and the bytes of its data."""
+
+    volume: str
+    size: int
+
+
+class ImportPieceArguments(Arguments, frozen=True):
+    """A piece of the tar stream of an import.  The first has no ticket, and the last no data."""
+
+    id: str
+    ticket: str
+    offset: int
+    data: bytes
+
+
 class OperationArguments(Arguments, frozen=True):
     """An operation, by its id."""
 
@@ -104,6 +120,8 @@ LIST = Verb("volume.list", Arguments)
 FORGET = Verb("volume.forget", VolumeArguments)
 START_MOVE = Verb("volume.start-move", StartMoveArguments)
 RESTORE = Verb("volume.restore", RestoreArguments)
+IMPORT = Verb("volume.import", ImportArguments)
+IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments)
 CANCEL = Verb("volume.cancel", VolumeArguments)
 OPERATION = Verb("volume.operation", OperationArguments)
 BACKUPS = Verb("volume.backups", BackupArguments)

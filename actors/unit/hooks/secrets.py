@@ -56,4 +56,9 @@ async def _read(context: UnitContext, spec: UnitSpec, waiter: Waiter) -> dict[st
     values: dict[str, bytes] = await waiter.retry(
         lambda: context.turns.ask(context.machine, ReadSecrets(names), READ_TIMEOUT_S), "its secrets cannot be read yet"
     )
+    for name, version in spec.secret_versions.items():
+        if version in values:
+            values[name] = values.pop(version)
+        elif version in names:
+            raise ValueError(f"secret {name} was deleted, with its old versions; set it, and deploy the application")
     return values

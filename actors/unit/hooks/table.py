@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from .directories import DirectoriesHook
+from .files import FilesHook
 from .hook import Hook
 from .ingress import IngressHook
 from .names import NamesHook
@@ -18,6 +19,7 @@ HOOKS: tuple[type[Hook], ...] = (
     DirectoriesHook,
     ProcessSecretsHook,  # writes the token too
     ContainerSecretsHook,
+    FilesHook,
     IngressHook,
     NetworkHook,
     NamesHook,

@@ -181,6 +181,16 @@ def test_only_administrators_change_a_container_with_commands_on_the_machine() -
     submit(CONTAINER + "ReloadCmd=reload\n", CONTAINER.replace("app:1", "app:2") + "ReloadCmd=reload\n")
 
 
+@pytest.mark.parametrize(
+    "line", ["Privileged=yes", "PodmanArgs=--privileged", "HostNamespace=pid", "DeviceRule=a *:* rwm"]
+)
+def test_only_administrators_change_a_container_that_reaches_the_machine(line: str) -> None:
+    with pytest.raises(Forbidden, match="root in the container is root on the machine"):
+        submit(marked(f"{CONTAINER}{line}\n"), f"{CONTAINER}{line}\n".replace("app:1", "app:2"))
+    with pytest.raises(Forbidden, match="only administrators change"):
+        submit(CONTAINER, f"{CONTAINER}{line}\n")
+
+
 def test_a_rollback_brings_no_privileged_command_back() -> None:
     with pytest.raises(Forbidden, match="which run as root"):
         check_change(TEMPLATE, PROCESS, PROCESS + "ExecStartPre=+/bin/setup\n")

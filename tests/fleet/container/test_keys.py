@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.container import arguments, keys, section
+from fleet.container import arguments, engine_keys, keys, section
 from fleet.container.section import ContainerSpec
 
 from .requests import body, host, load, problems, warnings
@@ -37,7 +37,7 @@ def refusal(line: str) -> str:
 
 def test_every_key_of_quadlet_is_handled() -> None:
     """Honoured, refused with a reason, or ignored with a reason; no key is both."""
-    assert {*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED} == QUADLET
+    assert {*keys.KEYS, *keys.IGNORED, *keys.TRANSLATED} == QUADLET | engine_keys.KEYS.keys()
     assert not set(keys.KEYS) & set(keys.IGNORED)
 
 
@@ -344,7 +344,7 @@ def test_settings_for_the_supervisor() -> None:
         ("Volume=/a:b", "'b': an absolute path"),
         (
             "Volume=/a:/b:X",
-            "option 'X' is not one of ro, rw, z, Z, U, nocopy, shared, slave, private, rshared, rslave, rprivate",
+            "option 'X' is not one of ro, rw, z, Z, U, nocopy, create, shared, slave, private, rshared, rslave, rprivate",
         ),
         ("Mount=type=bind,source=/a", "a target= is missing: type=bind,source=/on/machine,target=/in/container"),
         (
@@ -398,7 +398,7 @@ def test_an_image_is_needed() -> None:
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("Image=web.build", ".build files are not supported"),
+        ("Image=web.build", "web.build is missing"),
         ("Image=web.image", "web.image is missing"),
         ("Image=app.image", "app.image is missing"),
         ("Volume=./a:/a", "whose directory is unknown"),
@@ -415,7 +415,7 @@ def test_an_image_is_needed() -> None:
         ("DNS=none", "always writes /etc/resolv.conf"),
         ("UserNS=keep-id", "maps user ids for all containers or for none"),
         ("SecurityLabelNested=yes", "does not nest security labels"),
-        ("PodmanArgs=--privileged", "no key of [Container] stands for this option"),
+        ("PodmanArgs=--systemd", "no key of [Container] stands for this option"),
         ("PodmanArgs=--cpus 2", "use CPUQuota= in [Service]"),
         ("PodmanArgs=--memory", "--memory needs a value"),
         ("ExposeHostPort=1-4000,5000-9000", "ports_max: at most 4096 ports"),

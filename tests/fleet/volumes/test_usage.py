@@ -71,6 +71,13 @@ def test_instances_of_a_template_have_a_copy_on_each_machine() -> None:
     assert choose(dump, state)[0] == "m3"
 
 
+def test_instances_share_one_copy_of_a_volume_that_they_are_to_run_with() -> None:
+    spec = load("db@2.service", SERVICE + "[X-Argosy]\nWithVolumes=/var/lib/shop\n")
+    state = cluster(spec)
+    state.volumes.set("/var/lib/shop", "m3", VolumeCopy("m3", ("db@1.service",)))
+    assert choose(spec, state)[0] == "m3"
+
+
 def test_nothing_runs_with_a_volume_that_is_being_moved() -> None:
     """Not even where it is."""
     db = load("db.service", SERVICE)

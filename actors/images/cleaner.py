@@ -1,0 +1,143 @@
+"""Removes images that nothing uses: their records, their blobs on this machine, and what this machine's engine pulled.
+
+Nothing is removed on the strength of an outdated copy of the store, so without a quorum everything stays.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+
+from brain import commands
+from brain.store import Store
+from fleet.images import copies, names
+from fleet.images.port import Images
+from kernel.actor import Ref, handles
+from kernel.ports import Clock
+from transport.router import Router
+
+from ..agent.agent import Voters
+from ..operator.verbs import image as image_verbs
+from ..replica.messages import Query, ReplicaStatus, Status
+from ..store_client import StoreClient
+from . import stored
+from .layers import in_thread
+from .messages import UNAVAILABLE, Clean, Cleaned
+from .stored import StoredImages
+
+logger = logging.getLogger("argosy.images")
+
+T = TypeVar("T")
+#: Seconds between checks of the free space, and between cleanings while there is enough.
+CHECK_S, CLEAN_S = 30.0, 600.0
+#: Seconds between looks at a cleaning that another has to wait for.
+TURN_S = 0.1
+
+
+class ImageCleaner(StoreClient):
+    """Runs on every machine; it does nothing on one that has never had an image."""
+
+    def __init__(self, machine: str, images: Images, clock: Clock, raft_ref: Ref, router: Router) -> None:
+        super().__init__(raft_ref)
+        self._machine = machine
+        self._images = images
+        self._clock = clock
+        self._router = router
+        self._is_cleaning = False
+        self._due = 0.0
+
+    def on_start(self) -> None:
+        """Check regularly."""
+        self.every(CHECK_S, self._check)
+
+    async def _check(self) -> None:
+        if self._images.is_used and not self._is_cleaning and (cleaned := await self._on_clean(Clean())).problem:
+            logger.debug("unused images were not removed: %s", cleaned.problem)
+
+    @handles(Clean)
+    async def _on_clean(self, message: Clean) -> Cleaned:
+        while self._is_cleaning:  # one at a time: ``Layers.remove`` refers to the last listing
+            await self.sleep(TURN_S)
+        self._is_cleaning, freed = True, 0
+        is_due = message.everything or self.now() >= self._due
+        if is_due:
+            self._due = self.now() + CLEAN_S
+        try:
+            if not isinstance(self.raft_ref.view, Voters):
+                freed = await self._clean_disk(is_due, message.needed)
+            return Cleaned(freed, await self._clean_engine(is_due, message.everything))
+        except UNAVAILABLE as error:
+            return Cleaned(freed, problem=str(error))
+        finally:
+            self._is_cleaning = False
+
+    async def _work(self, work: Callable[[], T]) -> T:
+        return await in_thread(self, self._images, work)
+
+    async def _read(self, function: Callable[[Store], T]) -> T:
+        answer: T = await self.ask(self.raft_ref, Query(function, linearizable=True), 6.0)
+        return answer
+
+    # -- the cluster's copies ----------------------------------------------------------------------
+
+    async def _clean_disk(self, is_due: bool, needed: int) -> int:
+        shortage = await self._work(self._images.layers.shortage) + needed
+        if not is_due and shortage <= 0:
+            return 0
+        freed = await self._remove_blobs()
+        return freed + (await self._remove_blobs() if await self._expire(shortage - freed) else 0)
+
+    async def _remove_blobs(self) -> int:
+        """The blobs are listed before the records are read: a push ends its claim only after it has written one."""
+        unclaimed = await self._work(self._images.layers.unclaimed)
+        if not unclaimed:
+            return 0
+        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 6.0)
+        known, able = await self._read(lambda store: (StoredImages.read(store), stored.keepers(store, status)))
+        kept = [image for image in known.images.values() if copies.is_kept_on(self._machine, image, able)]
+        unwanted = set(unclaimed).difference(*(image.blobs for image in kept))
+        return await self._work(partial(self._images.layers.remove, unwanted))
+
+    async def _expire(self, shortage: int) -> bool:
+        """Delete the records of unused images that this machine holds; returns whether there were any."""
+        known = await self._read(StoredImages.read)
+        own = {digest for digest, image in known.images.items() if self._machine in image.holders}
+        if not own:
+            return False
+        unused = known.unused(await stored.usage_of(self, await self._read(stored.image_users)))
+        unused = {digest: image for digest, image in unused.items() if digest in own}
+        expired = copies.expired(unused, known.tags, self._clock.wall(), shortage)[: stored.DELETIONS_MAX]
+        if not expired or not (await self.change(commands.txn(*known.deletion(expired))))["succeeded"]:
+            return False
+        logger.info("removed unused images from the cluster: %s", ", ".join(unused[one].name for one in expired))
+        return True
+
+    # -- the engine's images -----------------------------------------------------------------------
+
+    async def _clean_engine(self, is_due: bool, everything: bool) -> list[str]:
+        """Images of registries stay while there is space: unlike pushed ones, they may be hard to get again."""
+        engine = self._images.engine
+        brought = await self._work(engine.brought)
+        if not brought:
+            return []
+        is_short = everything or await self._work(engine.is_short_of_space)
+        if is_short:
+            await self._work(engine.remove_replaced)
+        candidates = [name for name in brought if is_short or (is_due and names.local_digest(name))]
+        removed = []
+        for name in await self._unused(candidates[: image_verbs.NAMES_MAX]) if candidates else ():
+            may_go = everything or names.local_digest(name) or await self._work(engine.is_short_of_space)
+            if may_go and await self._work(partial(engine.remove, name)):
+                logger.info("removed the unused image %s from the engine", names.shortened(name))
+                removed.append(name)
+        return removed
+
+    async def _unused(self, images: list[str]) -> list[str]:
+        view = self.raft_ref.view
+        control = self._router.ref(view.asked, "control") if isinstance(view, Voters) else self.system.find("control")
+        unused = set(msgspec.convert(await self.ask(control, image_verbs.UNUSED(images), 60.0), list[str]))
+        return [name for name in images if name in unused]

@@ -1,0 +1,102 @@
+"""Reads the records of images, and the texts that name them, from the store; and deletes records."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store, prefix_end
+from fleet.apps.records import RELEASES, Contents
+from fleet.images import copies
+from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
+from fleet.images.usage import Usage
+from fleet.records import ALIVE, PLACES, UNITS, VERSIONS, PlaceRecord, UnitRecord, key_of, load_versions, name_in
+from kernel.turns import Turns
+
+from ..operator.pace import Pace
+from ..replica.messages import ReplicaStatus
+
+#: The maximum number of images that one transaction deletes.
+DELETIONS_MAX = 50
+
+
+def _of_unit(value: bytes) -> list[str]:
+    record = UnitRecord.load(value)
+    return [record.content, record.next.content] if record.next else [record.content]
+
+
+#: The records that keep images in use, each with what reads its unit files.
+_USERS: dict[bytes, Callable[[bytes], list[str]]] = {
+    UNITS: _of_unit,
+    PLACES: lambda value: [PlaceRecord.load(value).content],
+    VERSIONS: lambda value: [version.content for version in load_versions(value)],
+    RELEASES: lambda value: Contents.load(value).texts(),
+}
+
+
+def _items(store: Store, prefix: bytes) -> dict[str, Item]:
+    return {name_in(prefix, key): item for key, item in store.range(prefix, prefix_end(prefix))}
+
+
+def keepers(store: Store, status: ReplicaStatus) -> list[str]:
+    """The machines that may keep images now."""
+    alive = {machine for machine in (*status.voters, *status.learners) if key_of(ALIVE, machine) in store.live}
+    return copies.keepers(status.voters, status.learners, alive)
+
+
+@dataclass(frozen=True, slots=True)
+class StoredImages:
+    """All images and tags at one revision."""
+
+    revision: int
+    images: dict[str, ImageRecord]  # by digest
+    tags: dict[str, list[str]]  # by digest
+
+    @classmethod
+    def read(cls, store: Store) -> StoredImages:
+        """The records as they are now."""
+        tags: dict[str, list[str]] = {}
+        for name, item in _items(store, TAGS).items():
+            tags.setdefault(TagRecord.load(item.value).digest, []).append(name)
+        images = {digest: ImageRecord.load(item.value) for digest, item in _items(store, IMAGES).items()}
+        return cls(store.revision, images, tags)
+
+    def unused(self, usage: Usage) -> dict[str, ImageRecord]:
+        """The images that no text names, by digest or by tag.  ``usage`` must not have been read before this."""
+        return {
+            digest: image
+            for digest, image in self.images.items()
+            if not usage.has_digest(digest) and not any(map(usage.has_name, self.tags.get(digest, ())))
+        }
+
+    def deletion(self, digests: Iterable[str]) -> tuple[list[Compare], list[Operation]]:
+        """A transaction that deletes images with their tags, unless something has been pushed or stored since."""
+        guards = [
+            commands.compare_range(prefix, prefix_end(prefix), "mod", "<", self.revision + 1)
+            for prefix in (IMAGES, TAGS, *_USERS.keys() - {PLACES})
+        ]
+        steps = []
+        for digest in digests:
+            steps.append(commands.delete(key_of(IMAGES, digest)))
+            steps += [commands.delete(key_of(TAGS, tag)) for tag in self.tags.get(digest, ())]
+        return sorted(guards), steps
+
+
+def image_users(store: Store) -> set[tuple[bytes, bytes]]:
+    """The prefixes and values of the records that may name images, for :func:`usage_of`."""
+    found = ((prefix, item.value) for prefix in _USERS for _, item in store.range(prefix, prefix_end(prefix)))
+    return {(prefix, value) for prefix, value in found if b"Image" in value}
+
+
+async def usage_of(turns: Turns, users: Iterable[tuple[bytes, bytes]]) -> Usage:
+    """The images that these records name; they are read in short turns."""
+    usage, pace, seen = Usage(), Pace(turns), set[str]()
+    for prefix, value in users:
+        for text in _USERS[prefix](value):
+            if text not in seen:
+                seen.add(text)
+                usage.add(text)
+                await pace.spend(len(text))
+    return usage

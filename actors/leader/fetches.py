@@ -1,0 +1,59 @@
+"""Has machines pull the images of new unit files in advance, for rollouts and releases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kernel.errors import BadRequest
+from transport.router import Router
+
+from ..operator.verbs import deploy as deploy_verbs
+from .leader_actor import LeaderActor
+
+#: Seconds after which a machine that pulls an image is asked again; the pull continues meanwhile.
+FETCH_S = 10.0
+#: The maximum number of images that machines are asked to pull at once.
+FETCHES_MAX = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Fetch:
+    """The image that a unit's new version needs on a machine."""
+
+    machine: str
+    unit: str
+    version: str
+
+
+class Fetches:
+    """The requests of one rollout or release, and their answers."""
+
+    def __init__(self, actor: LeaderActor, here: str, router: Router, on_answer: Callable[[], None]) -> None:
+        self._actor = actor
+        self._here = here
+        self._router = router
+        self._on_answer = on_answer
+        self._asked: set[Fetch] = set()
+        self._answers: dict[Fetch, str] = {}
+
+    def outcome(self, what: Fetch, content: str) -> str | None:
+        """Why the machine cannot have the image; empty if it has it; None while it is asked."""
+        if what not in self._answers and what not in self._asked and len(self._asked) < FETCHES_MAX:
+            self._asked.add(what)
+            self._actor.start_task(self._ask(what, content))
+        return self._answers.get(what)
+
+    async def _ask(self, what: Fetch, content: str) -> None:
+        actor, why = self._actor, None
+        is_here = what.machine == self._here
+        control = actor.system.find("control") if is_here else self._router.ref(what.machine, "control")
+        try:
+            why = str(await actor.ask(control, deploy_verbs.FETCH_HERE(unit=what.unit, content=content), FETCH_S))
+        except Exception as error:  # the next poll asks again
+            if getattr(error, "code", "") == BadRequest.code:
+                why = ""  # an earlier version, which fetches an image when it starts the unit
+        self._asked.discard(what)
+        if why is not None:
+            self._answers[what] = why
+            self._on_answer()

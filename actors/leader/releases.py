@@ -1,0 +1,238 @@
+"""Carries out the releases of applications, on the Raft leader.
+
+``fleet/apps/release.py`` decides what to change next.  This actor collects the facts, and writes each decision in a
+transaction that fails if the application or one of the edited units has changed meanwhile.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any, ClassVar
+
+from brain import commands
+from brain.store import Item
+from fleet.apps import release
+from fleet.apps.parts import Run, Seen
+from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
+from fleet.records import (
+    ALIVE,
+    DONE,
+    PLACES,
+    ROLLOUTS,
+    STATES,
+    UNITS,
+    VERSIONS,
+    PlaceRecord,
+    R,
+    StateRecord,
+    key_of,
+    name_in,
+    names_in,
+)
+from transport.router import Router
+
+from ..operator.commands.versions import StoredVersions
+from ..ports import Ports
+from .app_units import UnitStates, transaction
+from .fetches import Fetch, Fetches
+from .leader_actor import LeaderActor, NotWritten, Transaction
+from .scheduler import Unplaced
+from .stored_units import StoredUnits
+
+logger = logging.getLogger("argosy.releases")
+
+#: Seconds between polls while a release is deployed, and for which changes are collected before one.
+POLL_S, DEBOUNCE_S = 0.25, 0.02
+#: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
+TROUBLE_S = 5.0
+#: What is mirrored only while a release is deployed.
+_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
+
+_contents = lru_cache(16)(Contents.load)
+
+
+class Releases(LeaderActor):
+    """Advances the deployments of all applications, one step at a time, while this host leads."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (APPS,)
+
+    def __init__(self, machine: str, ports: Ports, raft_ref: Any, router: Router) -> None:
+        super().__init__(ports, raft_ref)
+        self._machine = machine
+        self._router = router
+        self._armed = self._is_ticking = False
+        self.on_lead()
+
+    def on_lead(self) -> None:
+        """Forget what another term has observed."""
+        self._busy: dict[str, AppRecord] = {}  # the applications that have a deployment
+        self._fetches: dict[tuple[str, int], Fetches] = {}  # by application and release
+        self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
+        self._unplaced: dict[str, str] = {}
+        self._stored: StoredUnits | None = None
+        self._by_unit: dict[bytes, dict[str, dict[str, Item]]] = {}  # states and placements, by unit and machine
+
+    def on_mirror_ready(self) -> None:
+        """Index the records again."""
+        records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
+        self._busy = {name: record for name, record in records.items() if record.deployment is not None}
+        self._stored, self._by_unit = None, {}
+        self._arm()
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """Keep the indexes up to date, and poll soon."""
+        if key.startswith(APPS):
+            name, record = name_in(APPS, key), AppRecord.load(item.value) if item is not None else None
+            self._busy.pop(name, None)
+            if record is not None and record.deployment is not None:
+                self._busy[name] = record
+        elif key.startswith(UNITS) and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
+            self._stored = None
+        for prefix in self._by_unit:
+            if key.startswith(prefix):
+                self._index(prefix, key, item)
+        self._arm()
+
+    def _index(self, prefix: bytes, key: bytes, item: Item | None) -> None:
+        machine, unit = names_in(prefix, key)
+        of_unit = self._by_unit[prefix].setdefault(unit, {})
+        if item is not None:
+            of_unit[machine] = item
+        elif of_unit.pop(machine, None) is not None and not of_unit:
+            del self._by_unit[prefix][unit]
+
+    def _arm(self) -> None:
+        if not self._armed:
+            self._armed = True
+            self.after(DEBOUNCE_S, self._poll)
+
+    async def _tick(self) -> None:
+        """While there is work, ask the scheduler why units have no machine, and poll because time has passed."""
+        self._is_ticking = True
+        while self._busy:
+            await self.sleep(POLL_S)
+            try:
+                self._unplaced = await self.ask(self.system.find("scheduler"), Unplaced(), 1.0)
+            except Exception:  # it is busy or restarting
+                self._unplaced = {}
+            self._arm()
+        self._is_ticking, self._unplaced = False, {}
+
+    async def _poll(self) -> None:
+        """Advance each deployment by a step."""
+        self._armed = False
+        if not self.active or not self._pictures:
+            return
+        for prefix in _WHILE_BUSY:
+            self.follow(prefix, bool(self._busy))
+        self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
+        self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
+        if not self._busy:
+            self._stored, self._by_unit = None, {}
+            return
+        if not self._is_ticking:
+            self.start_task(self._tick())
+        if not self.may_decide:
+            return
+        units = self._units()
+        steps = [step for name in sorted(self._busy) if (step := self._advance(name, units)) is not None]
+        if steps:
+            try:
+                await self.decide_all(steps)
+            except NotWritten as error:
+                logger.info("a step of a release was not written: %s", error)  # the next poll retries
+            else:
+                self._arm()
+
+    def _units(self) -> UnitStates:
+        if self._stored is None:
+            self._stored = StoredUnits(self.items(UNITS))
+        for prefix in (STATES, PLACES):
+            if prefix not in self._by_unit:
+                self._by_unit[prefix] = {}
+                for key, item in self.items(prefix).items():
+                    self._index(prefix, key, item)
+        return UnitStates(
+            self._stored,
+            self.items,
+            lambda unit: self._records(StateRecord, STATES, unit),
+            lambda unit: self._records(PlaceRecord, PLACES, unit),
+        )
+
+    def _records(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
+        return {machine: kind.load(item.value) for machine, item in self._by_unit[prefix].get(unit, {}).items()}
+
+    # -- one application ---------------------------------------------------------------------------
+
+    def _advance(self, name: str, units: UnitStates) -> Transaction | None:
+        """The next step of a deployment; None while there is nothing to write."""
+        record, now = self._busy[name], self._ports.clock.wall()
+        assert record.deployment is not None
+        newest = record.releases[-1]
+        stored = [self.items(RELEASES).get(release_key(name, number)) for number in (newest.number, record.current)]
+        if any(
+            item is None and n in record.kept for item, n in zip(stored, (newest.number, record.current), strict=True)
+        ):
+            return None  # that mirror is behind
+        new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
+        is_stopping = self._is_stopping(name)
+        seen = self._judged(name, units.seen(name, sorted({*new.parts, *old.parts, *newest.changes})), is_stopping)
+        images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
+        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping))
+        if step.record == record and not step.edits:
+            return None
+        known = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))
+        guards, steps = transaction(name, newest.number, step.edits, known, now)
+        key, after = key_of(APPS, name), step.record
+        steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
+        dropped = record.kept - (after.kept if after is not None else set())
+        steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
+        if after is not None and after.releases[-1].failure != newest.failure:
+            logger.warning("release %d of %s has failed: %s", newest.number, name, after.releases[-1].failure)
+        return [commands.modified_at(key, self.items(APPS)[key].mod), *guards], steps
+
+    def _is_stopping(self, name: str) -> bool:
+        """Whether a unit with the application's prefix is still on a machine that it has to leave."""
+        states, places, stored = self._by_unit[STATES], self._by_unit[PLACES], self.items(UNITS)
+        return any(
+            key_of(UNITS, unit) not in stored or not machines.keys() <= places.get(unit, {}).keys()
+            for unit, machines in states.items()
+            if unit.startswith(f"{name}-")
+        )
+
+    def _judged(self, name: str, seen: dict[str, Seen], is_stopping: bool) -> dict[str, Seen]:
+        """The parts with the scheduler's reasons; a unit that has been in trouble for a while counts as failed."""
+        before, now = self._troubled.get(name, {}), self.now()
+        troubled = self._troubled[name] = {}
+
+        def judged(unit: str, run: Run) -> Run:
+            if not run.is_placed and unit in self._unplaced:
+                state = replace(run.state, unplaced=True, reason=f"no machine can take it: {self._unplaced[unit]}")
+                run = replace(run, state=state, is_troubled=not is_stopping)
+            if run.is_troubled:
+                since = troubled[f"{unit} {run.state.version}"] = before.get(f"{unit} {run.state.version}", now)
+                run = replace(run, state=replace(run.state, failed=run.state.failed or now - since > TROUBLE_S))
+            return run
+
+        return {
+            part: replace(one, runs={unit: judged(unit, run) for unit, run in one.runs.items()})
+            for part, one in seen.items()
+        }
+
+    def _images(self, name: str, record: AppRecord, new: Contents, seen: dict[str, Seen]) -> dict[str, str | None]:
+        """Ask the live machines of new and changed containers to pull their images."""
+        newest, found = record.releases[-1], dict[str, str | None]()
+        if (name, newest.number) not in self._fetches:
+            self._fetches[name, newest.number] = Fetches(self, self._machine, self._router, self._arm)
+        fetches = self._fetches[name, newest.number]
+        for part_name, change in newest.changes.items():
+            part = new.parts.get(part_name)
+            if part is None or not part.has_image or change not in (Change.CREATE, Change.UPDATE):
+                continue
+            for unit in seen[part_name].runs if not (part.is_job and newest.restores) else ():
+                alive = [m for m in self._by_unit[PLACES].get(unit, ()) if key_of(ALIVE, m) in self.items(ALIVE)]
+                outcomes = [fetches.outcome(Fetch(machine, unit, part.hash), part.content) for machine in alive]
+                found[unit] = next(filter(None, outcomes), None if None in outcomes else "")
+        return found

@@ -1,0 +1,258 @@
+"""Commands that plan and begin releases of applications; the leader carries them out."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from msgspec import Struct
+
+from brain import commands
+from fleet.apps import parts, release
+from fleet.apps.parts import Seen
+from fleet.apps.project import ProjectError
+from fleet.apps.records import (
+    APPS,
+    APPS_MAX,
+    PARTS_MAX,
+    RELEASE_BYTES_MAX,
+    AppRecord,
+    Change,
+    Contents,
+    Phase,
+    Release,
+    release_key,
+)
+from fleet.records import key_of
+from fleet.unitfile import diff, names, parser
+from fleet.unitfile.dialect import unmarked
+from fleet.version import HAS_APPLICATIONS
+from kernel.errors import BadRequest, Failed, Missing
+
+from ..app_rights import check_release
+from ..call import Call
+from ..pace import Pace
+from ..verbs.app import DeployArguments, RollbackArguments
+from .app_records import catch_up, contents, find_app, unit_states
+from .edits import EDIT_TRIES, CheckedFiles, check_files, is_timer, parse_related, refuse_cycles, refuse_other_names
+from .plans import DIFF_LINES_MAX, PlanRow, predict
+from .route_claims import Reservation, reserve
+from .shipped import require_stored
+
+
+class AppPlan(Struct, frozen=True):
+    """What a release changes.  ``release``: its number; that of the live one if nothing changes."""
+
+    app: str
+    release: int
+    rows: list[PlanRow]
+    changes: int
+    warnings: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Draft:
+    """A checked release, and what it was compared with."""
+
+    name: str
+    record: AppRecord | None
+    revision: int  # of the record
+    new: Contents
+    seen: Mapping[str, Seen]
+    changes: dict[str, Change]
+    reservation: Reservation | None = None
+
+    @property
+    def is_new(self) -> bool:
+        """Whether it takes a new release: it changes something, and is not the one that is being deployed."""
+        return bool(self.changes) and (self.record is None or self.record.deployment is None)
+
+    @property
+    def number(self) -> int:
+        """The release that has these contents, or will have."""
+        if self.record is None:
+            return 1
+        if self.is_new or self.record.deployment is not None:
+            return self.record.releases[-1].number + self.is_new
+        return self.record.current
+
+
+async def plan(call: Call, args: DeployArguments) -> AppPlan:
+    """Show what ``app.deploy`` would change."""
+    files, new = await _read(call, args, is_plan=True)
+    return await _plan(call, await _draft(call, args.name, files, new), files)
+
+
+async def deploy(call: Call, args: DeployArguments) -> AppPlan:
+    """Begin a release with these files, unless the application has them."""
+    files, new = await _read(call, args)
+    return await _begin(call, args.name, files, new)
+
+
+async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
+    """Begin a release with the contents of an earlier one; during a release, undo that."""
+    name, fleet = args.name, call.fleet
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        record, key = find_app(fleet, name), key_of(APPS, name)
+        if args.to or record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
+            break
+        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        if revision := await call.transaction(
+            [guard], [commands.put(key, release.fail(record, release.CANCELED).dump())]
+        ):
+            await fleet.catch_up(APPS, revision)
+            return AppPlan(name, record.releases[-1].number, [], 0, [])
+    else:
+        raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    number = _earlier(name, record, args.to)
+    old, pace = contents(fleet, name, number), Pace(call.actor)
+    files = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, [])
+    for unit, text in files.texts.items():
+        if is_timer(unit):
+            files.timers[unit] = parser.load_timer(unit, text)
+        else:
+            files.services[unit] = parser.load_shared(unit, text)
+        await pace.spend(len(text))
+    await require_stored(call, old.texts())
+    return await _begin(call, name, files, old, restores=number)
+
+
+def _earlier(name: str, record: AppRecord, to: int) -> int:
+    """The release to return to.  Repeated rollbacks go further back, not to and fro."""
+    good = {one.number: one for one in record.releases if one.ended and not one.failure}
+    if to and to not in good:
+        raise Missing(f"{name} has no release {to} that was live; it has {', '.join(map(str, good)) or 'none'}")
+    origin = record.current
+    while origin in good and good[origin].restores:
+        origin = good[origin].restores
+    if not (number := to or max((number for number in good if number < origin), default=0)):
+        raise Missing(f"{name} has no earlier release; see 'argosy app releases {name}'")
+    return number
+
+
+async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
+    """Check the files of a release."""
+    name = args.name
+    await catch_up(call, name)
+    if not 0 < len(args.files) <= PARTS_MAX:
+        raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {len(args.files)}")
+    if args.size > RELEASE_BYTES_MAX:
+        raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
+    if older := call.fleet.older_machines(HAS_APPLICATIONS):
+        raise Failed(f"applications need Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(older[:5])}")
+    files = await check_files(call, args, is_plan)
+    for unit in files.texts:
+        spec = files.services.get(unit)
+        if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
+            raise BadRequest(f"{unit}: the units of {name} are called {name}-NAME, and have Application={name}")
+    record = call.fleet.find(AppRecord, APPS, name)
+    live = contents(call.fleet, name, record.current).parts if record is not None else {}
+    if not args.is_named and 2 * len(gone := sorted(live.keys() - files.texts.keys())) > len(live):
+        raise BadRequest(
+            f"the application {name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
+            f"If it is, choose another --name; if not, '--name {name}' replaces it"
+        )
+    files.warnings.extend(
+        f"{unit}: on-failure {spec.update.on_failure} has no effect: a release succeeds as a whole, or is undone"
+        for unit, spec in files.services.items()
+        if spec.update.on_failure != "rollback"
+    )
+    try:
+        new = parts.contents_of(files.texts, files.services, files.timers, args.replicas)
+    except ProjectError as error:
+        raise BadRequest(str(error)) from None
+    files.warnings.extend(
+        f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
+        for unit, part in new.parts.items()
+        if names.parse(unit).is_template and not part.units and part.replicas is None and not part.is_job
+    )
+    return files, new
+
+
+async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _Draft:
+    """Compare a release with the application as it is now; raises whatever prevents it."""
+    fleet = call.fleet
+    await parse_related(call, fleet.stored_units(), [])
+    record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
+    old = contents(fleet, name, record.current if record is not None else 0)
+    seen = unit_states(fleet).seen(name, {*new.parts, *old.parts})
+    revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
+    changes = parts.changes(new, old, seen)
+    if record is not None and record.deployment is not None:
+        newest = record.releases[-1]
+        if record.deployment.phase is Phase.REMOVING:
+            raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
+        if newest.failure or contents(fleet, name, newest.number) != new:
+            how = "wait for it" if newest.failure else f"wait for it, or undo it with 'argosy app rollback {name}'"
+            raise Failed(
+                f"release {newest.number} of {name} is being {'undone' if newest.failure else 'deployed'}; {how}"
+            )
+        return _Draft(name, record, revision, new, seen, newest.changes)
+    if record is None and len(fleet.items(APPS)) >= APPS_MAX:
+        raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
+    for unit in new.parts:
+        if seen[unit].is_foreign:
+            raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
+        if (active := seen[unit].active) is not None:
+            raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
+        if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
+            changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
+    refuse_other_names(known, files)
+    warnings = refuse_cycles(known, files)
+    files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
+    if call.keeps_rights:
+        await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
+    claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
+    own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
+    reservation = await reserve(call, claiming, own) if changes else None
+    return _Draft(name, record, revision, new, seen, changes, reservation)
+
+
+async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, restores: int = 0) -> AppPlan:
+    for _ in range(EDIT_TRIES):
+        draft = await _draft(call, name, files, new)
+        answer = await _plan(call, draft, files)
+        if not draft.is_new:
+            return answer
+        entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
+        waits = parts.order(new, draft.changes, draft.seen, is_first=draft.record is None or not draft.record.current)
+        key = key_of(APPS, name)
+        guards = [commands.modified_at(key, draft.revision)]
+        steps = [
+            commands.put(key, release.begin(draft.record, entry, waits).dump()),
+            commands.put(release_key(name, draft.number), new.dump()),
+        ]
+        if draft.reservation is not None:
+            guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
+        if revision := await call.transaction(guards, steps):
+            await call.fleet.catch_up(APPS, revision)
+            return answer
+        await catch_up(call, name)
+    raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+async def _plan(call: Call, draft: _Draft, files: CheckedFiles) -> AppPlan:
+    """The rows of a plan: one for each file, with the machines of its units."""
+    fleet, pace, rows = call.fleet, Pace(call.actor), {}
+    for name in sorted({*draft.new.parts, *draft.changes}):
+        part, change, stored = draft.new.parts.get(name), draft.changes.get(name), fleet.unit(name)
+        rows[name] = row = PlanRow(name, change or "none")
+        if part is not None and change is not None:
+            if part.replicas is not None and part.replicas != draft.seen[name].replicas:
+                row.reason = f"{part.replicas} instances"
+            elif part.is_job:
+                row.reason = "a job" if part.units else "a job that is not run now"
+            if change is Change.UPDATE and stored is not None:
+                row.diff = diff.lines(unmarked(stored.content), unmarked(part.content))[:DIFF_LINES_MAX]
+                await pace.spend(len(part.content))
+    if draft.is_new:
+        owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}
+        gone = [unit for name in draft.changes if name not in draft.new.parts for unit in draft.seen[name].runs]
+        placed = [PlanRow(unit, "update") for unit in owner]
+        await predict(fleet, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files, fleet.stored_units(), pace)
+        for one in placed:
+            row = rows[owner[one.unit]]
+            row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))
+            row.reason = one.reason or row.reason
+    return AppPlan(draft.name, draft.number, list(rows.values()), len(draft.changes), files.warnings)

@@ -1,0 +1,304 @@
+"""Commands that show, restart and remove applications."""
+
+from __future__ import annotations
+
+import hashlib
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps.parts import Seen
+from fleet.apps.project import scoped
+from fleet.apps.records import APPS, AppRecord, Change, Contents, Deployment, Part, Phase, Release, Stage
+from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
+from fleet.unitfile import names
+from kernel.errors import Failed
+
+from ...replica.messages import ReplicaError
+from ..access import Forbidden
+from ..arguments import Arguments
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from ..verbs import volume as volume_verbs
+from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArguments
+from ..verbs.secret import SecretArguments
+from ..verbs.unit import ChangeArguments
+from . import secrets, volumes
+from .app_records import catch_up, contents, find_app, unit_states
+from .edits import EDIT_TRIES, change_units, is_timer, want
+from .listings import UnitRow, rows
+from .restarts import restart_rolling
+
+#: The longest wait for a change of an application's status, in seconds.
+WAIT_S_MAX = 10.0
+
+
+class AppRow(Struct):
+    """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
+
+    app: str
+    release: int  # the live one; 0 if there is none
+    state: str  # running, degraded, stopped, failed, deploying, rolling-back, removing or unknown
+    units: int
+    healthy: int
+    detail: str
+
+
+class ServiceRow(Struct):
+    """A unit file of an application."""
+
+    unit: str
+    state: str
+    units: int
+    healthy: int
+    detail: str
+
+
+class ReleaseRow(Struct):
+    """A release; ``state``: current, superseded, failed, deploying or rolling-back."""
+
+    release: int
+    state: str
+    who: str
+    began: float
+    ended: float | None
+    changes: dict[str, Change]
+    restores: int | None
+    reason: str
+    culprit: str
+
+
+class AppStatus(AppRow):
+    """An application with its files, its units and its releases; ``token`` changes when its progress does."""
+
+    services: list[ServiceRow]
+    instances: list[UnitRow]
+    releases: list[ReleaseRow]
+    token: str
+
+
+# -- showing -----------------------------------------------------------------------------------------
+
+
+async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
+    """All applications."""
+    fleet, found = call.fleet, []
+    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+        if (record := fleet.find(AppRecord, APPS, name)) is not None:
+            found.append(_summary(fleet, name, record, _services(fleet, name, record)))
+        await call.actor.sleep(0)
+    return found
+
+
+async def show_status(call: Call, args: StatusArguments) -> AppStatus:
+    """An application; with ``since``, as soon as something has changed."""
+    fleet, name = call.fleet, args.name
+
+    def progress() -> tuple[AppRecord, list[ServiceRow], str]:
+        record = find_app(fleet, name)
+        services = _services(fleet, name, record)
+        return record, services, hashlib.sha256(msgspec.json.encode([record, services])).hexdigest()[:16]
+
+    if args.since:
+        try:
+            await fleet.until(lambda: progress()[2] != args.since or None, min(args.within, WAIT_S_MAX), str)
+        except ReplicaError:
+            pass  # nothing has changed
+    record, services, token = progress()
+    stored = fleet.stored_units()
+    units = [unit for row in services for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
+    instances = rows(fleet, [unit for unit in units if not names.parse(unit).is_template])
+    row, history = _summary(fleet, name, record, services), _releases(record)
+    return AppStatus(
+        name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
+    )
+
+
+def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
+    """The releases of an application, the newest last."""
+    return _releases(find_app(call.fleet, args.name))
+
+
+def _releases(record: AppRecord) -> list[ReleaseRow]:
+    def state(one: Release) -> str:
+        if not one.ended:
+            return "rolling-back" if one.failure else "deploying"
+        return "failed" if one.failure else "current" if one.number == record.current else "superseded"
+
+    return [
+        ReleaseRow(
+            one.number,
+            state(one),
+            one.who,
+            one.began,
+            one.ended or None,
+            one.changes,
+            one.restores or None,
+            one.failure,
+            one.culprit,
+        )
+        for one in record.releases
+    ]
+
+
+def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
+    """The files of the live release, or of the one that is being deployed."""
+    newest, deployment = record.releases[-1], record.deployment
+    live = contents(fleet, name, record.current)
+    coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
+    parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
+    seen, found = unit_states(fleet).seen(name, parts), []
+    for unit, part in sorted(parts.items()):
+        one = seen[unit] if not seen[unit].is_foreign else Seen()
+        is_scaled = deployment is None and one.replicas != part.replicas  # by hand
+        own = [run for run in one.runs if one.runs[run].is_launched and not (part.is_job and not part.units)]
+        units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
+        down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
+        state, detail = _condition(part, one, units, down)
+        if deployment is not None and unit in newest.changes:
+            state = _stage(unit, deployment, one, part) or state
+            if one.active is not None:
+                detail = one.active.reason
+            elif state == "waiting":
+                first = [o for o in deployment.waits.get(unit, ()) if not _has_passed(deployment, o)]
+                detail = f"for {', '.join(first)}" if first else ""
+            elif state in ("fetching", "undone"):
+                detail = next((run.state.reason for run in one.runs.values() if not run.is_placed), "")
+        found.append(
+            ServiceRow(unit, "unknown" if fleet.is_outdated else state, len(units), len(units) - len(down), detail)
+        )
+    return found
+
+
+def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tuple[str, str]:
+    """The state of a part that no deployment is changing, and its explanation."""
+    if not seen.hash:
+        return "missing", ""
+    ailing = [unit for unit in down if unit in seen.runs and seen.runs[unit].is_launched]
+    if ailing:
+        first = seen.runs[ailing[0]].state
+        return "failed" if first.failed else "degraded", f"{ailing[0]}: " * (len(units) > 1) + first.reason
+    if down:
+        return "stopped" if len(down) == len(units) else "degraded", f"not started: {', '.join(down[:5])}"
+    state = "idle" if not units else "completed" if part.is_job else "running"
+    return state, "its file is not that of the release" if seen.differs(part) else ""
+
+
+def _has_passed(deployment: Deployment, unit: str) -> bool:
+    return unit in deployment.progress and deployment.progress[unit].stage in (Stage.UP, Stage.DONE)
+
+
+def _stage(unit: str, deployment: Deployment, seen: Seen, part: Part) -> str:
+    """What a deployment is doing with a part; empty if it is done with it."""
+    stage = deployment.progress[unit].stage if unit in deployment.progress else None
+    if deployment.phase is Phase.RETURNING:
+        return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
+    if deployment.phase is not Phase.ROLLING:
+        return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
+    if seen.active is not None:
+        return {RolloutPhase.PAUSED: "paused", RolloutPhase.WAITING: "canary"}.get(seen.active.phase, "updating")
+    if stage in (None, Stage.PLACED):
+        return "waiting"
+    return "" if stage in (Stage.UP, Stage.DONE) else "updating" if stage is Stage.ROLLING else "starting"
+
+
+def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[ServiceRow]) -> AppRow:
+    units, healthy = sum(row.units for row in services), sum(row.healthy for row in services)
+    newest, deployment = record.releases[-1], record.deployment
+    detail = f"release {newest.number} failed: {newest.failure}" if newest.failure else ""
+    if fleet.is_outdated:
+        state, detail = "unknown", "the cluster has no leader"
+    elif deployment is not None:
+        state = {Phase.RETURNING: "rolling-back", Phase.REMOVING: "removing"}.get(deployment.phase, "deploying")
+        detail = f"release {newest.number}" if state == "deploying" else detail
+    elif not record.current:
+        state = "failed"
+    elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:
+        is_stopped = all(row.state in ("stopped", "completed", "idle") for row in services)
+        state, detail = "stopped" if is_stopped else "degraded", ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
+    else:
+        state = "running"
+    return AppRow(name, record.current, state, units, healthy, detail)
+
+
+# -- restarting and removing -------------------------------------------------------------------------
+
+
+async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
+    """Restart the services that are started, instance by instance; jobs are not run again."""
+    fleet, name = call.fleet, args.name
+    await catch_up(call, name)
+    record = find_app(fleet, name)
+    if record.deployment is not None:
+        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+    parts, stored = contents(fleet, name, record.current).parts, fleet.stored_units()
+    seen = unit_states(fleet).seen(
+        name, (unit for unit, part in parts.items() if not part.is_job and not is_timer(unit))
+    )
+    units = stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
+    if not units:
+        raise Failed(f"no service of {name} is started; 'argosy app deploy' starts them")
+    everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]
+    if everywhere:
+        revision = await change_units(
+            call, everywhere, lambda known, left: want(fleet, known, left, Desired.LAUNCHED, True)
+        )
+        await fleet.catch_up(UNITS, revision)
+    if others := [unit for unit in units if unit not in everywhere]:
+        await restart_rolling(call, ChangeArguments(others, args.within, args.no_block), is_alone=True)
+    return rows(fleet, units)
+
+
+class Removed(Struct):
+    """What was deleted with an application, and what stays."""
+
+    app: str
+    deleted_volumes: list[str]
+    kept_volumes: list[str]
+    deleted_secrets: list[str]
+
+
+async def remove(call: Call, args: RemoveArguments) -> Removed:
+    """Destroy an application.  Its volumes and secrets can also be deleted later, by the same command."""
+    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    deletes = args.volumes or args.secrets
+    if call.keeps_rights and deletes:
+        raise Forbidden("only administrators delete volumes and secrets")
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        if deletes and key not in fleet.items(APPS):
+            break
+        record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
+        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        if revision := await call.transaction([guard], [commands.put(key, record.dump())]):
+            await fleet.catch_up(APPS, revision)
+            break
+    else:
+        raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    if deletes or not args.no_block:
+        more = "; nothing else was deleted, repeat the command" if deletes else ""
+        why_not = f"the units of {name} are still stopping, and the cluster goes on with it{more}"
+        await fleet.until(lambda: key not in fleet.items(APPS) or None, args.within, lambda: why_not)
+    copies = [(volume, machine) for volume, machine in volumes.all_copies(fleet) if volume.startswith(scoped(name, ""))]
+    for volume, machine in copies if args.volumes else ():
+        await _delete_volume(call, volume, machine)
+    own = sorted({volume for volume, _ in copies})
+    listed = await secrets.list_names(call, Arguments()) if args.secrets else []
+    gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
+    for secret in gone:
+        await secrets.delete(call, SecretArguments(secret))
+    return Removed(name, own if args.volumes else [], [] if args.volumes else own, gone)
+
+
+async def _delete_volume(call: Call, volume: str, machine: str) -> None:
+    fleet, key = call.fleet, key_of(VOLUMES, machine, volume)
+    copy = volumes.find_copy(fleet, volume, machine)[1]
+    volumes.refuse_busy(volumes.running_on(fleet, volume))
+    if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
+        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
+    if not fleet.is_alive(machine):
+        raise Failed(f"volume {volume} was not deleted, because {copy.machine} is lost; repeat this when it is back")
+    await call.on(machine, volume_verbs.DELETE_HERE(volume), volumes.STEP_S)
+    await volumes.commit_change(call, volume, [], [commands.delete(key)])

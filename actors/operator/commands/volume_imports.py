@@ -1,0 +1,75 @@
+"""Commands with which a client fills a new volume.
+
+An import is an operation like a restore, but its data comes from the client.  The leader checks the target, puts the
+data in place, and cleans up if the client is lost; until then no unit may create the volume.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
+from fleet.unitfile import names, parser
+from fleet.volumes import operations, plans, usage
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...blobs.kinds import VOLUME
+from ...leader.volume_work import VolumeWork
+from ...volume_worker import Workers
+from ..call import Call
+from ..verbs.volume import ImportArguments, ImportPieceArguments
+from .edits import check_files
+from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation
+
+
+async def begin(call: Call, args: ImportArguments) -> OperationRow:
+    """Begin an import on a machine where the units of the files can run."""
+    try:
+        usage.check_name(args.volume)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    checked = await check_files(call, args, is_plan=True)
+    specs = [
+        parser.load_shared(unit.replace("@", "@1", 1), checked.texts[unit]) if names.parse(unit).is_template else spec
+        for unit, spec in checked.services.items()
+    ]
+    target = plans.first_home(call.fleet.placements(), specs, args.volume)
+    draft = draft_operation(call, "import", args.volume, "", target)
+    return await begin_operation(call, replace(draft, total_bytes=max(args.size, 0)))
+
+
+async def write(call: Call, args: ImportPieceArguments) -> str:
+    """Write the next piece of the tar stream, or end it with an empty one; returns the ticket for the next."""
+    VOLUME.check_size(args.data)
+    operation, _ = await _copying(call, args.id)
+
+    async def confirm(_: int) -> None:
+        await _record(call, args.id, args.offset)
+
+    work = VolumeWork(operation, Workers(call.actor, call.host.router, call.host.machine), confirm, None)
+    ticket = args.ticket or await work.open_import()
+    await work.write_import(ticket, args.offset, args.data)
+    await _record(call, args.id, args.offset + len(args.data), is_staged=not args.data)
+    return ticket
+
+
+async def _copying(call: Call, operation_id: str) -> tuple[VolumeOperation, int]:
+    """An import that takes data, and the revision of its record."""
+    item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, operation_id)))
+    if item is None or (operation := VolumeOperation.load(item.value)).kind != "import":
+        raise Missing(f"unknown import {operation_id[:80]}")
+    if operation.phase is not VolumePhase.COPYING or operation.canceled:
+        why = operations.CANCELED if operation.canceled else operations.summary(operation)
+        raise Failed(f"volume {operation.volume} takes no data now: {why}")
+    return operation, item.mod
+
+
+async def _record(call: Call, operation_id: str, size: int, is_staged: bool = False) -> None:
+    key = key_of(VOLUME_OPERATIONS, operation_id)
+    for _ in range(ATTEMPTS_MAX):
+        operation, revision = await _copying(call, operation_id)
+        changed = operations.received(operation, size, is_staged, call.wall())
+        if await call.transaction([commands.modified_at(key, revision)], [commands.put(key, changed.dump())]):
+            return
+    raise Failed("the import is being changed right now; try again")

@@ -1,0 +1,68 @@
+"""Verbs about applications and their releases."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments, FilesArguments
+from ..verb import Verb
+
+
+class AppArguments(Arguments, frozen=True):
+    """A command about one application."""
+
+    name: str
+
+    def named_application(self) -> str:
+        """The application in the arguments."""
+        return self.name
+
+
+class DeployArguments(FilesArguments, frozen=True):
+    """``files`` are in the application's namespace; ``replicas``: the number of instances of templates.
+
+    ``is_named``: the operator has chosen the name; one that comes from a folder may be another project's too.
+    """
+
+    name: str
+    replicas: dict[str, int] = {}
+    is_named: bool = True
+
+    def named_application(self) -> str:
+        """The application in the arguments."""
+        return self.name
+
+
+class StatusArguments(AppArguments, frozen=True):
+    """``since``: the token of an earlier answer; the next comes when it differs, or after ``within`` seconds."""
+
+    since: str = ""
+    within: float = 0.0
+
+
+class RollbackArguments(AppArguments, frozen=True):
+    """``to``: the number of a release; 0 for the one before."""
+
+    to: int = 0
+
+
+class WaitArguments(AppArguments, frozen=True):
+    """``within``: seconds to wait until it is done."""
+
+    within: float = 60.0
+    no_block: bool = False
+
+
+class RemoveArguments(WaitArguments, frozen=True):
+    """``volumes``, ``secrets``: whether those of the application are deleted too."""
+
+    volumes: bool = False
+    secrets: bool = False
+
+
+PLAN = Verb("app.plan", DeployArguments)
+DEPLOY = Verb("app.deploy", DeployArguments)
+ROLLBACK = Verb("app.rollback", RollbackArguments)
+RESTART = Verb("app.restart", WaitArguments)
+REMOVE = Verb("app.remove", RemoveArguments)
+LIST = Verb("app.list", Arguments)
+STATUS = Verb("app.status", StatusArguments)
+RELEASES = Verb("app.releases", AppArguments)

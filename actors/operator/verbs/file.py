@@ -1,0 +1,53 @@
+"""The verbs with which the command line stores what unit files name: shipped files, and versions of secrets."""
+
+from __future__ import annotations
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+
+class OwnerArguments(Arguments, frozen=True):
+    """A command about what belongs to a unit, whose name has a suffix, or to an application, whose name has no dot."""
+
+    owner: str
+
+    def named_units(self) -> list[str]:
+        """The owner, if it is a unit."""
+        return [self.owner] if "." in self.owner else []
+
+    def named_application(self) -> str:
+        """The owner, if it is an application."""
+        return "" if "." in self.owner else self.owner
+
+
+class OfferArguments(OwnerArguments, frozen=True):
+    """An archive, by its size and the hashes of its pieces."""
+
+    size: int
+    hashes: list[str]
+
+
+class PutArguments(OwnerArguments, frozen=True):
+    """A piece of an archive that was offered."""
+
+    digest: str
+    number: int
+    data: bytes
+
+
+class PinArguments(Arguments, frozen=True):
+    """A secret of an application, and its new value if it gets one."""
+
+    application: str
+    name: str
+    value: bytes | None = None
+
+    def named_application(self) -> str:
+        """The application in the arguments."""
+        return self.application
+
+
+OFFER = Verb("file.offer", OfferArguments)
+PUT = Verb("file.put", PutArguments)
+PLAN_SECRET = Verb("secret.plan-version", PinArguments)
+PIN_SECRET = Verb("secret.keep-version", PinArguments)

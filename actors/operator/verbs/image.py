@@ -1,0 +1,151 @@
+"""Verbs about container images.  A push is ``image.begin``, ``image.write``, ``image.copy`` and ``image.push``."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from fleet.images import names
+from fleet.images.manifest import Blobs
+
+from ...blobs.pieces import Piece
+from ..arguments import Arguments
+from ..verb import Verb
+
+#: The most images that one command asks about.
+NAMES_MAX = 2_000
+Text = Annotated[str, Meta(max_length=1_000)]
+
+
+class ApplicationArguments(Arguments, frozen=True):
+    """``application``: the command concerns only this one."""
+
+    application: str = ""
+
+    def named_application(self) -> str:
+        """The application whose operators may send the command."""
+        return self.application
+
+
+class TagArguments(Arguments, frozen=True):
+    """``name``: the tag of an image in the cluster."""
+
+    name: Text
+
+    def named_application(self) -> str:
+        """The application whose operators may send the command."""
+        return names.application_of(self.name)
+
+
+class BeginArguments(TagArguments, frozen=True):
+    """``platform``: as in ``linux/amd64``."""
+
+    manifest: bytes
+    platform: Text
+
+
+class Begun(Struct, frozen=True):
+    """The answer to ``image.begin``."""
+
+    ticket: str
+    machines: list[str]  # the ids of those that will keep the image
+    missing: list[str]  # the blobs that the client must send
+    warnings: list[str]
+
+
+class WriteArguments(TagArguments, frozen=True):
+    """A piece for the first machine of a push."""
+
+    ticket: str
+    machine: str
+    piece: Piece
+
+
+class PushArguments(BeginArguments, frozen=True):
+    """``ticket`` and ``machines``: of :class:`Begun`.  ``source``: the image's id in the client's engine."""
+
+    ticket: str
+    machines: Annotated[list[str], Meta(min_length=1, max_length=2)]
+    source: Text = ""
+
+
+class Pushed(Struct, frozen=True):
+    """An image in the cluster."""
+
+    name: str
+    digest: str
+    size: int
+    machines: list[str]  # the names of the live ones that keep it
+    source: str
+
+
+class PruneArguments(Arguments, frozen=True):
+    """``dry_run``: only list the pushed images that would be removed."""
+
+    dry_run: bool = False
+
+
+class Wanted(Struct, frozen=True):
+    """The image of a unit.  ``is_fresh``: ask the registry, even if a digest is known."""
+
+    unit: str
+    image: Text
+    is_fresh: bool = False
+
+
+class ResolveArguments(ApplicationArguments, frozen=True):
+    """Find the digests of images."""
+
+    wanted: Annotated[list[Wanted], Meta(max_length=NAMES_MAX)] = []
+
+
+class Resolved(Struct, frozen=True):
+    """An image with its digest, or as it was asked for with the reason why it has none."""
+
+    image: str
+    reason: str = ""
+
+
+class NamesArguments(Arguments, frozen=True):
+    """Images by their names in an engine."""
+
+    images: Annotated[list[Text], Meta(max_length=NAMES_MAX)]
+
+
+class ClaimArguments(Arguments, frozen=True):
+    """The blobs of an image, and the ticket of its push."""
+
+    blobs: Blobs
+    ticket: str = ""
+
+
+class CleanArguments(Arguments, frozen=True):
+    """See ``actors.images.messages.Clean``."""
+
+    everything: bool = False
+    needed: int = 0
+
+
+class FindArguments(Arguments, frozen=True):
+    """Find an image's digest in a machine's engine, or through it in the registry."""
+
+    image: str
+    in_registry: bool = False
+
+
+SHOW = Verb("image.show", TagArguments)
+BEGIN = Verb("image.begin", BeginArguments)
+WRITE = Verb("image.write", WriteArguments)
+COPY = Verb("image.copy", PushArguments)
+PUSH = Verb("image.push", PushArguments)
+LIST = Verb("image.list", ApplicationArguments)
+PRUNE = Verb("image.prune", PruneArguments)
+RESOLVE = Verb("image.resolve", ResolveArguments)
+UNUSED = Verb("image.unused", NamesArguments)
+SURVEY_HERE = Verb("host.survey-image", ClaimArguments)
+CLAIM_HERE = Verb("host.claim-image", ClaimArguments)
+GATHER_HERE = Verb("host.gather-image", ClaimArguments)
+RELEASE_HERE = Verb("host.release-image", ClaimArguments)
+CLEAN_HERE = Verb("host.clean-images", CleanArguments)
+FIND_HERE = Verb("host.find-image", FindArguments)

@@ -1,0 +1,1 @@
+"""Reads projects for the commands about applications, and follows their releases."""

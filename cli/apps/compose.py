@@ -1,0 +1,221 @@
+"""Finds a Compose file and Docker Compose, and lets that program read the file.  It needs no engine."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import stat
+import subprocess
+import textwrap
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+
+from fleet.apps.project import Project, ProjectError, check_name
+from fleet.compose.model import EXTENSION
+from fleet.compose.source import Kind, Source, unescaped
+from fleet.compose.translation import translate
+from fleet.unitfile.names import FILE_SUFFIXES
+
+#: The files that Compose looks for in a folder, in its order.
+FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+#: The first version that Argosy is tested with; Debian 13 has it.
+VERSION_MIN = (2, 26)
+#: Seconds for one run of Compose.
+RUN_S_MAX = 120
+_HOW_TO_GET = (
+    "install it with 'apt install docker-compose' (Debian 13 or later), 'apt install docker-compose-plugin' (Docker's "
+    "repository) or 'micromamba install -c conda-forge docker-compose', or name the program in ARGOSY_COMPOSE"
+)
+_LOGGED = re.compile(r'time="[^"]*" level=\w+ msg=(".*"|\S+)')
+#: Warnings of Compose that do not concern a deployment.
+_HARMLESS = re.compile(r"`version` is obsolete")
+
+
+class _Mount(msgspec.Struct):
+    type: str = ""
+    source: str = ""
+    target: str = ""
+
+
+class _Service(msgspec.Struct):
+    volumes: list[_Mount] = []
+    environment: dict[str, str | None] = {}
+    extension: object = msgspec.field(default=None, name=EXTENSION)
+
+
+class _Content(msgspec.Struct):
+    environment: str = ""
+
+
+class _Document(msgspec.Struct):
+    """The parts of Compose's output that are read here."""
+
+    services: dict[str, _Service] = {}
+    secrets: dict[str, _Content] = {}
+    configs: dict[str, _Content] = {}
+    written: _Document | None = msgspec.field(default=None, name="x-written")
+
+
+class LocalDisk:
+    """The files of this computer, for a translation."""
+
+    def kind(self, path: str) -> Kind:
+        """What is at a path, following symbolic links."""
+        try:
+            mode = os.stat(os.fsdecode(path.encode())).st_mode
+        except (FileNotFoundError, NotADirectoryError):
+            return Kind.MISSING
+        if not stat.S_ISDIR(mode):
+            return Kind.FILE if stat.S_ISREG(mode) else Kind.SPECIAL
+        with os.scandir(path.encode()) as entries:
+            return Kind.FOLDER if next(entries, None) else Kind.EMPTY_FOLDER
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        """The beginning of a file."""
+        with open(path.encode(), "rb") as file:
+            return file.read(bytes_max)
+
+
+def compose_file(path: Path) -> Path | None:
+    """The Compose file that a path means: itself, or the one in that folder; None for a folder without one."""
+    if not path.is_dir():
+        return path
+    return next((path / name for name in FILE_NAMES if (path / name).is_file()), None)
+
+
+def read_compose(path: Path, name: str = "", profiles: Sequence[str] = (), origin: Path | None = None) -> Project:
+    """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
+
+    As with Compose, the override file in a folder applies.  ``origin``: the folder that the unit files are meant for.
+    """
+    file = compose_file(path)
+    if file is None:
+        raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
+    if file.name.lower().endswith(FILE_SUFFIXES):
+        raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
+    directory = file.parent.resolve()
+    program = _Program(find_program(), directory, str(file))
+    options = [] if path.is_dir() else ["--file", str(directory / file.name)]
+    options += ["--project-name", check_name(name)] if name else []
+    options += [f"--profile={profile}" for profile in profiles]
+    with ThreadPoolExecutor() as pool:
+        runs = (["--format", "json"], ["--no-path-resolution"], ["--profiles"])
+        (config, warnings), (written, _), (listed, _) = pool.map(lambda run: program.config(options, run), runs)
+    known, active = listed.decode().split(), _active_profiles(config)
+    if unknown := [profile for profile in profiles if profile not in (*known, "*")]:
+        raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {', '.join(known) or 'none'}")
+    services, variables = _left_out(program, config, written)
+    mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
+    source = Source(
+        str(file),
+        _text(directory),
+        config,
+        LocalDisk(),
+        {key: service.extension for key, service in services.items() if service.extension is not None},
+        {(key, one.target): one.source for key, one in mounts if one.type == "bind" and one.source[:1] != "/"},
+        variables,
+        sorted({*known} - active),
+        warnings,
+    )
+    return translate(source, name, _text(origin.resolve()) if origin else "")
+
+
+def _text(path: Path) -> str:
+    """A path as Compose prints it, whatever the locale."""
+    return os.fsencode(path).decode(errors="replace")
+
+
+def _active_profiles(config: bytes) -> set[str]:
+    services = msgspec.json.decode(config).get("services") or {}
+    return {profile for service in services.values() for profile in service.get("profiles", ())}
+
+
+def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[dict[str, _Service], dict[str, str]]:
+    """What Compose's JSON lacks: the services as they are written, and the variables of secrets and configs.
+
+    Its YAML has the extensions of services.  It prints a project's own extensions in both formats, so it converts
+    that YAML as one; and it gives a variable without a value the one from the environment or ``.env``.
+    """
+    document = program.decode(config)
+    names = {one.environment for one in (*document.secrets.values(), *document.configs.values())} - {""}
+    services = msgspec.json.encode({"values": {"image": "none", "environment": sorted(names)}}).decode()
+    nested = textwrap.indent(written.decode(), "  ", lambda _: True)
+    question = f"name: values\nservices: {services}\nx-written:\n{nested}".encode()
+    options = ["--file", "-", "--project-directory", str(program.directory)]
+    answer = program.decode(program.config(options, ["--format", "json"], question)[0])
+    values = answer.services["values"].environment
+    return (answer.written or _Document()).services, {key: value for key, value in values.items() if value is not None}
+
+
+def find_program() -> list[str]:
+    """The command that runs Docker Compose; raises :class:`ProjectError` if there is no suitable one."""
+    chosen = os.environ.get("ARGOSY_COMPOSE", "")
+    problem = f"ARGOSY_COMPOSE={chosen} is not Docker Compose" if chosen else "Docker Compose is not installed"
+    for name, *words in [[chosen]] if chosen else (["docker", "compose"], ["docker-compose"]):
+        command = [os.path.abspath(shutil.which(name) or name), *words]
+        version = _version(command) if shutil.which(name) else ()
+        if version >= VERSION_MIN:
+            return command
+        if version:
+            problem = f"{' '.join(command)} has version {version[0]}.{version[1]}"
+    needed = ".".join(map(str, VERSION_MIN))
+    raise ProjectError(f"{problem}; a Compose file is read by version {needed} or later: {_HOW_TO_GET}")
+
+
+def _version(command: list[str]) -> tuple[int, ...]:
+    try:
+        done = subprocess.run([*command, "version", "--short"], capture_output=True, timeout=RUN_S_MAX, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return ()
+    if done.returncode == 0 and done.stdout.strip() == b"dev":  # conda-forge's build does not know its version
+        return VERSION_MIN
+    found = re.match(rb"v?(\d+)\.(\d+)", done.stdout) if done.returncode == 0 else None
+    return tuple(map(int, found.groups())) if found else ()
+
+
+class _Program:
+    """Runs Compose in the directory of a project; its methods raise :class:`ProjectError`."""
+
+    def __init__(self, command: list[str], directory: Path, file: str) -> None:
+        self.directory = directory
+        self._command = command
+        self._file = file
+
+    def config(self, options: list[str], arguments: list[str], given: bytes = b"") -> tuple[bytes, list[str]]:
+        """The output of its command ``config``, and its warnings."""
+        try:
+            done = subprocess.run(
+                [*self._command, *options, "config", *arguments],
+                input=given,
+                capture_output=True,
+                cwd=self.directory,
+                env={**os.environ, "PWD": str(self.directory)},
+                timeout=RUN_S_MAX,
+                check=False,
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise ProjectError(f"{self._file}: Docker Compose did not read it: {error}") from None
+        lines = dict.fromkeys(map(_message, done.stderr.decode(errors="replace").splitlines()))
+        said = [line for line in lines if line and not _HARMLESS.search(line)]
+        if done.returncode:
+            reason = "\n".join(said) or "it gives no reason"
+            remedy = "; choose one with --name" if "project name" in reason else ""
+            raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
+        return done.stdout, sorted(said)
+
+    def decode(self, output: bytes) -> _Document:
+        """Read its output in JSON."""
+        try:
+            return msgspec.json.decode(unescaped(output), type=_Document)
+        except msgspec.DecodeError as error:
+            raise ProjectError(f"{self._file}: the output of 'docker compose config' is unexpected: {error}") from None
+
+
+def _message(line: str) -> str:
+    """A line of Compose's log, without its time and level."""
+    found = _LOGGED.match(line)
+    return re.sub(r"\\(.)", r"\1", found[1].removeprefix('"').removesuffix('"')) if found else line.strip()

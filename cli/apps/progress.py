@@ -1,0 +1,112 @@
+"""Follows a release until it is live or undone: a table in a terminal, a line for each change when piped."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import click
+
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import unit as unit_verbs
+from kernel.errors import outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..output import show
+from ..session import TIMED_OUT, UNREACHABLE, ClientSession, die, warn
+
+#: Seconds for which a host waits for news, and between attempts to reach one.
+POLL_S, RETRY_S = 2.0, 0.5
+#: Lines of the log of a unit that has failed a release.
+LOG_LINES = 10
+SERVICE_COLUMNS: show.Columns = [
+    ("SERVICE", "unit"),
+    ("STATE", "state"),
+    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
+    ("DETAIL", "detail"),
+]
+Status = dict[str, Any]
+
+
+def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> dict[str, Any]:
+    """Return the row of a release once it has ended, or waits for the promotion of canaries.
+
+    The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
+    """
+    source = click.get_current_context().find_root().get_parameter_source("timeout")
+    deadline = time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
+    goes_on = f"the cluster goes on with release {number}: argosy app status {name}"
+    token, has_failed = "", False
+    with _display(is_quiet) as display:
+        while True:
+            status = _status(session, name, token, min(POLL_S, max(0.0, deadline - time.monotonic())), goes_on)
+            release: dict[str, Any] | None = next((r for r in status["releases"] if r["release"] == number), None)
+            if release is None:
+                die(f"{name} was removed and deployed again meanwhile", TIMED_OUT)
+            token = status["token"]
+            if release["reason"] and not has_failed and not is_quiet:
+                has_failed = True
+                warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
+                _show_log(session, release["culprit"])
+            display([row for row in status["services"] if row["unit"] in release["changes"]])
+            if release["ended"] or any(row["state"] == "canary" for row in status["services"]):
+                return release
+            if time.monotonic() > deadline:
+                die(f"not done in time; {goes_on}", TIMED_OUT)
+
+
+def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:
+    """The next status; hosts and leaders may be lost meanwhile."""
+    give_up = time.monotonic() + session.timeout
+    while True:
+        try:
+            status: Status = session.try_call(app_verbs.STATUS(name, since=token, within=within), POLL_S + 5)
+            if status["state"] != "unknown":
+                return status
+            why = status["detail"]
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            if isinstance(error, RemoteError) and outcome_of(error).exit not in (UNREACHABLE, TIMED_OUT):
+                die(str(error), outcome_of(error).exit)
+            why = str(error)
+        if time.monotonic() > give_up:
+            die(f"{why}; {goes_on}", UNREACHABLE)
+        time.sleep(RETRY_S)
+
+
+def _show_log(session: ClientSession, unit: str) -> None:
+    """Print the last lines of a unit, if they can be had."""
+    try:
+        logs = session.try_call(unit_verbs.LOGS(units=[unit], lines=LOG_LINES), POLL_S) if unit else {"streams": []}
+    except (RemoteError, ClientTimeout, UnreachableError):
+        return
+    for stream in logs["streams"]:
+        for line in stream["lines"]:
+            click.echo(f"  {stream['unit']}: {show.cell(line[1])}", err=True)
+
+
+@contextmanager
+def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]:
+    if is_quiet:
+        yield lambda rows: None
+    elif sys.stdout.isatty():
+        from rich.live import Live
+
+        from ..output import screen
+
+        with Live(console=screen.console, auto_refresh=False) as live:
+            yield lambda rows: live.update(screen.table(show.lines(rows, SERVICE_COLUMNS)), refresh=True)
+    else:
+        printed: dict[str, str] = {}
+
+        def print_news(rows: list[dict[str, Any]]) -> None:
+            for row in rows:
+                line = show.cell(f"{row['unit']}: {row['state']}" + (f": {row['detail']}" if row["detail"] else ""))
+                if printed.get(row["unit"]) != line:
+                    click.echo(line)
+                    printed[row["unit"]] = line
+
+        yield print_news

@@ -1,0 +1,276 @@
+"""Commands about applications: sets of units that are deployed, rolled back and removed together."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import click
+
+from actors.operator.verbs import app as app_verbs
+
+from ..apps.progress import SERVICE_COLUMNS, follow
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
+from .lazy import LazyGroup
+from .options import answers, as_json_option, lists, no_block_option, pass_session
+
+_APP_COLUMNS: show.Columns = [
+    ("APP", "app"),
+    ("RELEASE", lambda row: row["release"] or None),
+    ("STATE", "state"),
+    ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
+    ("DETAIL", "detail"),
+]
+_PLAN_COLUMNS: show.Columns = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
+_RELEASE_COLUMNS: show.Columns = [
+    ("RELEASE", "release"),
+    ("TIME", lambda row: show.stamp(row["began"])),
+    ("BY", "who"),
+    ("STATE", "state"),
+    ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
+    ("DETAIL", lambda row: row["reason"] or (f"rollback to {row['restores']}" if row["restores"] else "")),
+]
+
+
+def _more() -> Iterator[click.Command]:
+    """The commands whose modules take long to import."""
+    yield from ()
+
+
+@click.group(cls=LazyGroup, load=_more)
+def app() -> None:
+    """Deploy applications, and roll them back."""
+
+
+pull_option = click.option("--pull", is_flag=True, help="Ask the registries for the newest image of each tag.")
+
+
+def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """The arguments of the commands that read a project."""
+    command = click.option("--name", default="", help="The application's name; default: that of the project.")(command)
+    command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
+    return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
+
+
+@app.command("convert")
+@project_options
+@click.option("--out", required=True, type=click.Path(path_type=Path), metavar="DIR", help="A new or empty folder.")
+def app_convert(path: Path, name: str, profiles: tuple[str, ...], out: Path) -> None:
+    """Write the unit files of a Compose file, and explain each choice.
+
+    It needs no cluster.  Deploying the folder means the same as deploying the Compose file.
+    """
+    from fleet.apps.project import ProjectError
+
+    from ..apps import compose, conversion, loading
+
+    try:
+        conversion.check_target(out)
+        project = compose.read_compose(path, name, profiles, origin=out)
+        conversion.write_folder(project, out)
+    except ProjectError as error:
+        die(str(error), USAGE)
+    for line in (*loading.notes(project), *conversion.summary(project, out)):
+        click.echo(line)
+
+
+@app.command("plan")
+@project_options
+@pull_option
+@as_json_option
+@pass_session
+def app_plan(
+    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, as_json: bool
+) -> None:
+    """Show what `deploy` would change, and why.
+
+    Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
+    """
+    from ..apps import loading
+
+    try:
+        project, units = loading.load(path, name, profiles)
+        files = loading.fixed(session, project, units.files, dry_run=True, pull=pull)
+        release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
+        plan = session.call(app_verbs.PLAN.of(release))
+        imported = loading.import_data(session, project, release, dry_run=True)
+    except SystemExit as ended:
+        raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
+    plan["notes"] = loading.notes(project) + imported
+    print_json(plan) if as_json else _show_plan(plan)
+    if plan["changes"]:
+        raise SystemExit(FAILED)
+
+
+@app.command("deploy")
+@project_options
+@pull_option
+@no_block_option
+@as_json_option
+@pass_session
+def app_deploy(
+    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, no_block: bool, as_json: bool
+) -> None:
+    """Make a project the next release of its application.
+
+    The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
+    interrupted.  If one of them fails, all return to the previous release, and the command exits with 1.
+    """
+    from ..apps import loading
+
+    project, units = loading.load(path, name, profiles)
+    files = loading.fixed(session, project, units.files, dry_run=False, pull=pull)
+    release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
+    imported = loading.import_data(session, project, release, dry_run=False)
+    plan = session.call(app_verbs.DEPLOY.of(release))
+    plan["notes"] = loading.notes(project) + imported
+    _release(session, plan, no_block, as_json)
+
+
+@app.command("rollback")
+@click.argument("name", metavar="APP")
+@click.option("--to", default=0, type=click.IntRange(0), help="The number of a release; default: the one before.")
+@no_block_option
+@as_json_option
+@pass_session
+def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_json: bool) -> None:
+    """Return to an earlier release, without running its jobs.
+
+    During a deployment, undo that.
+    """
+    plan = session.call(app_verbs.ROLLBACK(name, to=to))
+    if plan["rows"]:
+        _release(session, plan, no_block, as_json)
+        return
+    row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
+    Answer(
+        plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")},
+        f"release {plan['release']} of {name} is {'being ' * no_block}undone",
+    ).print(as_json)
+
+
+def _show_plan(plan: dict[str, Any]) -> None:
+    for warning in plan["warnings"]:
+        warn(warning)
+    changed = [row for row in plan["rows"] if row["change"] != "none"]
+    for note in plan.get("notes", ()):
+        click.echo(note)
+    if not changed:
+        click.echo(f"nothing to change: {plan['app']} has release {plan['release']}")
+        return
+    show.table(changed, _PLAN_COLUMNS)
+    for row in (row for row in changed if row["diff"]):
+        click.echo(f"{row['unit']}:")
+        for line in row["diff"]:
+            colour = {"+": "green", "-": "red"}.get(line[:1]) if sys.stdout.isatty() else None
+            click.echo(click.style(line, fg=colour) if colour else line)
+    same = len(plan["rows"]) - len(changed)
+    click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {same} as they are")
+
+
+def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:
+    """Show the plan of a release that has begun, and follow it."""
+    name, number = plan["app"], plan["release"]
+    if not as_json:
+        _show_plan(plan)
+    row = follow(session, name, number, as_json) if plan["changes"] and not no_block else {}
+    state = row.get("state", "deploying" if plan["changes"] else "current")
+    if as_json:
+        print_json(plan | {"state": state, "reason": row.get("reason", "")})
+    if state == "failed":
+        is_first = not session.call(app_verbs.STATUS(name))["release"]
+        then = "its units were destroyed" if is_first else f"{name} has its previous release"
+        die(show.cell(f"release {number} was undone, and {then}: {row['reason']}"), FAILED)
+    if row and not as_json:
+        waits = "waits for its canaries: 'argosy unit rollout UNIT promote' continues, 'argosy app rollback' undoes it"
+        click.echo(f"release {number} of {name} {'is live' if row['ended'] else waits}")
+
+
+@app.command("list")
+@lists
+@pass_session
+def app_list(session: ClientSession) -> Answer:
+    """List the applications."""
+    rows = session.call(app_verbs.LIST())
+    return Answer(rows, Table(rows, _APP_COLUMNS))
+
+
+@app.command("status")
+@click.argument("name", metavar="APP")
+@lists
+@pass_session
+def app_status(session: ClientSession, name: str) -> Answer:
+    """Show an application, its services and their units."""
+    status = session.call(app_verbs.STATUS(name))
+    tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
+    return Answer(status, tables[0], "", tables[1], "", Table(status["instances"], show.UNIT_COLUMNS))
+
+
+@app.command("releases")
+@click.argument("name", metavar="APP")
+@lists
+@pass_session
+def app_releases(session: ClientSession, name: str) -> Answer:
+    """List the releases of an application: who changed what, and when."""
+    rows = session.call(app_verbs.RELEASES(name))
+    return Answer(rows, Table(rows, _RELEASE_COLUMNS))
+
+
+@app.command("logs")
+@click.argument("name", metavar="APP")
+@click.argument("services", nargs=-1)
+@click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
+@click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
+@click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
+@as_json_option
+@pass_session
+def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **options: Any) -> None:
+    """Print the output of an application's units, or of some of its SERVICES, merged by time."""
+    from fleet.unitfile import names
+
+    from .logs import unit_logs
+
+    status = session.call(app_verbs.STATUS(name))
+    files = [row["unit"] for row in status["services"]] or list(status["releases"][-1]["changes"])
+    known = {names.parse(unit).prefix.removeprefix(f"{name}-"): unit for unit in files if not unit.endswith(".timer")}
+    if unknown := [service for service in services if service not in known]:
+        die(f"{name} has no service {unknown[0]}; it has {', '.join(known)}", USAGE)
+    units = tuple(known[service] for service in services or known)
+    click.get_current_context().invoke(unit_logs, names=units, **options)
+
+
+@app.command("restart")
+@click.argument("name", metavar="APP")
+@no_block_option
+@answers
+@pass_session
+def app_restart(session: ClientSession, name: str, no_block: bool) -> Answer:
+    """Restart the services of an application, instance by instance.
+
+    Jobs are not run again.
+    """
+    rows = session.call(app_verbs.RESTART(name, within=session.timeout, no_block=no_block), session.timeout + 5)
+    return Answer(rows, Table(rows, show.UNIT_COLUMNS))
+
+
+@app.command("remove")
+@click.argument("name", metavar="APP")
+@click.option("--volumes", is_flag=True, help="Also delete its volumes, with all their data.")
+@click.option("--secrets", is_flag=True, help="Also delete its secrets.")
+@no_block_option
+@answers
+@pass_session
+def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool) -> Answer:
+    """Destroy an application with its units and releases.
+
+    Its volumes and secrets are kept, and a new deployment of the same name uses them.
+    """
+    command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
+    answer = session.call(command, session.timeout + 5)
+    lists_ = {key.replace("_", " "): answer[key] for key in ("kept_volumes", "deleted_volumes", "deleted_secrets")}
+    lines = [f"{what}: {', '.join(found)}" for what, found in lists_.items() if found]
+    return Answer(answer, f"{name} is {'being ' * (no_block and not volumes and not secrets)}removed", *lines)

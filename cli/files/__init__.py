@@ -1,0 +1,1 @@
+"""Sends what unit files name on the operator's disk: shipped files, secrets, and the first content of volumes."""

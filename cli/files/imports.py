@@ -1,0 +1,137 @@
+"""Imports folders of the operator's disk into volumes that do not exist yet."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from actors.blobs.kinds import VOLUME
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import volume as volume_verbs
+from fleet.apps.project import Project, scoped
+from fleet.container import companions
+from fleet.sizes import format_size
+from fleet.unitfile import syntax
+from fleet.unitfile.syntax import UnitFileError
+from kernel.errors import outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..output import volume_progress
+from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+
+#: Seconds between two questions while the target is checked.
+POLL_S = 0.1
+
+
+def imports_of(project: Project, files: list[UnitFile]) -> dict[str, Path]:
+    """The folders of a project by the cluster's names of their volumes; ``files`` are in its namespace."""
+    named: dict[str, str] = {}
+    for file in files if project.imports else ():
+        with suppress(UnitFileError):  # the host reports it
+            settings = syntax.read("", file.merged()[0]).settings
+            named |= {companions.file_of(one.section): one.value for one in settings if one.key == "VolumeName"}
+    return {
+        named.get(one.volume) or scoped(project.name, one.volume.removesuffix(".volume")): Path(one.folder)
+        for one in project.imports
+    }
+
+
+def import_folders(
+    session: ClientSession,
+    files: list[UnitFile],
+    imports: Mapping[str, Path],
+    dry_run: bool,
+    check: Callable[[], object] = lambda: None,
+) -> list[str]:
+    """Fill each volume that no machine has with its folder; returns notes for the plan, and exits on an error.
+
+    ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.  ``check`` is
+    called before the first import, and exits if the units would be refused.
+    """
+    known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
+    notes, sizes = [], {}
+    for volume, folder in imports.items():
+        if volume in known:
+            notes.append(f"{folder} is not imported: the volume {volume} exists on {known[volume]['machine']}")
+        elif (size := _measure(folder, volume)) is not None:
+            notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}, once")
+            sizes[volume] = size
+    if sizes and not dry_run:
+        check()
+        for volume, size in sizes.items():
+            _import(session, files, volume, imports[volume], size)
+    return notes
+
+
+def _measure(folder: Path, volume: str) -> int | None:
+    """The bytes in a folder; None if it is empty.  Exits unless all of it can be read."""
+
+    def refuse(error: OSError) -> NoReturn:
+        remedy = "run the command as a user who can read it, or move the folder away to start with an empty volume"
+        die(
+            f"{folder} cannot be imported into the volume {volume}: {error.filename}: {error.strerror}; {remedy}", USAGE
+        )
+
+    size, is_empty = 0, True
+    try:
+        for parent, folders, others in os.walk(folder, onerror=refuse):
+            is_empty = is_empty and not folders and not others
+            for path in (Path(parent, name) for name in others):
+                if not path.is_symlink() and path.is_file():
+                    with path.open("rb") as file:
+                        size += os.fstat(file.fileno()).st_size
+    except OSError as error:
+        refuse(error)
+    return None if is_empty else size
+
+
+def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int) -> None:
+    try:
+        row = volume_progress.read(session.try_call(volume_verbs.IMPORT(files, volume, size)))
+    except RemoteError as error:
+        die(f"{folder} cannot be imported into the volume {volume}: {error}", outcome_of(error).exit)
+    except (ClientTimeout, UnreachableError) as error:
+        die(f"{folder} was not imported into the volume {volume}: {error}", TIMED_OUT)
+    try:
+        deadline = time.monotonic() + session.timeout
+        while row.phase == "checking" and time.monotonic() < deadline:
+            time.sleep(POLL_S)
+            row = volume_progress.read(session.call(volume_verbs.OPERATION(row.id)))
+        if row.phase != "failed":
+            warn(f"importing {folder} ({format_size(size)}) into the volume {volume} on {row.machine}")
+            _send(session, row.id, folder)
+    except BaseException:
+        with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
+            session.try_call(volume_verbs.CANCEL(volume), volume_progress.ANSWER_S)
+        raise
+    row = volume_progress.follow(session, row)
+    if row.phase != "done":
+        die(f"{folder} was not imported into the volume {volume}: {row.summary}", FAILED)
+
+
+def _send(session: ClientSession, operation: str, folder: Path) -> None:
+    """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
+    command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
+    ticket, offset, seconds = "", 0, max(session.timeout, 2 * VOLUME.timeout_s)
+    with tempfile.TemporaryFile() as errors:
+        try:
+            tar = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=errors)
+        except OSError as error:
+            die(f"{folder} cannot be imported: {error}; tar is needed (apt-get install tar)", FAILED)
+        with tar:
+            assert tar.stdout is not None
+            while data := tar.stdout.read(VOLUME.piece_bytes_max):
+                ticket = session.call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
+                offset += len(data)
+        if tar.returncode:
+            errors.seek(0)
+            said = errors.read(500).decode(errors="replace").strip()
+            die(f"{folder} was not imported: {said}; stop what writes to it, and try again", FAILED)
+    session.call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, b""), seconds)

@@ -1,0 +1,101 @@
+"""Ships the sources of ``File=``: stores them in the cluster, and writes their versions into the unit files."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from pathlib import Path
+
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import file as file_verbs
+from fleet.files import archive
+from fleet.files.records import OWNER_BYTES_MAX, UNIT_BYTES_MAX
+from fleet.sizes import format_size
+from fleet.unitfile import names, pins
+from fleet.unitfile.files import FILE_VERSION_KEY, FILES_MAX
+from fleet.unitfile.syntax import Problem, UnitFileError
+
+from ..session import USAGE, ClientSession, die, warn
+from .parts import with_lines
+from .sources import leaving_links, packed, read_source
+
+#: The most bytes of archives that one command sends.
+COMMAND_BYTES_MAX = OWNER_BYTES_MAX
+
+
+def ship_files(
+    session: ClientSession, files: list[UnitFile], application: str = "", dry_run: bool = False
+) -> list[UnitFile]:
+    """The files with the version of each source; exits if one cannot be read or stored.
+
+    Nothing is sent before all sources have been read, and nothing at all in a dry run.
+    """
+    shipment = Shipment(application)
+    try:
+        pinned = [shipment.add(file) for file in files]
+    except UnitFileError as error:
+        die(str(error), USAGE)
+    for note in shipment.notes:
+        warn(note)
+    if not dry_run:
+        shipment.send(session)
+    return pinned
+
+
+class Shipment:
+    """The archives of one command.  They belong to its application if it has one, else each to its unit."""
+
+    def __init__(self, application: str = "") -> None:
+        self.notes: list[str] = []
+        self._application = application
+        self._digests: dict[Path, str] = {}
+        self._archives: dict[str, bytes] = {}  # by digest
+        self._wanted: dict[tuple[str, str], None] = {}  # owners and digests
+
+    def add(self, file: UnitFile) -> UnitFile:
+        """Read the sources of a file, and return it with their versions; raises :class:`UnitFileError`."""
+        return with_lines(file, "files", partial(self._lines, file))
+
+    def _lines(self, file: UnitFile, text: str) -> list[str]:
+        sources, lines, size = pins.sources(text), [], 0
+        for source, known in sources.items() if len(sources) <= FILES_MAX else ():
+            path = Path(file.path).parent / source
+            if known and not os.path.lexists(path):
+                continue  # the text is that of 'unit cat'
+            try:
+                digest = self._read(path)
+                size += len(self._archives[digest])
+                if size > UNIT_BYTES_MAX:
+                    raise ValueError(f"unit_bytes_max: the files of a unit have at most {format_size(UNIT_BYTES_MAX)}")
+            except ValueError as error:
+                raise UnitFileError([Problem(file.path, 0, "File", f"{source}: {error}")]) from None
+            owner = self._application or names.parse(file.name).full
+            self._wanted[owner, digest] = None
+            if known != f"{owner}/{digest}":
+                lines.append(f"{FILE_VERSION_KEY}={source} {owner}/{digest}")
+        return lines
+
+    def _read(self, path: Path) -> str:
+        if path not in self._digests:
+            entries = read_source(path)
+            data = packed(entries)
+            self._digests[path] = archive.digest_of(len(data), _hashes(data))
+            self._archives[self._digests[path]] = data
+            if sum(map(len, self._archives.values())) > COMMAND_BYTES_MAX:
+                raise ValueError(f"shipped_bytes_max: one command ships at most {format_size(COMMAND_BYTES_MAX)}")
+            if links := leaving_links(entries):
+                shown = ", ".join(sorted(links)[:5])
+                self.notes.append(f"{path}: these links lead out of it, to what is not shipped: {shown}")
+        return self._digests[path]
+
+    def send(self, session: ClientSession) -> None:
+        """Store the pieces that the cluster lacks; exits on an error."""
+        for owner, digest in self._wanted:
+            data = self._archives[digest]
+            pieces = archive.split(data)
+            for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data))):
+                session.call(file_verbs.PUT(owner, digest, number, pieces[number]))
+
+
+def _hashes(data: bytes) -> list[str]:
+    return [archive.hash_of(piece) for piece in archive.split(data)]

@@ -1,0 +1,82 @@
+"""Runs the ``docker`` program, which knows the user's engine, contexts, logins and builder."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from fleet.container.build_file import BuildFile
+
+#: Lines of a failed build that are shown if its output was not.
+TAIL_LINES = 30
+
+
+class ImageError(Exception):
+    """An image cannot be built or read; the text names the cause and the remedy."""
+
+
+def _run(*arguments: str, folder: Path | None = None, shows_output: bool = False) -> subprocess.CompletedProcess[str]:
+    program = shutil.which("docker")
+    if program is None:
+        raise ImageError("images are built and read with the program docker, which is missing: apt install docker.io")
+    return subprocess.run(
+        [program, *arguments],
+        cwd=folder,
+        env={**os.environ, "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"},  # they would give each build another id
+        stdin=subprocess.DEVNULL,
+        stdout=sys.stderr if shows_output else subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        check=False,
+    )
+
+
+def image_id(image: str) -> str:
+    """The id of an image in the user's engine."""
+    done = _run("image", "inspect", "--format={{.Id}}", "--", image)
+    if done.returncode:
+        raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
+    return done.stdout.split()[-1]
+
+
+def save(image: str, path: Path) -> None:
+    """Write an image to an archive."""
+    done = _run("image", "save", f"--output={path}", "--", image)
+    if done.returncode:
+        raise ImageError(f"{image} cannot be saved in {path.parent} (TMPDIR): {done.stdout.strip()}")
+
+
+def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
+    """Build the image of the file ``name`` in ``folder``, and return its id.  A terminal shows the build's output."""
+    file = wanted.file if wanted.is_remote else _local_file(name, wanted, folder)
+    context = wanted.context if wanted.is_remote else str(folder / wanted.context)
+    options = [*wanted.options, *(f"--tag={tag}" for tag in tags), *([f"--file={file}"] if file else [])]
+    with tempfile.TemporaryDirectory(prefix="argosy-build-") as scratch:
+        written = Path(scratch) / "id"
+        if wanted.inline:
+            (Path(scratch) / "Dockerfile").write_text(wanted.inline, encoding="utf-8")
+            options.append(f"--file={scratch}/Dockerfile")
+        arguments = ("build", "--force-rm", f"--iidfile={written}", *options, "--", context)
+        done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty())
+        if done.returncode:
+            tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
+            raise ImageError(f"{folder / name}: the build failed{':' * bool(tail)}{tail}")
+        return image_id(written.read_text().strip())
+
+
+def _local_file(name: str, wanted: BuildFile, folder: Path) -> str:
+    context = folder / wanted.context
+    if not context.is_dir():
+        raise ImageError(f"{folder / name}: the context {context} is not a directory; see SetWorkingDirectory=")
+    if wanted.inline:
+        return ""
+    files = [folder / wanted.file] if wanted.file else [context / "Containerfile", context / "Dockerfile"]
+    for file in files:
+        if file.is_file():
+            return str(file)
+    raise ImageError(f"{folder / name}: there is no {' or '.join(map(str, files))}; see File=")

@@ -1,0 +1,82 @@
+"""Pushes an image: sends the blobs that no machine has, and waits until the cluster keeps its copies."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from actors.blobs.kinds import LAYER
+from actors.images.layers import packed
+from actors.operator.verbs import image as image_verbs
+from actors.operator.verbs.image import Begun, PushArguments, Pushed
+from fleet.images import names
+
+from ..output import show
+from ..session import ClientSession, warn
+from . import docker
+from .archive import Archive, open_archive
+
+#: Seconds that the cluster has to begin a push: it may have to remove unused images first.
+BEGIN_S = 180.0
+
+
+class Outcome(Struct, frozen=True):
+    """The result of a push."""
+
+    image: str
+    digest: str
+    size: int
+    sent: int  # bytes of blobs, as they travelled
+    machines: list[str]
+
+    @property
+    def pinned(self) -> str:
+        """The name by which a unit fixes the image."""
+        return names.pinned(self.image, self.digest)
+
+
+def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bool, shows_progress: bool) -> Outcome:
+    """Push the image with the id ``source`` as ``name``; raises ``ImageError``.  A dry run only finds its digest."""
+    known = msgspec.convert(session.call(image_verbs.SHOW(name)), Pushed | None)
+    if known is not None and known.source == source and known.machines:
+        return Outcome(known.name, known.digest, known.size, 0, known.machines)
+    with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
+        path = Path(folder) / "image.tar"
+        docker.save(source, path)
+        with open_archive(path, name) as archive:
+            if dry_run:
+                return Outcome(names.canonical(name), archive.digest, sum(archive.blobs.values()), 0, [])
+            return push(session, archive, name, source, shows_progress)
+
+
+def push(session: ClientSession, archive: Archive, name: str, source: str, shows_progress: bool) -> Outcome:
+    """Push the image of an archive as ``name``."""
+    answer = session.call(image_verbs.BEGIN(name, archive.manifest, archive.platform), max(session.timeout, BEGIN_S))
+    begun = msgspec.convert(answer, Begun)
+    for warning in begun.warnings:
+        warn(warning)
+    total = sum(archive.blobs[digest] for digest in begun.missing)
+    with show.progress(name, total) if shows_progress and total else nullcontext(lambda size: None) as advance:
+        sent = sum(_send(session, archive, name, begun, digest, advance) for digest in begun.missing)
+    arguments = PushArguments(name, archive.manifest, archive.platform, begun.ticket, begun.machines, source)
+    while not session.call(image_verbs.COPY.of(arguments)):  # each call waits for some seconds
+        pass
+    pushed = msgspec.convert(session.call(image_verbs.PUSH.of(arguments)), Pushed)
+    return Outcome(pushed.name, pushed.digest, pushed.size, sent, pushed.machines)
+
+
+def _send(
+    session: ClientSession, archive: Archive, name: str, begun: Begun, digest: str, advance: Callable[[int], None]
+) -> int:
+    sent = 0
+    for offset, data, is_last in archive.parts(digest, LAYER.piece_bytes_max):
+        piece = packed(digest, offset, data, is_last)
+        session.call(image_verbs.WRITE(name, begun.ticket, begun.machines[0], piece))
+        sent += len(piece.data)
+        advance(len(data))
+    return sent

@@ -1,0 +1,1 @@
+"""Applications: their projects, namespaces and releases."""

@@ -1,0 +1,74 @@
+"""A project: an application as its author describes it, read from a folder of unit files or a Compose file.
+
+Its names are the author's own (``db``, ``data``); they get the application's namespace when it is deployed.
+"""
+
+from __future__ import annotations
+
+import re
+
+from msgspec import Struct
+
+#: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
+NAME_CHARS_MAX = 40
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
+
+
+class ProjectError(ValueError):
+    """A project cannot be deployed; the message names the cause, the place and the remedy."""
+
+
+class Note(Struct, frozen=True):
+    """The explanation of a choice that was made for the author."""
+
+    subject: str  # the service or file that it concerns; empty for the whole project
+    text: str
+    is_warning: bool = False
+
+
+class Import(Struct, frozen=True):
+    """A folder whose content a volume starts with."""
+
+    volume: str  # as in ``Volume=``: ``data.volume``, or a plain name
+    folder: str  # absolute
+
+
+class Project(Struct, frozen=True):
+    """Everything that ``app deploy`` takes from the operator's disk."""
+
+    name: str
+    #: the absolute path from which the relative paths in the files start
+    directory: str
+    #: texts by their path in a folder of unit files: ``web@.container``, ``data.volume``, ``db.container.d/a.conf``
+    files: dict[str, str]
+    #: values by the name in ``Secret=``; other secrets must be in the cluster already
+    secrets: dict[str, bytes] = {}
+    imports: list[Import] = []
+    notes: list[Note] = []
+
+
+def check_name(name: str) -> str:
+    """Return a valid name of an application; raises :class:`ProjectError` for any other."""
+    if len(name) > NAME_CHARS_MAX or not _NAME.fullmatch(name):
+        raise ProjectError(
+            f"application {name[:80]!r}: a name has up to {NAME_CHARS_MAX} lower-case letters, digits and inner hyphens"
+        )
+    return name
+
+
+def name_from(text: str) -> str:
+    """The name of an application that is called after a folder or a Compose project; raises :class:`ProjectError`."""
+    name = re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")[:NAME_CHARS_MAX].rstrip("-")
+    if not name:
+        raise ProjectError(f"{text!r} gives the application no name; choose one with --name")
+    return name
+
+
+def scoped(application: str, name: str) -> str:
+    """The cluster's name for an application's secret or volume.  The first dot ends the application's name."""
+    return f"{application}.{name}"
+
+
+def image_prefix(application: str) -> str:
+    """What the names of the images that are built for an application start with."""
+    return f"localhost/{application}/"

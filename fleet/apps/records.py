@@ -1,0 +1,127 @@
+"""What the store keeps of applications and their releases.  Times are in seconds since 1970."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from ..records import Record, RolloutPolicy, key_of
+
+#: :class:`AppRecord` by application.
+APPS = b"/_argosy/apps/"
+#: :class:`Contents` by application and number, of the releases that were live or are being deployed.
+RELEASES = b"/_argosy/app-releases/"
+
+#: The number of releases that an application can return to, with the current one; as many failed ones are listed.
+RELEASES_KEPT = 10
+#: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
+APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 200, 2 * 1024 * 1024, 2_000
+
+
+def release_key(application: str, number: int) -> bytes:
+    """Where the contents of a release are stored."""
+    return key_of(RELEASES, application, str(number))
+
+
+def set_of(application: str) -> str:
+    """``UnitRecord.set`` of an application's units; no set of ``unit apply`` has such a name."""
+    return f"app:{application}"
+
+
+class Part(Record, frozen=True, omit_defaults=True):
+    """A unit file of a release."""
+
+    content: str
+    hash: str
+    #: what is started: the unit, or instances of the template; nothing if a timer or another unit's end starts it
+    units: tuple[str, ...] = ()
+    replicas: int | None = None
+    is_job: bool = False
+    has_image: bool = False
+    policy: RolloutPolicy = RolloutPolicy()
+    #: the parts that it is ordered after, and those without which it does not start
+    after: tuple[str, ...] = ()
+    requires: tuple[str, ...] = ()
+
+
+class Contents(Record, frozen=True):
+    """The unit files of a release, by unit or template.  Their texts fix images, shipped files and secrets."""
+
+    parts: dict[str, Part] = {}
+
+    def texts(self) -> list[str]:
+        """The text of each file, as it is stored for its unit."""
+        return [part.content for part in self.parts.values()]
+
+
+class Change(StrEnum):
+    """What a release does with a part."""
+
+    CREATE = "create"
+    UPDATE = "update"
+    SCALE = "scale"
+    START = "start"  # it has the right file, and is stopped or has failed
+    DESTROY = "destroy"
+
+
+class Release(Record, frozen=True, omit_defaults=True):
+    """An entry in the history of an application."""
+
+    number: int
+    who: str
+    began: float
+    changes: dict[str, Change]
+    restores: int = 0  # the release whose contents it has, if it is a rollback
+    ended: float = 0.0
+    failure: str = ""  # why it was undone
+    culprit: str = ""  # the unit that failed
+
+
+class Phase(StrEnum):
+    """What a deployment does."""
+
+    FETCHING = "fetching"
+    ROLLING = "rolling"  # jobs and services, each in its turn
+    PRUNING = "pruning"  # the release is live, and the units that it lacks are destroyed
+    RETURNING = "returning"  # it has failed
+    REMOVING = "removing"  # the whole application
+
+
+class Stage(StrEnum):
+    """How far a deployment has got with a part."""
+
+    PLACED = "placed"  # it is new, and not started yet
+    BEGUN = "begun"
+    ROLLING = "rolling"  # its rollout was begun
+    STARTED = "started"
+    UP = "up"  # others need not wait for it any more
+    DONE = "done"
+    RETURNED = "returned"
+
+
+class Progress(Record, frozen=True, array_like=True):
+    """The stage of a part, and when it was reached."""
+
+    stage: Stage
+    since: float
+
+
+class Deployment(Record, frozen=True, omit_defaults=True):
+    """The work on the newest release.  A part is in ``progress`` from the transaction that first changes it."""
+
+    phase: Phase
+    waits: dict[str, tuple[str, ...]] = {}  # by changed part: those that come first
+    progress: dict[str, Progress] = {}
+    is_canceled: bool = False  # by an operator: jobs are not waited for
+
+
+class AppRecord(Record, frozen=True, omit_defaults=True):
+    """An application."""
+
+    releases: tuple[Release, ...]  # the newest last
+    current: int = 0  # the number of the live release; 0 if none has succeeded
+    deployment: Deployment | None = None
+
+    @property
+    def kept(self) -> set[int]:
+        """The releases whose contents are stored."""
+        return {release.number for release in self.releases if not release.failure or not release.ended}

@@ -1,0 +1,348 @@
+"""Releases: how an application gets new unit files, all or none, decided one step at a time.
+
+:func:`step` gets an application's record and the present state of its units, and returns what to change next.  The
+record is written in one transaction with those changes, so any leader can continue, and knows what to undo.  Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from ..records import Desired, RolloutPhase, RolloutPolicy
+from .parts import Run, Seen
+from .records import RELEASES_KEPT, AppRecord, Change, Contents, Deployment, Part, Phase, Progress, Release, Stage
+
+#: The most edits of one step, each of which is up to three operations of a transaction.
+EDITS_MAX = 30
+#: Seconds for which a new unit must run before the release counts as live, and one whose health check passes.
+SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
+#: Seconds after which a release fails whose images have not arrived.
+FETCH_S = 1800.0
+#: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
+RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
+CANCELED = "an operator asked for it"
+
+
+@dataclass(frozen=True, slots=True)
+class Put:
+    """Give a unit or template the file of a part at once; create it if necessary."""
+
+    unit: str
+    part: Part
+    desired: Desired | None = None  # None: as it is
+    again: bool = False  # as a new run
+    is_skipped: bool = False  # that run of the job counts as completed, and does not take place
+
+
+@dataclass(frozen=True, slots=True)
+class Delete:
+    """Destroy a unit or template."""
+
+    unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class Roll:
+    """Begin a rollout."""
+
+    unit: str
+    part: Part
+    policy: RolloutPolicy
+
+
+@dataclass(frozen=True, slots=True)
+class Revert:
+    """Make a rollout return."""
+
+    unit: str
+
+
+Edit = Put | Delete | Roll | Revert
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """The next transaction; ``record`` is None once the application is removed."""
+
+    record: AppRecord | None
+    edits: Sequence[Edit] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What a step is decided from."""
+
+    new: Contents
+    old: Contents  # of the release that was live when this one began
+    seen: Mapping[str, Seen]  # for the parts of both
+    now: float
+    #: by unit: why its machine cannot have the new image; empty once it has it, None while it fetches it
+    images: Mapping[str, str | None]
+    is_stopping: bool = False  # a destroyed unit has not ended yet
+
+
+class _Failure(Exception):
+    """The release cannot succeed."""
+
+    def __init__(self, unit: str, why: str) -> None:
+        super().__init__(f"{unit}: {why}")
+        self.unit = unit
+
+
+def begin(record: AppRecord | None, release: Release, waits: dict[str, tuple[str, ...]]) -> AppRecord:
+    """The record of an application whose next release is to be deployed."""
+    record = record or AppRecord(())
+    return replace(record, releases=(*record.releases, release), deployment=Deployment(Phase.FETCHING, waits))
+
+
+def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
+    """Begin the return to the live release."""
+    assert record.deployment is not None
+    *earlier, release = record.releases
+    if not release.failure:
+        release = replace(release, failure=why, culprit=culprit)
+    deployment = replace(record.deployment, phase=Phase.RETURNING, is_canceled=why == CANCELED)
+    return replace(record, releases=(*earlier, release), deployment=deployment)
+
+
+def step(record: AppRecord, facts: Facts) -> Step:
+    """Decide what to change next."""
+    try:
+        return _Turn(record, facts).take()
+    except _Failure as failure:
+        return Step(fail(record, str(failure), failure.unit))
+
+
+class _Turn:
+    """Collects the edits of one step, and the progress that they make."""
+
+    def __init__(self, record: AppRecord, facts: Facts) -> None:
+        assert record.deployment is not None
+        self._record, self._deployment, self._release = record, record.deployment, record.releases[-1]
+        self._facts, self._now = facts, round(facts.now, 3)
+        self._progress = dict(record.deployment.progress)
+        self._edits: list[Edit] = []
+
+    def take(self) -> Step:
+        """The step of the present phase."""
+        match self._deployment.phase:
+            case Phase.FETCHING:
+                return self._fetch()
+            case Phase.ROLLING:
+                return self._roll()
+            case Phase.PRUNING:
+                gone = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
+                return self._end() if self._add(self._deletions(gone)) else self._step()
+            case Phase.RETURNING:
+                return self._return()
+            case Phase.REMOVING:
+                self._add(self._deletions(list(self._facts.seen)))
+                return self._step() if self._edits or self._facts.is_stopping else Step(None)
+
+    # -- forwards ---------------------------------------------------------------------------------
+
+    def _fetch(self) -> Step:
+        """Place the new units without starting them, and wait until every machine has its images."""
+        facts, changes = self._facts, self._release.changes
+        may_get_room = any(change in (Change.UPDATE, Change.SCALE, Change.DESTROY) for change in changes.values())
+        waiting = [unit for unit, why in facts.images.items() if why is None]
+        for name in self._deployment.waits:
+            part, seen = facts.new.parts[name], self._own(name)
+            if changes[name] is not Change.CREATE or self._skips(part):
+                continue
+            desired = Desired.INACTIVE if name.endswith(".timer") else Desired.LOADED
+            edits: list[Edit] = [Put(name, part)] if not seen.hash and name not in part.units else []
+            edits += [Put(unit, part, desired) for unit in part.units if unit not in seen.runs]
+            if edits:
+                self._change(name, edits, Stage.PLACED, Stage.PLACED)
+            for unit, run in seen.runs.items():
+                if run.state.unplaced and not may_get_room and run.state.failed:
+                    raise _Failure(unit, run.state.reason)
+                if unit in part.units and not run.is_placed and not (run.state.unplaced and may_get_room):
+                    waiting.append(unit)
+        for unit, why in sorted(facts.images.items()):
+            if why:
+                raise _Failure(unit, why)
+        if waiting and self._now - self._release.began > FETCH_S:
+            raise _Failure(min(waiting), f"it has no machine with its image after {FETCH_S:g} s")
+        if waiting or self._edits:
+            return self._step()
+        self._deployment = replace(self._deployment, phase=Phase.ROLLING)
+        return self._roll()
+
+    def _roll(self) -> Step:
+        """Advance each part whose turn it is; the release is live when all are done."""
+        waits = self._deployment.waits
+        for name in waits:
+            if self._stage(name) in (Stage.STARTED, Stage.UP, Stage.DONE):
+                self._watch(name)
+        for name, first in waits.items():
+            if self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
+                self._stage(name) in (None, Stage.PLACED)
+                and all(self._stage(other) in (Stage.UP, Stage.DONE) for other in first)
+            ):
+                self._advance(name)
+        if self._edits or any(self._stage(name) is not Stage.DONE for name in waits):
+            return self._step()
+        self._record = replace(self._record, current=self._release.number)
+        self._deployment = replace(self._deployment, phase=Phase.PRUNING)
+        return self._step()
+
+    def _advance(self, name: str) -> None:
+        part, seen, has_rolled = self._facts.new.parts[name], self._own(name), self._stage(name) is Stage.ROLLING
+        rollout = seen.rollout
+        if rollout is not None and (has_rolled or seen.active is not None):
+            if rollout.new != part.hash:
+                raise _Failure(name, "another command has begun to update it")
+            if rollout.cause or rollout.failed or rollout.phase is RolloutPhase.FAILED:
+                why = (rollout.cause or rollout.reason).removeprefix("rolled back, because ")
+                unit, _, rest = why.partition(": ")
+                raise _Failure(unit, rest) if unit in seen.runs else _Failure(name, why)
+        if seen.active is not None:
+            for unit, run in seen.runs.items():
+                if run.state.version == part.hash:
+                    self._check(unit, run, RESTARTS_MAX)
+        elif has_rolled and seen.differs(part):
+            raise _Failure(name, "another command has changed its file")
+        elif surplus := seen.surplus(part):
+            self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
+        elif _needs_rollout(name, part, seen):
+            self._change(name, [Roll(name, part, part.policy)], Stage.BEGUN, Stage.ROLLING)
+        else:
+            edits = _puts(name, part, seen, self._skips(part), retries=not has_rolled)
+            self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, Stage.STARTED)
+
+    def _watch(self, name: str) -> None:
+        """Follow a part that was started until it is done, and after that for failures."""
+        part, seen, progress = self._facts.new.parts[name], self._own(name), self._progress[name]
+        if not seen.hash or seen.differs(part) or seen.active is not None:
+            raise _Failure(name, "another command has changed or destroyed it")
+        if progress.stage is Stage.DONE and part.is_job:
+            return
+        is_settled = True
+        for unit in part.units:
+            run = seen.runs.get(unit)
+            if run is None or not run.is_launched:
+                if progress.stage is Stage.DONE:
+                    continue
+                raise _Failure(unit, "another command has stopped it")
+            self._check(unit, run, FIRST_RESTARTS_MAX if self._release.changes[name] is Change.CREATE else None)
+            is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
+            if is_late and not run.state.well and not (part.is_job and run.is_starting):
+                raise _Failure(unit, f"it is not well after {part.policy.deadline:g} s: {run.state.reason}")
+            needs_s = min(CHECKED_SETTLE_S if run.is_checked else SETTLE_S, part.policy.monitor)
+            is_settled &= part.is_job or not needs_s or self._now - run.state.since >= needs_s
+        if progress.stage is not Stage.DONE and all(map(seen.is_up, part.units)):
+            self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, progress.since)
+
+    def _check(self, unit: str, run: Run, restarts_max: int | None) -> None:
+        """Fail the release if a unit has failed; but a unit without a machine first gets the room of obsolete ones."""
+        if run.state.unplaced and run.state.failed:
+            obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
+            for name in obsolete:
+                if not any(edit.unit == name for edit in self._edits) and (edits := self._deletions([name])):
+                    self._change(name, edits, Stage.BEGUN, Stage.DONE)
+            if self._deletions(obsolete):
+                return
+        if run.state.failed:
+            raise _Failure(unit, run.state.reason)
+        if restarts_max is not None and run.restarts >= restarts_max and not run.state.well:
+            raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}")
+
+    def _own(self, name: str) -> Seen:
+        seen = self._facts.seen[name]
+        if seen.is_foreign:
+            raise _Failure(name, "a unit that does not belong to the application has taken this name")
+        return seen
+
+    def _skips(self, part: Part) -> bool:
+        """Whether a job gets its file without running: it is an old one, or it runs only when something starts it."""
+        return part.is_job and (bool(self._release.restores) or not part.units)
+
+    # -- backwards --------------------------------------------------------------------------------
+
+    def _return(self) -> Step:
+        """Undo the parts in the reverse order; one that is not well at once, because it serves nobody."""
+        left = [name for name, progress in self._progress.items() if progress.stage is not Stage.RETURNED]
+        awaited = {first for name in left for first in self._deployment.waits.get(name, ())}
+        for name in left:
+            seen, part = self._facts.seen[name], self._facts.new.parts.get(name)
+            is_job = part is not None and part.is_job
+            if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
+                continue  # a migration is not interrupted
+            if name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs)):
+                self._undo(name, seen)
+        return self._step() if left else self._end()
+
+    def _undo(self, name: str, seen: Seen) -> None:
+        part, active = self._facts.old.parts.get(name), seen.active
+        if seen.is_foreign or part is None:
+            self._change(name, self._deletions([name]), Stage.BEGUN, Stage.RETURNED)
+        elif active is not None:
+            leads_back = active.new == part.hash and active.phase is not RolloutPhase.WAITING
+            if not leads_back and active.phase is not RolloutPhase.ROLLING_BACK:
+                self._add([Revert(name)])
+        elif surplus := seen.surplus(part):
+            self._add([Delete(unit) for unit in surplus])
+        elif _needs_rollout(name, part, seen):  # whatever happens to it, it must not end with the new file
+            self._add([Roll(name, part, replace(part.policy, canary=0, monitor=0.0, on_failure="continue"))])
+        else:
+            self._change(name, _puts(name, part, seen, part.is_job, retries=False), Stage.BEGUN, Stage.RETURNED)
+
+    # -- the step ---------------------------------------------------------------------------------
+
+    def _deletions(self, parts: list[str]) -> list[Edit]:
+        """A template goes last: it marks its instances as the application's."""
+        seen = {name: self._facts.seen[name] for name in parts if not self._facts.seen[name].is_foreign}
+        units = (unit for name, one in seen.items() for unit in (*one.runs, *([name] if one.hash else [])))
+        return [Delete(unit) for unit in dict.fromkeys(units)]
+
+    def _stage(self, name: str) -> Stage | None:
+        return self._progress[name].stage if name in self._progress else None
+
+    def _add(self, edits: Sequence[Edit]) -> bool:
+        """Add as many edits as fit into the step; returns whether all did."""
+        room = EDITS_MAX - len(self._edits)
+        self._edits += edits[:room]
+        return len(edits) <= room
+
+    def _change(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
+        """Add the edits of a part, and note the stage that they bring it to."""
+        if len(self._edits) < EDITS_MAX or not edits:
+            self._progress[name] = Progress(wholly if self._add(edits) else partly, self._now)
+
+    def _step(self) -> Step:
+        return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
+
+    def _end(self) -> Step:
+        releases = (*self._record.releases[:-1], replace(self._release, ended=self._now))
+        good = [release.number for release in releases if not release.failure][-RELEASES_KEPT:]
+        kept = tuple(one for one in releases if one.number in good or one in releases[-RELEASES_KEPT:])
+        return Step(replace(self._record, releases=kept, deployment=None), self._edits)
+
+
+def _needs_rollout(name: str, part: Part, seen: Seen) -> bool:
+    is_running = any(run.is_launched for run in seen.runs.values())
+    return is_running and seen.differs(part) and not part.is_job and not name.endswith(".timer")
+
+
+def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list[Edit]:
+    """The edits that give a part its file and start its units.  ``retries``: also those that have failed."""
+    edits: list[Edit] = []
+    if "@." in name and (seen.hash, seen.replicas) != (part.hash, part.replicas):
+        edits.append(Put(name, part))
+    wanted = set(part.units)
+    for unit in dict.fromkeys([*part.units, *seen.runs, *([] if "@." in name else [name])]):
+        run = seen.runs.get(unit)
+        is_stale = run is None or run.state.version != part.hash
+        is_down = run is None or not run.is_launched or (retries and run.state.failed)
+        if unit in wanted and (is_stale or is_down):
+            again = part.is_job or (run is not None and run.state.failed)
+            edits.append(Put(unit, part, Desired.LAUNCHED, again, skips))
+        elif is_stale:
+            was_started = part.is_job and run is not None and run.is_launched
+            edits.append(Put(unit, part, None, was_started, was_started))
+    return edits

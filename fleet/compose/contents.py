@@ -1,0 +1,95 @@
+"""Secrets and configs: a config from a file is shipped, and all others are stored as secrets."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from ..apps.project import scoped
+from ..unitfile import secrets
+from .context import Context, Unit
+from .model import Content, Grant
+from .report import Place
+from .source import Kind
+
+
+def load(context: Context) -> dict[tuple[str, str], str]:
+    """Store what the services are granted; returns the names of the secrets, by section and key."""
+    names: dict[tuple[str, str], str] = {}
+    for section, declared in (("secrets", context.model.secrets), ("configs", context.model.configs)):
+        used = {grant.source for unit in context.units.values() for grant in getattr(unit.service, section)}
+        for key in sorted(used & declared.keys(), key=lambda key: (not declared[key].external, key)):
+            place, content = (section, key), declared[key]
+            if content.external:
+                name = names[place] = content.name or key
+                context.secret_names.reserve(place, name)
+                stored = scoped(context.application, name)
+                context.report.note(place, f"is external: store it first with 'argosy secret set {stored}'")
+            elif section == "secrets" or not content.file:
+                names[place] = context.secret_names.of(place, key)
+                context.secrets[names[place]] = _value(context, place, content)
+            elif context.kind(content.file, place) is Kind.MISSING:
+                context.report.refuse(place, f"the file {context.shown(content.file)} is missing")
+    return names
+
+
+def _value(context: Context, place: Place, content: Content) -> bytes:
+    value: bytes | None = content.content.encode()
+    if content.file:
+        value = _read(context, place, content.file)
+    elif content.environment in context.source.variables:
+        value = context.source.variables[content.environment].encode()
+    elif content.environment:
+        context.report.refuse(place, f"the variable {content.environment} is not set")
+        value = None
+    if value is not None and not 0 < len(value) <= secrets.SECRET_BYTES_MAX:
+        size = "too large" if value else "empty"
+        context.report.refuse(place, f"is {size}: a secret has 1 to {secrets.SECRET_BYTES_MAX} bytes")
+    return value or b""
+
+
+def _read(context: Context, place: Place, path: str) -> bytes | None:
+    kind = context.kind(path, place)
+    if kind is not Kind.FILE:
+        problem = "is missing" if kind is Kind.MISSING else "is not a regular file"
+        context.report.refuse(place, f"the file {context.shown(path)} {problem}")
+        return None
+    try:
+        return context.source.disk.read(path, secrets.SECRET_BYTES_MAX + 1)
+    except OSError as error:
+        context.report.refuse(place, f"cannot read {context.shown(path)}: {error.strerror}")
+        return None
+
+
+def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -> None:
+    """Give a service its secrets and configs."""
+    for section, folder in (("secrets", secrets.FOLDER), ("configs", "/")):
+        grant: Grant
+        for grant in getattr(unit.service, section):
+            target = posixpath.join(folder, grant.target or grant.source)
+            options = {"uid": grant.uid, "gid": grant.gid, "mode": octal(grant.mode)}
+            if name := names.get((section, grant.source)):
+                given = _options({"target": target, **options})
+                unit.text.add_words(section, "Secret", [",".join((name, *given))])
+            elif section == "configs" and grant.source in context.model.configs:
+                ship(context, unit, section, context.model.configs[grant.source].file, target, **options)
+            else:
+                unit.text.refuse(section, f"{grant.source} is not among the project's {section}")
+
+
+def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **options: str) -> None:
+    """Let a file or a folder of the author's disk travel with a unit."""
+    source = context.relative(path)
+    if re.search(r",\s*[A-Za-z]+=", f"{source} {target}"):
+        unit.text.refuse(origin, f"{context.shown(path)} or its target has a part like ',name='; rename it")
+    else:
+        unit.text.add(origin, "X-Argosy.File", ",".join((source, *_options({"target": target, **options}))))
+
+
+def _options(options: dict[str, str]) -> list[str]:
+    return [f"{key}={value}" for key, value in options.items() if value]
+
+
+def octal(mode: int | str | None) -> str:
+    """A file's mode, which Compose prints as a number or in octal digits; empty for none."""
+    return f"{mode:04o}" if isinstance(mode, int) else mode or ""

@@ -1,0 +1,122 @@
+"""The state that the parts of a translation share: the model, the files so far, and the names in them."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from dataclasses import dataclass, field
+
+from ..apps.project import Import
+from .model import Model, Service
+from .report import Place, Report
+from .source import Kind, Source
+from .text import UnitText
+
+#: Longest name that is made up for a unit, a volume or a secret: a label in the DNS.
+_NAME_CHARS_MAX = 60
+COMPLETED, HEALTHY = "service_completed_successfully", "service_healthy"
+
+
+class Names:
+    """Gives things of one kind distinct names of lower-case letters, digits and hyphens."""
+
+    def __init__(self) -> None:
+        self._given: dict[object, str] = {}
+        self._taken: set[str] = set()
+
+    def of(self, thing: object, wish: str) -> str:
+        """The name of a thing; the first call decides it."""
+        if thing not in self._given:
+            name = stem = slug(wish)
+            number = 1
+            while name in self._taken:
+                number += 1
+                name = f"{stem}-{number}"
+            self.reserve(thing, name)
+        return self._given[thing]
+
+    def reserve(self, thing: object, name: str) -> None:
+        """Give a thing exactly this name."""
+        self._given[thing] = name
+        self._taken.add(name)
+
+
+def slug(text: str) -> str:
+    """The text as a label in the DNS."""
+    return re.sub(r"[^a-z0-9]+", "-", text.lower())[-_NAME_CHARS_MAX:].strip("-") or "unnamed"
+
+
+@dataclass(slots=True)
+class Unit:
+    """The unit of a service."""
+
+    name: str  # in the Compose file
+    stem: str  # of its file
+    service: Service
+    text: UnitText
+    is_job: bool
+    replicas: int | None  # None: it is no template
+
+    @property
+    def is_global(self) -> bool:
+        """Whether it runs on every machine."""
+        return self.service.deploy.mode.startswith("global")
+
+    @property
+    def file(self) -> str:
+        """The name of its file."""
+        return f"{self.stem}.container" if self.replicas is None else f"{self.stem}@.container"
+
+    def instances(self) -> list[str]:
+        """The names by which other units depend on it."""
+        if self.replicas is None:
+            return [f"{self.stem}.service"]
+        return [f"{self.stem}@{number}.service" for number in range(1, self.replicas + 1)]
+
+
+@dataclass(slots=True)
+class Context:
+    """A translation in progress."""
+
+    source: Source
+    model: Model
+    report: Report
+    application: str
+    #: the absolute path from which the relative paths in the files start
+    origin: str
+    units: dict[str, Unit] = field(default_factory=dict)  # by service
+    companions: dict[str, UnitText] = field(default_factory=dict)
+    secrets: dict[str, bytes] = field(default_factory=dict)
+    secret_names: Names = field(default_factory=Names)
+    imports: list[Import] = field(default_factory=list)
+
+    def add_companion(self, file: str, section: str, place: Place) -> UnitText:
+        """Begin a file such as ``data.volume``."""
+        text = self.companions[file] = UnitText(section, place, self.report)
+        return text
+
+    def relative(self, path: str) -> str:
+        """An absolute path, as the unit files name it."""
+        return _relative(path, self.origin)
+
+    def shown(self, path: str) -> str:
+        """An absolute path, as the author knows it."""
+        return _relative(path, self.source.directory) if is_within(path, self.source.directory) else path
+
+    def kind(self, path: str, place: Place) -> Kind:
+        """What is at a path; one that cannot be examined is refused."""
+        try:
+            return self.source.disk.kind(path)
+        except OSError as error:
+            self.report.refuse(place, f"cannot read {self.shown(path)}: {error.strerror}")
+            return Kind.FOLDER
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Whether a path is a folder itself, or below it."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def _relative(path: str, start: str) -> str:
+    found = posixpath.relpath(path, start)
+    return found if found.partition("/")[0] in (".", "..") else f"./{found}"

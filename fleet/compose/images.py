@@ -1,0 +1,111 @@
+"""The image of a service: its name, or the file that builds it."""
+
+from __future__ import annotations
+
+import re
+
+from .context import Context, Unit
+from .model import Build
+from .passwords import Passwords, is_password
+from .source import Kind
+from .text import UnitText
+
+_PULLS = {"": "", "missing": "", "if_not_present": "", "build": "", "always": "always", "never": "never"}
+_REMOTE = re.compile(r"[a-z][a-z+-]*://|git@|github\.com/")
+
+
+def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
+    """Add the keys about the image."""
+    service, text = unit.service, unit.text
+    builder = unit if service.build else _builder_of(context, service.image)
+    if builder is not None:
+        text.add("build", "Image", f"{builder.stem}.build")
+        text.note(
+            "build" if builder is unit else "image", "the image is built on this computer and sent to the cluster"
+        )
+        if service.build:
+            _write_build(context, unit, service.build, passwords)
+        return
+    if service.platform or service.image.endswith((".image", ".build")):
+        file = context.add_companion(f"{unit.stem}.image", "Image", text.place)
+        file.add("image", "Image", service.image)
+        file.add("pull_policy", "Policy", "missing")
+        for key, value in zip(("OS", "Arch", "Variant"), _platform(service.platform), strict=True):
+            file.add("platform", key, value)
+    text.add("image", "Image", f"{unit.stem}.image" if f"{unit.stem}.image" in context.companions else service.image)
+    text.add("pull_policy", "Pull", _PULLS.get(service.pull_policy, ""))
+    if service.pull_policy not in _PULLS:
+        text.note("pull_policy", f"{service.pull_policy} has no effect: a release fixes its images")
+
+
+def _builder_of(context: Context, image: str) -> Unit | None:
+    """The service that builds an image which another one only names."""
+    names = (image, image.removesuffix(":latest"), f"{image}:latest")
+    for unit in context.units.values():
+        if unit.service.build and (unit.service.image or f"{context.model.name}-{unit.name}") in names:
+            return unit
+    return None
+
+
+def _platform(text: str) -> list[str]:
+    parts = text.split("/", 2)
+    parts = ["linux", *parts] if len(parts) == 1 and text not in ("", "linux") else parts
+    return [*parts, "", ""][:3]
+
+
+def _write_build(context: Context, unit: Unit, build: Build, passwords: Passwords) -> None:
+    text = context.add_companion(f"{unit.stem}.build", "Build", (*unit.text.place, "build"))
+    text.add("context", "SetWorkingDirectory", _location(context, text, "context", build.context))
+    if build.dockerfile_inline:
+        text.add_words("dockerfile_inline", "Inline", [build.dockerfile_inline])
+    else:
+        text.add("dockerfile", "File", build.dockerfile or "Dockerfile")
+    text.add("target", "Target", build.target)
+    text.add("network", "Network", build.network)
+    text.add("pull", "Pull", "always" if build.pull else "")
+    for name, value in build.args.items():
+        if value and (is_password(name, value) or passwords.spans(value)):
+            text.warn("args", f"{name} looks like a password, which all readers of units can see; use build.secrets")
+        text.add_words("args", "BuildArg", [] if value is None else [f"{name}={value}"])
+    for name, value in build.labels.items():
+        text.add_words("labels", "Label", [f"{name}={value}"])
+    for grant in build.secrets:
+        secret = context.model.secrets.get(grant.source)
+        if secret is None or not secret.file:
+            text.refuse("secrets", f"{grant.source}: the secret of a build must come from a file")
+        else:
+            text.add_words(
+                "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(secret.file)}"]
+            )
+    _add_options(context, unit, build, text)
+
+
+def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> None:
+    if len(build.platforms) > 1 and not unit.service.platform:
+        text.note("platforms", "only the platform of this computer is built; choose another with platform")
+    platform = unit.service.platform or (build.platforms[0] if len(build.platforms) == 1 else "")
+    origin = "additional_contexts"
+    options = {
+        "platform": [platform] if platform else [],
+        "cache-from": build.cache_from,
+        "add-host": [line.replace("=", ":", 1) for line in build.extra_hosts],
+        "shm-size": [str(build.shm_size)] if build.shm_size else [],
+        "ssh": [re.sub(": ", "=", key).removesuffix("=") for key in build.ssh],
+        "build-context": [
+            f"{name}={_location(context, text, origin, place)}" for name, place in build.additional_contexts.items()
+        ],
+    }
+    text.add_words("no_cache", "PodmanArgs", ["--no-cache"] * build.no_cache)
+    for option, values in options.items():
+        text.add_words("", "PodmanArgs", [f"--{option}={value}" for value in values])
+
+
+def _location(context: Context, text: UnitText, origin: str, place: str) -> str:
+    """A context of a build, as the file names it."""
+    if place.startswith("service:"):
+        text.refuse(origin, f"{place} is not supported: build both images from the stages of one Dockerfile")
+    if _REMOTE.match(place) or not place.startswith("/"):
+        return place
+    if context.kind(place, (*text.place, origin)) is Kind.MISSING:
+        text.warn(origin, f"the folder {context.shown(place)} is missing, so the image cannot be built")
+    return context.relative(place)

@@ -1,0 +1,141 @@
+"""When a service starts, counts as healthy, restarts and stops, and how it is updated."""
+
+from __future__ import annotations
+
+import math
+
+from ..deploy.rollout import PARALLEL_MAX
+from ..unitfile import syntax
+from .context import COMPLETED, HEALTHY, Context, Unit
+from .model import Health, RestartPolicy
+from .process import Hider
+
+#: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
+_HEALTH_S, _RETRIES = 30.0, 3
+#: systemd's default for TimeoutStartSec=, and the time for a check whose settings only the image knows.
+_START_S, _START_WITH_IMAGES_CHECK_S = 90, 600
+_CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure", "false": "none"}
+_RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
+
+
+def translate(context: Context, unit: Unit, hider: Hider, is_awaited: bool) -> None:
+    """Add the keys about the life cycle.  ``is_awaited``: another service waits until this one is healthy."""
+    service, text = unit.service, unit.text
+    _dependencies(context, unit)
+    if unit.is_job:
+        text.add("", "Service.Type", "oneshot")
+        text.add_switch("", "Service.RemainAfterExit", True)
+        text.note("", "is a job: it runs to its end before the services that depend on it are changed")
+    _health(unit, hider)
+    if is_awaited and not unit.is_job:
+        _await_health(unit)
+    _restart(unit)
+    text.add("stop_signal", "StopSignal", service.stop_signal)
+    if service.stop_grace_period:
+        seconds = _seconds(unit, "stop_grace_period", service.stop_grace_period)
+        text.add("stop_grace_period", "StopTimeout", str(math.ceil(seconds)))
+    _updates(unit)
+
+
+def _seconds(unit: Unit, origin: str, span: str) -> float:
+    try:
+        return syntax.duration(span or "0")
+    except ValueError as error:
+        unit.text.refuse(origin, str(error))
+        return 0
+
+
+def _span(seconds: float) -> str:
+    return f"{seconds:.6f}".rstrip("0").rstrip(".") + "s" if seconds else ""
+
+
+def _is_checked(health: Health | None) -> bool:
+    return health is not None and not health.disable and health.test[:1] != ["NONE"]
+
+
+def _dependencies(context: Context, unit: Unit) -> None:
+    text, origin = unit.text, "depends_on"
+    for name, dependency in unit.service.depends_on.items():
+        other = context.units.get(name)
+        if other is None:
+            text.note(origin, f"{name} is not deployed, so nothing waits for it")
+            continue
+        is_strict = dependency.condition in (HEALTHY, COMPLETED)
+        keys = ["Requires" if is_strict and dependency.required else "Wants", "After"]
+        for key in keys + ["PartOf"] * (dependency.restart and keys[0] == "Wants"):
+            text.add(origin, f"Unit.{key}", " ".join(other.instances()))
+        if not is_strict and other.is_job:
+            text.note(origin, f"it waits until {name} has ended, not only until that has started")
+        elif not is_strict and _is_checked(other.service.healthcheck):
+            text.note(origin, f"it waits until {name} is healthy, not only until that has started")
+
+
+def _health(unit: Unit, hider: Hider) -> None:
+    health, text, origin = unit.service.healthcheck, unit.text, "healthcheck"
+    if health is None:
+        return
+    if not _is_checked(health):
+        text.add(origin, "HealthCmd", "none")
+        return
+    if health.test:
+        text.add_list(origin, "HealthCmd", [health.test[0], *hider.command(origin, health.test[1:])])
+    spans = {"Interval": health.interval, "Timeout": health.timeout, "StartPeriod": health.start_period}
+    for key, span in spans.items():
+        text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))
+    text.add(origin, "HealthRetries", min(health.retries, 1000))
+
+
+def _await_health(unit: Unit) -> None:
+    """Let the start last until the first check has passed, for at least as long as Compose would wait."""
+    health, origin = unit.service.healthcheck or Health(), "healthcheck"
+    if not _is_checked(health):
+        unit.text.refuse(origin, f"is disabled, but another service depends on this one with {HEALTHY}")
+        return
+    attempt = sum(_seconds(unit, origin, span) or _HEALTH_S for span in (health.interval, health.timeout))
+    needed = _seconds(unit, origin, health.start_period) + attempt * ((health.retries or _RETRIES) + 1)
+    unit.text.add(origin, "Notify", "healthy")
+    least = _START_S if health.test else _START_WITH_IMAGES_CHECK_S
+    unit.text.add(origin, "Service.TimeoutStartSec", _span(math.ceil(max(needed, least))))
+    if not health.test:
+        unit.text.note("", "other services wait until it is healthy, so its image must have a health check")
+
+
+def _restart(unit: Unit) -> None:
+    text, policy, origin = unit.text, unit.service.deploy.restart_policy, "deploy.restart_policy"
+    if policy is None:
+        word, _, attempts = (unit.service.restart or "no").partition(":")
+        origin = "restart"
+        policy = RestartPolicy(_CONDITIONS.get(word, word), max_attempts=int(attempts) if attempts.isdecimal() else 0)
+    restart = _RESTARTS.get(_CONDITIONS.get(policy.condition, policy.condition))
+    if restart is None:
+        text.refuse(origin, f"{policy.condition!r} is not one of no, always, on-failure, unless-stopped")
+    if restart in (None, "no"):
+        return
+    if unit.is_job and restart == "always":
+        restart = "on-failure"
+        text.note(origin, "a job is repeated only if it fails")
+    text.add(origin, "Service.Restart", restart or "")
+    if delay := _seconds(unit, origin, policy.delay):
+        text.add(origin, "Service.RestartSec", _span(delay))
+    else:
+        text.add(origin, "Service.RestartSteps", 6)
+        text.add(origin, "Service.RestartMaxDelaySec", "10s")
+    window = _span(_seconds(unit, origin, policy.window)) or "infinity"
+    text.add(origin, "Unit.StartLimitIntervalSec", window if policy.max_attempts else "0")
+    text.add(origin, "Unit.StartLimitBurst", policy.max_attempts and policy.max_attempts + 1)
+
+
+def _updates(unit: Unit) -> None:
+    config, text, origin = unit.service.deploy.update_config, unit.text, "deploy.update_config"
+    if unit.replicas is not None:
+        text.add("deploy.replicas", "X-Argosy.Replicas", str(unit.replicas))
+    parts = [] if config.parallelism is None else [f"parallel {min(config.parallelism or PARALLEL_MAX, PARALLEL_MAX)}"]
+    if config.order == "start-first" and unit.replicas is None:
+        text.note(origin, "start-first has no effect on a job or a global service")
+    elif config.order:
+        parts.append(f"order {config.order}")
+    if config.monitor:
+        parts.append(f"monitor {_span(_seconds(unit, origin, config.monitor)) or '0s'}")
+    if config.failure_action not in ("", "rollback"):
+        text.note(origin, f"failure_action {config.failure_action} has no effect: a failed release is rolled back")
+    text.add(origin, "X-Argosy.Update", ", ".join(parts))

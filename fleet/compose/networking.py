@@ -1,0 +1,145 @@
+"""The networks of a project, and the names, ports and routes of its services."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+
+from ..container.networks import ALIAS
+from .context import Context, Names, Unit
+from .model import EXTENSION, Port
+
+_DRIVERS = ("", "bridge", "overlay")
+_ENGINES_OWN = ("host", "none", "bridge")
+_INGRESS_PORTS = ("80", "443")
+
+
+class Networks:
+    """Writes a file for each network that a service is in."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._names = Names()
+        self._linked: dict[str, list[str]] = {}  # by service, the names that links give it
+        for unit in context.units.values():
+            for name, _, alias in (link.partition(":") for link in unit.service.links):
+                self._linked.setdefault(name, []).append(alias)
+
+    def translate(self, unit: Unit) -> None:
+        """Add the keys about the network."""
+        service, text = unit.service, unit.text
+        if service.network_mode in ("", "default"):
+            self._join(unit)
+        elif service.network_mode in _ENGINES_OWN:
+            text.add("network_mode", "Network", service.network_mode)
+            if service.network_mode == "host":
+                text.warn(
+                    "network_mode", "it uses the ports of whichever machine runs it; other services may be elsewhere"
+                )
+        else:
+            remedy = "let them reach each other by name, or convert the project without it and put both into a .pod"
+            text.refuse("network_mode", f"{service.network_mode} is not supported: services run apart; {remedy}")
+        text.add("hostname", "HostName", service.hostname)
+        text.add("domainname", "DomainName", service.domainname)
+        text.add("extra_hosts", "AddHost", *(line.replace("=", ":", 1) for line in service.extra_hosts))
+        if any(line.endswith("host-gateway") for line in service.extra_hosts):
+            text.note("extra_hosts", "host-gateway is whichever machine runs the service")
+        text.add("dns", "DNS", *service.dns)
+        text.add("dns_opt", "DNSOption", *service.dns_opt)
+        text.add("dns_search", "DNSSearch", *service.dns_search)
+        _ports(unit)
+        routes = service.extension.route
+        text.add(f"{EXTENSION}.route", "X-Argosy.Route", *([routes] if isinstance(routes, str) else routes))
+
+    def _join(self, unit: Unit) -> None:
+        service, text = unit.service, unit.text
+        for key, attachment in (service.networks or {"default": None}).items():
+            options = ",".join(f"alias={alias}" for alias in (attachment.aliases if attachment else ()))
+            text.add("networks", "Network", f"{self._file(key)}:{options}".removesuffix(":"))
+        for alias in filter(None, (unit.name, service.container_name, *self._linked.get(unit.name, ()))):
+            if ALIAS.fullmatch(alias.lower()):
+                text.add("", "NetworkAlias", alias)
+            else:
+                text.warn("", f"{alias} is no host name; other services reach this one as {unit.stem}")
+
+    def _file(self, key: str) -> str:
+        model = self._context.model
+        file = f"{self._names.of(key, key)}.network"
+        if file in self._context.companions:
+            return file
+        text = self._context.add_companion(file, "Network", ("networks", key))
+        if (network := model.networks.get(key)) is None:
+            return file
+        text.add_switch("internal", "Internal", network.internal)
+        if network.driver not in _DRIVERS:
+            text.refuse("driver", f"{network.driver} is not supported: networks are parts of the cluster's private one")
+        if not network.enable_ipv4:
+            text.refuse("enable_ipv4", "false is not supported: the private network has only IPv4")
+        if network.name in _ENGINES_OWN:
+            text.refuse("name", f"{network.name} is the engine's own network; use network_mode")
+        elif model.has_own_name(key, network):
+            text.add("name", "NetworkName", network.name or key)
+            text.add_switch("external", "X-Argosy.External", True)
+            text.note("", f"is shared with all applications that name the network {network.name or key}")
+        return file
+
+
+def _ports(unit: Unit) -> None:
+    service, text = unit.service, unit.text
+    if service.network_mode in ("host", "none"):
+        if service.ports:
+            text.note("ports", f"have no effect with network_mode {service.network_mode}")
+        return
+    runs: list[tuple[Port, int, int]] = []  # Compose prints a range port by port
+    for port in service.ports:
+        published = _published(unit, port)
+        if runs and _continues(*runs[-1], port, published):
+            runs[-1] = (runs[-1][0], runs[-1][1], runs[-1][2] + 1)
+        else:
+            runs.append((port, published, 1))
+    for port, published, count in runs:
+        address = f"[{port.host_ip}]" if ":" in port.host_ip else port.host_ip
+        written = f"{address}:{_range(published, count) if published else ''}:{_range(port.target, count)}"
+        text.add("ports", "PublishPort", written.lstrip(":") + f"/{port.protocol}" * (port.protocol != "tcp"))
+        _explain_address(unit, port)
+    text.add("expose", "ExposeHostPort", *service.expose)
+    if runs:
+        text.note("ports", f"are published on whichever machine runs the service; {EXTENSION} adds a route to it")
+    if (unit.replicas or 0) > 1 and any(published for _, published, _ in runs):
+        text.warn("ports", f"each of the {unit.replicas} replicas needs a machine of its own for them")
+
+
+def _published(unit: Unit, port: Port) -> int:
+    """The port on the machine; 0 for any."""
+    match = re.fullmatch(r"(\d{1,5})(-\d+)?", port.published or "0")
+    if match is None:
+        unit.text.refuse("ports", f"{port.published!r} is not a port or a range of ports")
+        return 0
+    if match[2]:
+        unit.text.note("ports", f"of {port.published}, the first port is used")
+    if match[1] in _INGRESS_PORTS and port.protocol == "tcp":
+        remedy = f"to use the ingress, replace the port with a route in {EXTENSION}"
+        unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress; {remedy}")
+    return int(match[1])
+
+
+def _continues(first: Port, start: int, count: int, port: Port, published: int) -> bool:
+    is_alike = (first.host_ip, first.protocol) == (port.host_ip, port.protocol)
+    return is_alike and port.target == first.target + count and published == (start and start + count)
+
+
+def _range(first: int, count: int) -> str:
+    return f"{first}-{first + count - 1}" if count > 1 else str(first)
+
+
+def _explain_address(unit: Unit, port: Port) -> None:
+    try:
+        address = ipaddress.ip_address(port.host_ip)
+    except ValueError:  # there is none, or the check of the unit refuses it
+        return
+    if address.is_loopback:
+        unit.text.warn(
+            "ports", f"{address} is reached only from the machine that runs the service; add a route instead"
+        )
+    elif not address.is_unspecified:
+        unit.text.warn("ports", f"the machine must have {address}; choose it with deploy.placement.constraints")

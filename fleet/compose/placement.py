@@ -1,0 +1,123 @@
+"""Where services run: the rules of ``deploy.placement``, and storage that keeps services on one machine.
+
+Services that share storage, also through others, form a group.  Each of them names all of the group's volumes in
+WithVolumes= and has all of its constraints, so whichever starts first chooses a machine that suits the others.  A path
+of the machine counts as a volume that nobody mounts.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+
+from .context import Context, Unit, slug
+from .storage import Needs
+
+_CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(\S+)\s*")
+_ARCHITECTURES = {"x86_64": "x86-64", "amd64": "x86-64", "aarch64": "arm64"}
+_ORIGIN = "deploy.placement"
+
+
+def translate(context: Context, needs: Mapping[str, Needs]) -> None:
+    """Add the keys about placement to all units."""
+    for unit in context.units.values():
+        _spread(unit)
+        if unit.is_global:
+            unit.text.add_switch("deploy.mode", "X-Fleet.Global", True)
+            _add_rules(unit, list(_rules(unit)))
+            if needs[unit.name].volumes:
+                unit.text.warn("volumes", "a global service has volumes of its own on each machine")
+    for group in _groups({name: needs[name] for name, unit in context.units.items() if not unit.is_global}):
+        _place([context.units[name] for name in group], needs)
+
+
+def _groups(needs: Mapping[str, Needs]) -> Iterator[list[str]]:
+    mounted = {path for one in needs.values() for path in one.paths}
+    things = {name: one.volumes | {_outermost(path, mounted) for path in one.paths} for name, one in needs.items()}
+    users: dict[str, list[str]] = {}
+    for name, used in things.items():
+        for thing in used:
+            users.setdefault(thing, []).append(name)
+    seen: set[str] = set()
+    for first in needs:
+        group = [] if first in seen else [first]
+        seen.add(first)
+        for name in group:  # it grows during the loop
+            others = {other for thing in things[name] for other in users.pop(thing, ())} - seen
+            seen |= others
+            group += others
+        if group:
+            yield sorted(group)
+
+
+def _outermost(path: str, mounted: set[str]) -> str:
+    found = path
+    while (parent := posixpath.dirname(path)) != path:
+        path, found = parent, parent if parent in mounted else found
+    return found
+
+
+def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
+    rules = list(dict.fromkeys(rule for unit in group for rule in _rules(unit)))
+    machines = [value for key, value in rules if key == "MachineID"]
+    paths = {path for unit in group for path in needs[unit.name].paths}
+    volumes = {volume for unit in group for volume in needs[unit.name].volumes - needs[unit.name].external}
+    volumes |= {f"path-{slug(path)}" for path in paths if not machines}
+    for unit in group:
+        own, others = needs[unit.name], ", ".join(other.name for other in group if other is not unit)
+        if len(machines) > 1:
+            unit.text.refuse(_ORIGIN, f"with the services that share its storage, it names {' and '.join(machines)}")
+        _add_rules(unit, rules)
+        if others or paths or unit.replicas is not None:
+            unit.text.add("volumes", "X-Argosy.WithVolumes", " ".join(sorted(volumes | own.external)))
+        if others:
+            unit.text.note("volumes", f"it runs on one machine with {others}, because they share storage")
+        if (unit.replicas or 0) > 1 and (own.volumes or own.paths):
+            unit.text.note("volumes", "its replicas run on one machine, because they share storage")
+            if any(port.published not in ("", "0") for port in unit.service.ports):
+                unit.text.refuse("ports", "replicas that share storage run on one machine, and cannot share a port")
+        for path in sorted(own.paths):
+            if machines:
+                unit.text.note("volumes", f"{path} is a path of {machines[0]}; nothing is copied there")
+            else:
+                unit.text.warn(
+                    "volumes",
+                    f"{path} is a path of the machine, so the service stays where it first runs; nothing is copied "
+                    "there. The constraint 'node.hostname == NAME' in deploy.placement chooses the machine",
+                )
+
+
+def _add_rules(unit: Unit, rules: list[tuple[str, str]]) -> None:
+    for key, value in rules:
+        unit.text.add(_ORIGIN, f"X-Fleet.{key}", value)
+
+
+def _rules(unit: Unit) -> Iterator[tuple[str, str]]:
+    """The constraints of a service, as keys of [X-Fleet] with their values."""
+    for constraint in unit.service.deploy.placement.constraints:
+        match = _CONSTRAINT.fullmatch(constraint)
+        name, operator, value = match.groups() if match else ("", "", "")
+        sign = "=" if operator == "==" else operator
+        if name in ("node.hostname", "node.id") and operator == "==":
+            yield "MachineID", value
+        elif name.startswith("node.labels."):
+            yield "MachineMetadata", f"{name.removeprefix('node.labels.')}{sign}{value}"
+        elif name == "node.platform.arch":
+            yield "MachineMetadata", f"architecture{sign}{_ARCHITECTURES.get(value, value)}"
+        elif name == "node.role" or (name, operator, value) == ("node.platform.os", "==", "linux"):
+            unit.text.note(_ORIGIN, f"{constraint} has no effect: every machine may run the service")
+        else:
+            accepted = "node.hostname == NAME, node.labels.KEY or node.platform.arch"
+            unit.text.refuse(_ORIGIN, f"{constraint} is not supported: use {accepted}")
+
+
+def _spread(unit: Unit) -> None:
+    placement = unit.service.deploy.placement
+    if unit.replicas is None:
+        return
+    unit.text.add(_ORIGIN, "X-Argosy.MaxPerMachine", placement.max_replicas_per_node)
+    for preference in placement.preferences[:1]:
+        unit.text.add(_ORIGIN, "X-Argosy.Spread", preference.spread.removeprefix("node.labels."))
+    if len(placement.preferences) > 1:
+        unit.text.note(_ORIGIN, "only the first of the preferences has an effect")

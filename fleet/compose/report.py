@@ -1,0 +1,43 @@
+"""Collects what a translation explains and what it refuses, so that the author sees all of it at once."""
+
+from __future__ import annotations
+
+from ..apps.project import Note, ProjectError
+from ..unitfile.syntax import PROBLEMS_MAX
+
+#: The keys that lead to a value: ``("services", "db", "ports")``.
+Place = tuple[str, ...]
+
+
+class Report:
+    """The notes and refusals of one Compose file; each is said once."""
+
+    def __init__(self, file: str) -> None:
+        self._file = file
+        self._notes: dict[Note, None] = {}
+        self._refusals: dict[str, None] = {}
+
+    def note(self, place: Place, text: str, is_warning: bool = False) -> None:
+        """Explain a choice."""
+        subject, keys = (place[1], place[2:]) if place[:1] == ("services",) else ("", place)
+        self._notes[Note(subject, f"{'.'.join(keys)}: {text}" if keys else text, is_warning)] = None
+
+    def warn(self, place: Place, text: str) -> None:
+        """Explain a difference from Compose that may keep the application from working."""
+        self.note(place, text, is_warning=True)
+
+    def refuse(self, place: Place, text: str) -> None:
+        """Name what cannot work."""
+        self._refusals[f"{self._file}: {'.'.join(place)}: {text}"] = None
+
+    def notes(self) -> list[Note]:
+        """The notes, by service."""
+        return sorted(self._notes, key=lambda note: note.subject)
+
+    def check(self) -> None:
+        """Raise :class:`ProjectError` if anything was refused."""
+        lines = list(self._refusals)
+        if len(lines) > PROBLEMS_MAX:
+            lines[PROBLEMS_MAX:] = [f"and {len(lines) - PROBLEMS_MAX} more"]
+        if lines:
+            raise ProjectError("\n".join(lines))

@@ -1,0 +1,97 @@
+"""What a translation starts from: the output of Compose, and a view of the author's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Protocol
+
+import msgspec
+
+from ..apps.project import ProjectError
+from . import keys
+from .model import EXTENSION, Model
+from .report import Report
+
+#: The most services of a project.
+SERVICES_MAX = 500
+
+
+class Kind(Enum):
+    """What is at a path."""
+
+    MISSING = auto()
+    FILE = auto()
+    EMPTY_FOLDER = auto()
+    FOLDER = auto()
+    #: a socket, a pipe or a device
+    SPECIAL = auto()
+
+
+class Disk(Protocol):
+    """The author's files, by absolute paths.  Its methods raise ``OSError``."""
+
+    def kind(self, path: str) -> Kind:
+        """What is at a path, following symbolic links."""
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        """The beginning of a file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A Compose project, as Compose has read it."""
+
+    file: str  # for messages
+    directory: str  # absolute
+    #: the output of ``docker compose config --format json``
+    config: bytes
+    disk: Disk
+    #: what that output lacks: each service's ``x-argosy``, and by service and target, the sources of mounts that were
+    #: not written as absolute paths
+    extensions: Mapping[str, object] = field(default_factory=dict)
+    relative_mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    #: the values of the variables that secrets and configs come from
+    variables: Mapping[str, str] = field(default_factory=dict)
+    inactive_profiles: Sequence[str] = ()
+    warnings: Sequence[str] = ()
+
+
+def unescaped(output: bytes) -> bytes:
+    """Compose doubles every dollar sign that it prints, also in keys and paths."""
+    return output.replace(b"$$", b"$")
+
+
+def read(source: Source, report: Report) -> Model:
+    """The model of a project, whose other keys are reported; raises :class:`ProjectError`."""
+    try:
+        document = msgspec.json.decode(unescaped(source.config), type=dict[str, object])
+        services = msgspec.convert(document.get("services") or {}, dict[str, dict[str, object]])
+        for name in services.keys() & source.extensions.keys():
+            services[name][EXTENSION] = source.extensions[name]
+        document["services"] = services
+        keys.check(document, report)
+        for name, service in services.items():
+            _check_types(name, service, report)
+        report.check()
+        model = msgspec.convert(document, Model, strict=False)
+    except msgspec.DecodeError as error:
+        raise ProjectError(f"{source.file}: the output of 'docker compose config' is unexpected: {error}") from None
+    if not model.services:
+        hint = f"; choose a profile with --profile: {', '.join(source.inactive_profiles)}"
+        raise ProjectError(f"{source.file}: it has no service to run{hint if source.inactive_profiles else ''}")
+    if len(model.services) > SERVICES_MAX:
+        raise ProjectError(f"{source.file}: services_max: a project has at most {SERVICES_MAX} services")
+    return model
+
+
+def _check_types(name: str, service: dict[str, object], report: Report) -> None:
+    """Compose checks the types of its own keys, but not of an extension."""
+    extension = service.get(EXTENSION, {})
+    route = extension.get("route", []) if isinstance(extension, dict) else None
+    if not all(isinstance(one, str) and one for one in (route if isinstance(route, list) else [route])):
+        form = "route: HOST[/PATH][,port=NUMBER][,tls=acme|internal|none]"
+        report.refuse(("services", name, EXTENSION), f"expected the key '{form}', with one route or a list")
+    if "\\u0000" in msgspec.json.encode(service).decode().replace("\\\\", ""):
+        report.refuse(("services", name), "a value has a NUL character, which no container can be given")

@@ -1,0 +1,229 @@
+"""The mounts of services, and the volumes behind them.
+
+A path on the author's disk does not exist on the machines.  What containers only read is shipped with each release.
+A folder that one of them writes to becomes a volume, which starts with the folder's content.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from ..apps.project import Import
+from . import contents, folders
+from .context import Context, Unit, is_within, slug
+from .model import BindOptions, Mount, Volume
+from .passwords import Passwords
+from .source import Kind
+
+_ORIGIN = "volumes"
+#: A path of the author's disk; Compose calls it ``bind``, like a path of the machine.
+_LOCAL = "local"
+_DRIVER_OPTIONS = {"device": "Device", "type": "Type", "o": "Options"}
+
+
+@dataclass(slots=True)
+class Needs:
+    """The storage that ties a service to a machine."""
+
+    volumes: set[str] = field(default_factory=set)
+    #: those among them that are not the application's own
+    external: set[str] = field(default_factory=set)
+    paths: set[str] = field(default_factory=set)
+
+
+class Storage:
+    """Translates the mounts of all services; the fate of a folder depends on all that mount it."""
+
+    def __init__(self, context: Context, passwords: Passwords) -> None:
+        self._context = context
+        self._passwords = passwords
+        self._named: dict[str, str] = {}  # by volume, what it was made for
+        self._spelling: dict[str, str] = {}  # of local paths, the same on every computer
+        self.needs = {name: Needs() for name in context.units}
+        self._lent = {line.split(":")[0] for unit in context.units.values() for line in unit.service.volumes_from}
+        self._resolved: dict[str, list[Mount]] = {}
+        self._users: dict[str, set[str]] = {}  # by local path
+        self._written: set[str] = set()
+        for name in context.units:
+            for mount in (mount for mount in self._mounts(name) if mount.type == _LOCAL):
+                self._users.setdefault(mount.source, set()).add(name)
+                if not mount.read_only and not self._is_configuration(name, mount):
+                    self._written.add(mount.source)
+
+    def _is_configuration(self, name: str, mount: Mount) -> bool:
+        kind = self._context.kind(mount.source, ("services", name, _ORIGIN))
+        return kind is Kind.FILE or (kind is Kind.FOLDER and folders.is_only_read(mount.target))
+
+    def _name(self, unit: Unit, thing: str, wish: str) -> str:
+        """The name of a volume.  It depends on nothing else, so no change of the project hands its data to another."""
+        name = slug(wish if len(slug(wish)) > 1 else f"{wish}-data")  # the engine needs two letters
+        if (other := self._named.setdefault(name, thing)) != thing:
+            unit.text.refuse(_ORIGIN, f"{thing} and {other} would both become the volume {name}; rename one of them")
+        return name
+
+    def _mounts(self, name: str) -> list[Mount]:
+        """The mounts of a service, with those of ``volumes_from``."""
+        if name not in self._resolved:
+            self._resolved[name] = []  # Compose refuses cycles
+            service = self._context.model.services[name]
+            found: dict[str, Mount] = {}
+            for other, _, access in (line.partition(":") for line in service.volumes_from):
+                for mount in self._mounts(other) if other in self._context.model.services else ():
+                    if mount.type != "tmpfs":
+                        found[mount.target] = replace(mount, read_only=mount.read_only or access == "ro")
+            found |= {mount.target: self._classified(name, mount) for mount in service.volumes}
+            self._resolved[name] = list(found.values())
+        return self._resolved[name]
+
+    def _classified(self, name: str, mount: Mount) -> Mount:
+        source = self._context.source
+        volume = self._context.model.volumes.get(mount.source) if mount.type == "volume" else None
+        if volume is not None and {"bind", "rbind"} & {*volume.driver_opts.get("o", "").split(",")}:
+            mount = replace(mount, type="bind", source=volume.driver_opts.get("device", ""))
+        if mount.type == "volume" and not mount.source and name in self._lent:
+            return replace(mount, source=f"{name}/{mount.target}")
+        if mount.type != "bind":
+            return mount
+        path = posixpath.normpath(posixpath.join(source.directory, mount.source))
+        is_inside = source.directory != "/" and is_within(path, source.directory)
+        spelling = self._context.shown(path) if is_inside else source.relative_mounts.get((name, mount.target))
+        if spelling:
+            self._spelling.setdefault(path, spelling)
+        return replace(mount, type=_LOCAL if spelling else "bind", source=path)
+
+    def translate(self, unit: Unit) -> None:
+        """Add the mounts of a service."""
+        text = unit.text
+        for line in unit.service.volumes_from:
+            if line.partition(":")[0] in self._context.model.services:
+                text.note("volumes_from", f"it gets the mounts of {line}, but not volumes that only an image declares")
+            else:
+                text.refuse("volumes_from", f"{line} is not supported: name a service of this project")
+        for target, _, options in (line.partition(":") for line in unit.service.tmpfs):
+            _add_tmpfs(unit, "tmpfs", target, options.split(","))
+        for mount in self._mounts(unit.name):
+            if ":" in mount.target or (mount.type == "bind" and ":" in mount.source):
+                text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mounted path has no colon")
+            elif mount.type == _LOCAL:
+                self._add_local(unit, mount)
+            elif mount.type == "bind":
+                self._add_path(unit, mount)
+            elif mount.type == "volume":
+                self._add_volume(unit, mount)
+            elif mount.type == "tmpfs":
+                limits = {"size": mount.tmpfs.size, "mode": contents.octal(mount.tmpfs.mode)}
+                given = [f"{key}={value}" for key, value in limits.items() if value]
+                _add_tmpfs(unit, _ORIGIN, mount.target, given + ["ro"] * mount.read_only)
+            else:
+                text.refuse(_ORIGIN, f"the type {mount.type} is not supported: use volume, bind or tmpfs")
+
+    def _add_local(self, unit: Unit, mount: Mount) -> None:
+        context, text, path = self._context, unit.text, mount.source
+        kind, shown = context.kind(path, (*text.place, _ORIGIN)), context.shown(path)
+        is_data = path in self._written
+        if kind is Kind.SPECIAL:
+            text.refuse(_ORIGIN, f"{shown} is a socket or a device of this computer, which the machines cannot reach")
+        elif kind is Kind.MISSING and folders.looks_like_file(path, mount.target):
+            text.refuse(_ORIGIN, f"the file {shown} is missing; create it, or a folder of that name if it is one")
+        elif kind is Kind.MISSING and not (is_data and mount.bind and mount.bind.create_host_path):
+            text.refuse(_ORIGIN, f"{shown} is missing; create the file or the folder")
+        elif is_data:
+            self._check_nesting(unit, path)
+            self._add_data(unit, mount, kind)
+        else:
+            self._check_nesting(unit, path)
+            contents.ship(context, unit, _ORIGIN, path, mount.target)
+            if mount.read_only:
+                text.note(_ORIGIN, f"{shown} is shipped with each release")
+            else:
+                text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
+
+    def _check_nesting(self, unit: Unit, outer: str) -> None:
+        """Report data below a folder that is mounted too: as volumes, the two no longer overlap."""
+        shown = self._context.shown
+        for inner in sorted(self._users):
+            if inner == outer or not is_within(inner, outer) or self._written.isdisjoint((inner, outer)):
+                continue
+            if inner not in self._written and self._context.kind(inner, unit.text.place) is Kind.FILE:
+                continue
+            problem = (
+                f"{shown(inner)} is mounted apart from {shown(outer)}, so neither sees what is written to the other"
+            )
+            if self._users[inner] <= self._users[outer] or outer == self._context.source.directory:
+                unit.text.warn(_ORIGIN, problem)
+            else:
+                others = ", ".join(sorted(self._users[inner] - self._users[outer]))
+                unit.text.refuse(_ORIGIN, f"{problem}; mount the same folder here and in {others}, or separate ones")
+
+    def _add_data(self, unit: Unit, mount: Mount, kind: Kind) -> None:
+        context, path = self._context, mount.source
+        name = self._name(unit, context.shown(path), f"{self._spelling[path]}-dir")
+        if f"{name}.volume" not in context.companions:
+            context.add_companion(f"{name}.volume", "Volume", unit.text.place).add("", "VolumeName", name)
+            if kind is Kind.FOLDER:
+                context.imports.append(Import(f"{name}.volume", path))
+        self.needs[unit.name].volumes.add(name)
+        _add_mount(unit, f"{name}.volume", mount, [])
+        became = f"{context.shown(path)} becomes the volume {name}"
+        if kind is Kind.FOLDER:
+            unit.text.warn(_ORIGIN, f"{became}, which gets its content once; with :ro, each release would ship it")
+        else:
+            unit.text.note(_ORIGIN, became)
+
+    def _add_path(self, unit: Unit, mount: Mount) -> None:
+        path, options = mount.source, mount.bind or BindOptions(create_host_path=False)
+        creates = options.create_host_path and not path.endswith(".sock")
+        _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" * creates])
+        if folders.is_engine_socket(path):
+            unit.text.warn(_ORIGIN, f"{path} shows only the containers of one machine, and gives root on it")
+        elif folders.is_of_every_machine(path) or unit.is_global:
+            unit.text.note(_ORIGIN, f"{path} is that of whichever machine runs the service")
+        else:
+            self.needs[unit.name].paths.add(path)
+
+    def _add_volume(self, unit: Unit, mount: Mount) -> None:
+        if not mount.source:
+            unit.text.add(_ORIGIN, "Volume", mount.target)
+            unit.text.note(_ORIGIN, f"the volume at {mount.target} has no name, so each new container gets a new one")
+            return
+        model, key = self._context.model, mount.source
+        volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
+        if f"{name}.volume" not in self._context.companions:
+            self._write_volume(key, name, volume)
+        if volume.driver in ("", "local") and volume.driver_opts.get("type") not in ("nfs", "nfs4", "cifs"):
+            self.needs[unit.name].volumes.add(name)
+            self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
+        _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy])
+
+    def _write_volume(self, key: str, name: str, volume: Volume) -> None:
+        text = self._context.add_companion(f"{name}.volume", "Volume", ("volumes", key))
+        is_shared = self._context.model.has_own_name(key, volume)
+        text.add("name", "VolumeName", volume.name or key if is_shared else name)
+        text.add_switch("external", "X-Argosy.External", is_shared)
+        if is_shared:
+            text.warn("", f"is the cluster's volume {volume.name or key}; if no machine has it, it starts empty")
+        text.add("driver", "Driver", volume.driver)
+        for option, value in volume.driver_opts.items():
+            if option not in _DRIVER_OPTIONS:
+                text.refuse("driver_opts", f"{option} is not supported: the options are {', '.join(_DRIVER_OPTIONS)}")
+            elif self._passwords.spans(value):
+                remedy = "mount the share on the machines, and name its path"
+                text.refuse("driver_opts", f"{option} has a password, which all readers of units would see; {remedy}")
+            else:
+                text.add("driver_opts", _DRIVER_OPTIONS[option], value)
+        for label, value in volume.labels.items():
+            text.add_words("labels", "Label", [f"{label}={value}"])
+
+
+def _add_mount(unit: Unit, source: str, mount: Mount, options: list[str]) -> None:
+    given = ",".join(filter(None, ["ro" * mount.read_only, *options]))
+    unit.text.add(_ORIGIN, "Volume", f"{source}:{mount.target}:{given}".removesuffix(":"))
+
+
+def _add_tmpfs(unit: Unit, origin: str, target: str, options: list[str]) -> None:
+    """Unlike Quadlet, the engine forbids execution by default."""
+    given = [*filter(None, options), *(() if {"exec", "noexec"} & {*options} else ("noexec",))]
+    unit.text.add(origin, "Tmpfs", f"{target}:{','.join(given)}")

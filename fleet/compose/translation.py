@@ -1,0 +1,105 @@
+"""Translates a Compose project into unit files, and checks them as the cluster will.  Pure."""
+
+from __future__ import annotations
+
+from ..apps.project import Project, check_name, name_from
+from ..container import companions
+from ..unitfile import limits, parser, secrets
+from . import confinement, contents, images, lifecycle, placement, process, source
+from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
+from .networking import Networks
+from .passwords import Passwords
+from .report import Report
+from .source import Source
+from .storage import Storage
+from .text import UnitText
+
+_MODES = ("", "replicated", "global", "replicated-job", "global-job")
+
+
+def translate(given: Source, name: str = "", origin: str = "") -> Project:
+    """The project of a Compose file; raises ``ProjectError`` with everything that cannot work.
+
+    ``name``: of the application, by default that of the Compose project.  ``origin``: the absolute path of the folder
+    that the files are meant for, by default that of the Compose file.
+    """
+    report = Report(given.file)
+    model = source.read(given, report)
+    application = check_name(name) if name else name_from(model.name)
+    context = Context(given, model, report, application, origin or given.directory)
+    for warning in given.warnings:
+        report.warn((), warning)
+    if given.inactive_profiles:
+        report.note(("profiles",), f"left out unless --profile names them: {', '.join(given.inactive_profiles)}")
+    _add_units(context)
+    granted = contents.load(context)
+    texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
+    passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
+    networks, storage, awaited = Networks(context), Storage(context, passwords), _depended_on(context, HEALTHY)
+    for unit in context.units.values():
+        hider = process.Hider(context, unit, passwords)
+        images.translate(context, unit, passwords)
+        process.translate(unit, hider)
+        networks.translate(unit)
+        storage.translate(unit)
+        contents.translate(context, unit, granted)
+        lifecycle.translate(context, unit, hider, unit.name in awaited)
+        confinement.translate(context, unit)
+    placement.translate(context, storage.needs)
+    if len(context.secrets) > secrets.SECRETS_MAX:
+        report.refuse(("services",), f"they need {len(context.secrets)} secrets; a cluster has {secrets.SECRETS_MAX}")
+    report.check()
+    for unit in context.units.values():
+        _verify(context, unit)
+    report.check()
+    files = {unit.file: unit.text for unit in context.units.values()} | context.companions
+    return Project(
+        application,
+        context.origin,
+        {file: str(text) for file, text in files.items()},
+        context.secrets,
+        context.imports,
+        report.notes(),
+    )
+
+
+def _depended_on(context: Context, condition: str) -> set[str]:
+    dependencies = (pair for service in context.model.services.values() for pair in service.depends_on.items())
+    return {name for name, dependency in dependencies if dependency.condition == condition}
+
+
+def _add_units(context: Context) -> None:
+    names, jobs = Names(), _depended_on(context, COMPLETED)
+    for name in sorted(context.model.services, key=lambda name: (slug(name) != name, name)):
+        service, stem = context.model.services[name], names.of(name, name)
+        deploy, text = service.deploy, UnitText("Container", ("services", name), context.report)
+        is_job = name in jobs or deploy.mode.endswith("-job")
+        replicas = service.scale if deploy.replicas is None else deploy.replicas
+        if deploy.mode not in _MODES:
+            text.refuse("deploy.mode", f"{deploy.mode} is not one of {', '.join(_MODES[1:])}")
+        if replicas is not None and not 0 <= replicas <= limits.ENTRIES_MAX:
+            text.refuse("deploy.replicas", f"{replicas} is not between 0 and {limits.ENTRIES_MAX}")
+            continue
+        if deploy.mode.startswith("global") or (is_job and replicas == 1):
+            replicas = None
+        elif replicas is None and deploy.update_config.order == "start-first" and not is_job:
+            replicas = 1  # only templates have a second instance during an update
+        if stem != name:
+            text.note("", f"its unit is named {stem}")
+        context.units[name] = Unit(name, stem, service, text, is_job, replicas)
+
+
+def _verify(context: Context, unit: Unit) -> None:
+    """Refuse what the parser of unit files refuses, by the key of the Compose file that it comes from."""
+    origins = [(unit.text, origin) for _, origin in unit.text.lines()]
+    whole = str(unit.text)
+    named = {line.partition("=")[2].partition(":")[0] for line, _ in unit.text.lines()}
+    for file in sorted(named & context.companions.keys()):
+        text = context.companions[file]
+        part = companions.embedded(file, str(text))
+        origins += [(text, origin) for _, origin in text.lines()]
+        whole += part
+        origins += [(text, "")] * (whole.count("\n") - len(origins))
+    for problem in parser.verify(unit.file, whole + companions.directory_part(context.origin))[0]:
+        text, origin = origins[problem.line - 1] if 0 < problem.line <= len(origins) else (unit.text, "")
+        text.refuse(origin, problem.text if origin or not problem.key else f"{problem.key}=: {problem.text}")

@@ -1,0 +1,74 @@
+"""The names of images.
+
+A pushed image has three: the tag that it was pushed with (``web:1``), the name by which a stored unit fixes it
+(``argosy.localhost/web@sha256:HEX``), and its name in the engines (``argosy.localhost/web:HEX``).
+"""
+
+from __future__ import annotations
+
+import re
+
+#: Stands for the cluster where a name has its registry.  Nothing is ever requested from this host.
+CLUSTER = "argosy.localhost"
+DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
+#: The maximum length of a tag with its repository; engines accept 255 characters, including CLUSTER.
+NAME_CHARS_MAX = 200
+_PINNED = re.compile(rf"{re.escape(CLUSTER)}/([^:@]+)@sha256:([0-9a-f]{{64}})")
+_LOCAL = re.compile(rf"{re.escape(CLUSTER)}/[^:@]+:([0-9a-f]{{64}})")
+_DEFAULT_REGISTRY = re.compile(r"^(?:(?:index\.)?docker\.io/)?(?:library/(?=[^/]+$))?")
+
+
+def split(image: str) -> tuple[str, str, str]:
+    """The repository without the default registry, the tag and the digest; the last two may be empty."""
+    name, _, digest = image.removeprefix("docker://").partition("@")
+    repository, colon, tag = name.rpartition(":")
+    if not colon or "/" in tag:
+        repository, tag = name, ""
+    return _DEFAULT_REGISTRY.sub("", repository), tag, digest
+
+
+def canonical(image: str) -> str:
+    """The same text for all spellings of a name: ``nginx:latest`` for ``docker.io/library/nginx``."""
+    repository, tag, digest = split(image)
+    return f"{repository}@{digest}" if digest else f"{repository}:{tag or 'latest'}"
+
+
+def application_of(tag: str) -> str:
+    """The application that a tag belongs to, as in ``localhost/shop/web``; empty if it belongs to none."""
+    parts = split(tag)[0].split("/")
+    return parts[1] if len(parts) > 2 and parts[0] == "localhost" else ""
+
+
+def pinned(tag: str, digest: str) -> str:
+    """The name by which a unit fixes a pushed image.  Only the digest counts; the path is for people."""
+    parts = split(tag)[0].removeprefix("localhost/").lower().split("/")
+    path = "/".join(re.sub(r"[^a-z0-9]+", "-", part).strip("-") or "image" for part in parts)
+    return f"{CLUSTER}/{path}@{digest}"
+
+
+def is_reserved(image: str) -> bool:
+    """Whether a name has the cluster as its registry."""
+    return image.lower().startswith(f"{CLUSTER}/")
+
+
+def pushed_digest(image: str) -> str:
+    """The digest in the name that a pushed image has in a unit; empty for any other name."""
+    match = _PINNED.fullmatch(image)
+    return f"sha256:{match[2]}" if match else ""
+
+
+def local_name(image: str) -> str:
+    """What an engine calls the image that a unit names."""
+    match = _PINNED.fullmatch(image)
+    return f"{CLUSTER}/{match[1]}:{match[2]}" if match else image
+
+
+def local_digest(name: str) -> str:
+    """The digest in the name that a pushed image has in an engine; empty for any other name."""
+    match = _LOCAL.fullmatch(name)
+    return f"sha256:{match[1]}" if match else ""
+
+
+def shortened(text: str) -> str:
+    """A text with abbreviated digests.  A whole one gives access to an image, so states of units must not show it."""
+    return re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1", text)

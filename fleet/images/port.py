@@ -1,0 +1,109 @@
+"""The port for images: the blobs on a machine's disk, and the images that Argosy has brought to its engine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Protocol, TypeVar
+
+from msgspec import Struct
+
+T = TypeVar("T")
+#: Gets the result of work on another thread, or its error.
+Done = Callable[[T | None, BaseException | None], None]
+
+
+class Survey(Struct, frozen=True):
+    """What a machine has of an image."""
+
+    present: list[str]  # the digests of blobs
+    room: int  # the bytes that it can still take; negative if its disk is too full already
+
+
+class Layers(Protocol):
+    """Blobs by their digests.  All methods block, and raise ``OSError`` and ``ArgosyError``."""
+
+    def sizes(self) -> dict[str, int]:
+        """All blobs."""
+
+    def survey(self, blobs: Mapping[str, int]) -> Survey:
+        """Which of these blobs are here."""
+
+    def claim(self, ticket: str, blobs: Mapping[str, int]) -> list[str]:
+        """Protect blobs from removal and reserve room for the missing ones, which are returned.
+
+        The claim ends when it is released, or has not been used for some minutes.
+        """
+
+    def release(self, ticket: str) -> None:
+        """End a claim, and delete its incomplete blobs."""
+
+    def write(self, ticket: str, digest: str, offset: int, data: bytes, is_last: bool) -> None:
+        """Store a part of a claimed blob; the blob becomes visible once it is complete, verified and synced."""
+
+    def read(self, digest: str, offset: int, count: int) -> tuple[bytes, bool] | None:
+        """A part of a blob, and whether it is the last; None if the blob is missing, or was damaged and is deleted."""
+
+    def unclaimed(self) -> list[str]:
+        """The blobs without a claim."""
+
+    def remove(self, digests: Collection[str]) -> int:
+        """Delete those blobs that nobody has claimed since :meth:`unclaimed` listed them; returns their bytes."""
+
+    def shortage(self) -> int:
+        """The bytes that should be freed on the disk; negative if there are that many to spare."""
+
+
+class EngineImages(Protocol):
+    """The images in the machine's engine.  All methods block, and raise ``Failed`` if the engine does not answer."""
+
+    def brought(self) -> list[str]:
+        """The canonical names of the images that Argosy has pulled, oldest first."""
+
+    def remove(self, name: str) -> bool:
+        """Remove an image that Argosy has pulled; False if a container uses it."""
+
+    def remove_replaced(self) -> None:
+        """Remove the images that Argosy has pulled, and whose names now belong to newer ones."""
+
+    def is_short_of_space(self) -> bool:
+        """Whether space should be freed on the engine's disk."""
+
+    def local_digest(self, image: str) -> str | None:
+        """The digest in its registry of an image in the engine; empty if it has none, None if the image is missing."""
+
+    def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
+        """The digest that a tag has in its registry now."""
+
+
+class Download(Protocol):
+    """A blob that the engine is waiting for.  Any thread may call the methods."""
+
+    digest: str
+
+    def send(self, data: bytes, is_last: bool, done: Done[None]) -> None:
+        """Pass on the next part; ``done`` gets an error if the engine no longer wants it."""
+
+    def fail(self, reason: str) -> None:
+        """The rest cannot be had."""
+
+
+class Images(Protocol):
+    """Everything about images on one machine."""
+
+    @property
+    def layers(self) -> Layers:
+        """The blobs that it keeps for the cluster."""
+
+    @property
+    def engine(self) -> EngineImages:
+        """The images in its engine."""
+
+    @property
+    def is_used(self) -> bool:
+        """Whether the machine has ever kept a blob or pulled an image."""
+
+    def call(self, work: Callable[[], T], done: Done[T]) -> None:
+        """Run blocking work on another thread."""
+
+    def serve(self, deliver: Callable[[Download], None]) -> None:
+        """Have ``deliver`` called for each blob of a pushed image that the engine requests."""

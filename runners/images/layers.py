@@ -1,0 +1,214 @@
+"""The blobs of pushed images on this machine's disk: see :class:`fleet.images.port.Layers`.
+
+``blobs/HEX`` is a complete blob, and ``incoming/TICKET-HEX`` one that is being written.  Claims are kept in memory, so
+a restart of the host ends them, and what they protected is removed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import re
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from fleet.images import names
+from fleet.images.port import Layers, Survey
+from fleet.sizes import format_size
+from kernel.errors import BadRequest, CodedError, Failed
+
+from .space import Space, space_of
+
+logger = logging.getLogger("argosy.images")
+
+#: Seconds after which a claim that is not used ends, and the maximum number of claims.
+CLAIM_S, CLAIMS_MAX = 600.0, 64
+#: Seconds for which a blob that was verified is served without another check.
+VERIFIED_S = 600.0
+_TICKET = re.compile(r"[0-9a-f]{32}")
+
+
+@dataclass(slots=True)
+class _Claim:
+    blobs: dict[str, int]
+    used: float
+
+
+class LayerFiles(Layers):
+    """The blobs in one directory, which only the host's user can read.  Several threads may use it."""
+
+    def __init__(
+        self, folder: Path, space: Callable[[Path], Space] = space_of, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._folder = folder
+        self._blobs, self._incoming = folder / "blobs", folder / "incoming"
+        self._space = space
+        self._clock = clock
+        self._lock = threading.RLock()  # for the following
+        self._claims: dict[str, _Claim] = {}
+        self._removable: set[str] = set()
+        self._verified: dict[str, tuple[int, float]] = {}  # the file's time of modification, and when
+
+    def _path(self, digest: str) -> Path:
+        if not names.DIGEST.fullmatch(digest):
+            raise BadRequest(f"{digest!r:.80} is not a digest like sha256:HEX")
+        return self._blobs / digest.removeprefix("sha256:")
+
+    def _incoming_path(self, ticket: str, digest: str) -> Path:
+        return self._incoming / f"{ticket}-{self._path(digest).name}"
+
+    def sizes(self) -> dict[str, int]:
+        with self._lock:
+            return {f"sha256:{path.name}": _size(path) for path in self._blobs.glob("[0-9a-f]" * 64)}
+
+    def survey(self, blobs: Mapping[str, int]) -> Survey:
+        with self._lock:
+            self._end_unused_claims()
+            present = [digest for digest, size in blobs.items() if _size(self._path(digest)) == size]
+            return Survey(present, self._space(self._folder).room - self._reserved(but=blobs))
+
+    def _reserved(self, but: Collection[str]) -> int:
+        """The bytes that claims are still to write, other than those of some blobs."""
+        left = {
+            digest: size - max(_size(self._incoming_path(ticket, digest)), 0)
+            for ticket, claim in self._claims.items()
+            for digest, size in claim.blobs.items()
+            if digest not in but and not self._path(digest).exists()
+        }
+        return sum(left.values())
+
+    # -- claims ----------------------------------------------------------------------------------
+
+    def claim(self, ticket: str, blobs: Mapping[str, int]) -> list[str]:
+        if not _TICKET.fullmatch(ticket):
+            raise BadRequest("the ticket of a push has 32 hexadecimal digits")
+        with self._lock:
+            survey = self.survey(blobs)
+            missing = [digest for digest in blobs if digest not in survey.present]
+            if ticket not in self._claims and len(self._claims) >= CLAIMS_MAX:
+                raise CodedError("overloaded", f"pushes_max: {CLAIMS_MAX} pushes are unfinished; try again later")
+            if sum(blobs[digest] for digest in missing) > max(survey.room, 0):
+                raise self._no_space()
+            self._claims[ticket] = _Claim(dict(blobs), self._clock())
+            self._removable.difference_update(blobs)
+            return missing
+
+    def release(self, ticket: str) -> None:
+        with self._lock:
+            self._claims.pop(ticket, None)
+            self._end_unused_claims()
+
+    def _end_unused_claims(self) -> None:
+        now = self._clock()
+        self._claims = {ticket: claim for ticket, claim in self._claims.items() if now - claim.used < CLAIM_S}
+        for path in self._incoming.glob("*"):
+            if path.name.partition("-")[0] not in self._claims:
+                path.unlink(missing_ok=True)
+
+    def _no_space(self) -> CodedError:
+        reserve = format_size(self._space(self._folder).reserve)
+        return CodedError("no_space", f"the image would leave less than {reserve} free in {self._folder}")
+
+    # -- data ------------------------------------------------------------------------------------
+
+    def write(self, ticket: str, digest: str, offset: int, data: bytes, is_last: bool) -> None:
+        with self._lock:
+            claim = self._claims.get(ticket)
+            if claim is None:
+                raise Failed("the push was idle for too long, or the host was restarted; push the image again")
+            claim.used = self._clock()
+        size, end = claim.blobs.get(digest, -1), offset + len(data)
+        if end > size or (is_last and end < size):
+            raise CodedError("damaged", f"{digest:.80} does not have the size that the image's manifest gives it")
+        if self._space(self._folder).room < len(data):
+            self.release(ticket)
+            raise self._no_space()
+        for folder in (self._folder, self._blobs, self._incoming):
+            folder.mkdir(mode=0o700, exist_ok=True)
+        path = self._incoming_path(ticket, digest)
+        if offset > max(_size(path), 0):
+            raise BadRequest(f"the pieces of {digest} are not in order")
+        with open(path, "r+b" if offset else "wb") as file:
+            file.seek(offset)
+            file.write(data)
+            file.truncate()
+            file.flush()
+            os.fdatasync(file.fileno())  # gigabytes of dirty pages would delay the syncs of the Raft log
+        if is_last:
+            self._complete(path, digest)
+
+    def _complete(self, path: Path, digest: str) -> None:
+        if _digest(path) != digest:
+            path.unlink()
+            raise CodedError("damaged", f"the data of {digest} has another digest")
+        with self._lock:
+            path.replace(self._path(digest))
+            self._verified[digest] = self._path(digest).stat().st_mtime_ns, self._clock()
+        folder = os.open(self._blobs, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+
+    def read(self, digest: str, offset: int, count: int) -> tuple[bytes, bool] | None:
+        try:
+            if not offset and not self._verify(digest):
+                return None
+            with open(self._path(digest), "rb") as file:
+                data = os.pread(file.fileno(), count, offset)
+                return data, offset + len(data) >= os.fstat(file.fileno()).st_size
+        except FileNotFoundError:
+            return None
+
+    def _verify(self, digest: str) -> bool:
+        """Check a blob before it is served; a damaged one is deleted, so that it is copied again."""
+        path = self._path(digest)
+        modified = path.stat().st_mtime_ns
+        known, when = self._verified.get(digest, (-1, 0.0))
+        if known == modified and self._clock() - when < VERIFIED_S:
+            return True
+        if _digest(path) != digest:
+            logger.warning("%s is damaged, and is deleted", path)
+            path.unlink(missing_ok=True)
+            return False
+        with self._lock:
+            self._verified[digest] = modified, self._clock()
+        return True
+
+    # -- removal ---------------------------------------------------------------------------------
+
+    def unclaimed(self) -> list[str]:
+        with self._lock:
+            self._end_unused_claims()
+            self._removable = self.sizes().keys() - {one for claim in self._claims.values() for one in claim.blobs}
+            return sorted(self._removable)
+
+    def remove(self, digests: Collection[str]) -> int:
+        freed = 0
+        for digest in digests:
+            with self._lock:
+                if digest in self._removable:
+                    freed += max(_size(self._path(digest)), 0)
+                    self._path(digest).unlink(missing_ok=True)
+                    self._verified.pop(digest, None)
+        return freed
+
+    def shortage(self) -> int:
+        return self._space(self._folder).shortage
+
+
+def _size(path: Path) -> int:
+    """The bytes of a file; -1 if it does not exist."""
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return -1
+
+
+def _digest(path: Path) -> str:
+    with open(path, "rb") as file:
+        return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"

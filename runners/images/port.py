@@ -1,0 +1,128 @@
+"""The images of one machine: see :class:`fleet.images.port.Images`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import TypeVar
+from weakref import WeakValueDictionary
+
+from fleet.images.port import Done, Download, Images
+from kernel.errors import Failed
+
+from ..containers.engine import Engine
+from .endpoint import Endpoint
+from .layers import LayerFiles
+from .pulled import PulledImages
+
+T = TypeVar("T")
+#: Threads for the disk, the engine and compression; they start when they are needed.
+THREADS = 6
+#: Seconds to wait for the next part of a blob: the actor that delivers it may have been restarted.
+PART_S = 100.0
+
+
+class _Download:
+    """Carries the parts of a blob from an actor to the event loop, one at a time."""
+
+    def __init__(self, digest: str, loop: asyncio.AbstractEventLoop) -> None:
+        self.digest = digest
+        self._loop = loop
+        self._parts: asyncio.Queue[tuple[bytes, bool] | Failed] = asyncio.Queue()
+        self._sent: Done[None] | None = None
+        self._is_over = False
+
+    def send(self, data: bytes, is_last: bool, done: Done[None]) -> None:
+        def put() -> None:
+            self._sent = done
+            self._parts.put_nowait((data, is_last))
+            if self._is_over:
+                self._acknowledge()
+
+        self._loop.call_soon_threadsafe(put)
+
+    def fail(self, reason: str) -> None:
+        self._loop.call_soon_threadsafe(self._parts.put_nowait, Failed(reason))
+
+    def _acknowledge(self) -> None:
+        sent, self._sent = self._sent, None
+        if sent is not None:
+            sent(None, Failed("the engine has ended the download") if self._is_over else None)
+
+    async def parts(self) -> AsyncGenerator[bytes, None]:
+        is_last = False
+        try:
+            while not is_last:
+                part: tuple[bytes, bool] | Failed = Failed(f"no data has arrived for {PART_S:g} s")
+                with suppress(TimeoutError):
+                    part = await asyncio.wait_for(self._parts.get(), PART_S)
+                if isinstance(part, Failed):
+                    raise part
+                data, is_last = part
+                self._acknowledge()  # the next part travels while the engine takes this one
+                yield data
+        finally:
+            self._is_over = True
+            self._acknowledge()
+
+
+class HostImages(Images):
+    """Keeps its files in ``folder``, which is created when it is first needed."""
+
+    def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, folder: Path) -> None:
+        self._loop = loop
+        self._folder = folder
+        self._layers = LayerFiles(folder)
+        self._pulled = PulledImages(engine, folder / "pulled.json")
+        self._threads = ThreadPoolExecutor(THREADS, "argosy-images")
+        self._deliver: Callable[[Download], None] = lambda download: download.fail("this host is still starting")
+        self._pulls: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    @property
+    def layers(self) -> LayerFiles:
+        return self._layers
+
+    @property
+    def engine(self) -> PulledImages:
+        return self._pulled
+
+    @property
+    def is_used(self) -> bool:
+        return self._folder.exists()
+
+    def call(self, work: Callable[[], T], done: Done[T]) -> None:
+        def run() -> None:
+            try:
+                result = work()
+            except Exception as error:
+                done(None, error)
+            else:
+                done(result, None)
+
+        self._threads.submit(run)
+
+    def serve(self, deliver: Callable[[Download], None]) -> None:
+        self._deliver = deliver
+
+    @asynccontextmanager
+    async def endpoint(self, digest: str) -> AsyncIterator[Endpoint]:
+        """An endpoint for a pushed image, which is still to be opened.  Pulls of one image wait for each other."""
+        lock = self._pulls.setdefault(digest, asyncio.Lock())
+        async with lock:
+            endpoint = Endpoint(digest, self._read)
+            try:
+                yield endpoint
+            finally:
+                endpoint.close()
+
+    def _read(self, digest: str) -> AsyncGenerator[bytes, None]:
+        download = _Download(digest, self._loop)
+        self._deliver(download)
+        return download.parts()
+
+    def close(self) -> None:
+        """Drop the work that has not begun."""
+        self._threads.shutdown(wait=False, cancel_futures=True)

@@ -1,0 +1,163 @@
+"""The images that Argosy has pulled into the machine's engine: see :class:`fleet.images.port.EngineImages`.
+
+A file lists them, so that an image which somebody else has loaded, built or pulled is never removed.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from fleet.images import names
+from fleet.images.port import EngineImages
+from kernel.atomic_file import write_atomically
+from kernel.errors import Failed
+
+from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
+from .endpoint import REPOSITORY
+from .space import space_of
+
+logger = logging.getLogger("argosy.images")
+
+T = TypeVar("T")
+#: The engine's status for an image that a container uses.
+_IN_USE = 409
+
+
+class _Entry(msgspec.Struct, frozen=True):
+    name: str  # canonical
+    id: str
+
+
+class PulledImages(EngineImages):
+    """The list, in the file at ``path``.  Several threads may use it."""
+
+    def __init__(self, engine: Engine, path: Path) -> None:
+        self._engine = engine
+        self._path = path
+        self._lock = threading.Lock()
+        self._root = ""  # the engine's directory
+
+    # -- for pulls; these raise the errors of the engine -------------------------------------------
+
+    def note(self, image: str, was_present: bool) -> None:
+        """An image has been pulled.  If the engine had one of that name, it is Argosy's only if that one was."""
+        name, found = names.canonical(image), self._inspect(image)
+        if found is not None and (not was_present or name in self.brought()):
+            entry = _Entry(name, found["Id"])
+            self._change(lambda entries: entries if entry in entries else [*entries, entry])
+
+    def rename(self, pulled: str, name: str) -> None:
+        """Replace the name of an image that came from the endpoint, whose address differs for each pull."""
+        repository, _, tag = name.rpartition(":")
+        self._engine.call(CHANGE_S_MAX, lambda client: client.tag(pulled, repository, tag))
+        self._remove(pulled)
+
+    # -- the port ----------------------------------------------------------------------------------
+
+    def brought(self) -> list[str]:
+        return list(dict.fromkeys(entry.name for entry in self._entries()))
+
+    def remove(self, name: str) -> bool:
+        return _reported(lambda: self._remove_own(name))
+
+    def _remove_own(self, name: str) -> bool:
+        found = self._inspect(name)
+        if found is None or (entry := _Entry(name, found["Id"])) not in self._entries():
+            return False
+        for left in found.get("RepoDigests") or ():  # if the host ended between a pull and the renaming
+            if f"/{REPOSITORY}@" in left:
+                self._remove(left)
+        is_removed = self._remove(name)
+        if is_removed:
+            self._forget(entry)
+        return is_removed
+
+    def remove_replaced(self) -> None:
+        _reported(self._remove_replaced)
+
+    def _remove_replaced(self) -> None:
+        entries = self._entries()
+        current = {entry.name: (self._inspect(entry.name) or {}).get("Id") for entry in entries}
+        for entry in entries:
+            if current[entry.name] != entry.id:
+                found = self._inspect(entry.id)
+                has_other_name = found is not None and (found.get("RepoTags") or entry.id in current.values())
+                if found is None or has_other_name or self._remove(entry.id):
+                    self._forget(entry)
+
+    def is_short_of_space(self) -> bool:
+        if not self._engine.base_url.startswith("unix://"):
+            return False
+        if not self._root:
+            self._root = _reported(
+                lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()["DockerRootDir"])
+            )
+        try:
+            return space_of(Path(self._root)).shortage > 0
+        except OSError:  # the host's user may not look there
+            return False
+
+    def local_digest(self, image: str) -> str | None:
+        found = _reported(lambda: self._inspect(image))
+        if found is None:
+            return None
+        known = map(names.split, sorted(found.get("RepoDigests") or ()))
+        return next((digest for repository, _, digest in known if repository == names.split(image)[0]), "")
+
+    def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
+        def ask(client: Any) -> str:
+            return str(client.inspect_distribution(image, login or {})["Descriptor"]["digest"])
+
+        return _reported(lambda: self._engine.call(QUERY_S_MAX, ask))
+
+    # -- the engine and the file -------------------------------------------------------------------
+
+    def _inspect(self, image: str) -> dict[str, Any] | None:
+        try:
+            return dict(self._engine.call(QUERY_S_MAX, lambda client: client.inspect_image(image)))
+        except Missing:
+            return None
+
+    def _remove(self, image: str) -> bool:
+        try:
+            with suppress(Missing):
+                self._engine.call(CHANGE_S_MAX, lambda client: client.remove_image(image))
+        except Refused as error:
+            if error.status != _IN_USE:
+                raise
+            return False
+        return True
+
+    def _entries(self) -> list[_Entry]:
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=list[_Entry])
+        except (FileNotFoundError, msgspec.DecodeError):
+            return []
+
+    def _forget(self, entry: _Entry) -> None:
+        self._change(lambda entries: [other for other in entries if other != entry])
+
+    def _change(self, change: Callable[[list[_Entry]], list[_Entry]]) -> None:
+        """Rewrite the list.  A full disk must prevent neither a start nor the removal of an image."""
+        with self._lock:
+            try:
+                before = self._entries()
+                if (after := change(before)) != before:
+                    self._path.parent.mkdir(mode=0o700, exist_ok=True)
+                    write_atomically(self._path, msgspec.json.encode(after), sync=True)
+            except OSError as error:
+                logger.warning("the list of pulled images cannot be written: %s", error)
+
+
+def _reported(work: Callable[[], T]) -> T:
+    try:
+        return work()
+    except (Refused, EngineUnavailable) as error:
+        raise Failed(str(error)) from None

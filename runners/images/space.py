@@ -1,0 +1,34 @@
+"""How much of a file system images may use.  It may also hold the Raft log, volumes and the logs of units."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+#: Images leave a tenth of the file system free, within these limits.
+RESERVE_BYTES_MIN, RESERVE_BYTES_MAX = 256 * 1024**2, 2 * 1024**3
+
+
+class Space(NamedTuple):
+    """The free bytes of a file system, and how many of them images must not take."""
+
+    free: int
+    reserve: int
+
+    @property
+    def room(self) -> int:
+        """The bytes that images may still take."""
+        return self.free - self.reserve
+
+    @property
+    def shortage(self) -> int:
+        """The bytes to free: unused images are removed well before new ones are refused."""
+        return 2 * self.reserve - self.free
+
+
+def space_of(path: Path) -> Space:
+    """The space where a path is, or would be created; raises ``OSError``."""
+    usage = os.statvfs(next(folder for folder in (path, *path.parents) if folder.exists()))
+    reserve = min(max(usage.f_blocks * usage.f_frsize // 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX)
+    return Space(usage.f_bavail * usage.f_frsize, reserve)

@@ -1,0 +1,103 @@
+"""What the client reads for images: archives of ``docker save``, and ``.build`` files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from actors.images.pins import named_images, with_pins
+from actors.operator.arguments import DropIn, UnitFile
+from cli.images.archive import open_archive
+from cli.images.docker import ImageError
+from cli.units.files import FileReader
+from fleet.container import build_file
+from fleet.container.words import Findings
+from fleet.images import manifest
+from fleet.unitfile import parser, syntax
+
+from ..image_archives import tar_of, write_archive
+
+LAYERS = [b"base" * 100, b"top", b"base" * 100]
+
+
+def test_both_layouts_give_the_same_image(tmp_path: Path) -> None:
+    digests = set()
+    for is_oci in (False, True):
+        with open_archive(write_archive(tmp_path / "image", LAYERS, is_oci=is_oci), "web") as archive:
+            digests.add(archive.digest)
+            for digest in archive.blobs:
+                assert manifest.digest_of(b"".join(data for _, data, _ in archive.parts(digest, 64))) == digest
+            assert (archive.platform, len(archive.blobs)) == ("linux/amd64", 4)
+    assert len(digests) == 1
+
+
+@pytest.mark.parametrize(
+    ("data", "error"),
+    [
+        (b"", "not a whole archive"),
+        (tar_of({"manifest.json": b"x" * 2000})[:1000], "not a whole archive"),
+        (tar_of({"etc/passwd": b""}), "it has no file manifest.json"),
+        (tar_of({"manifest.json": "manifest.json"}), "cannot be read"),
+        (tar_of({"manifest.json": b"{}"}), "manifest.json: Expected `array`"),
+        (
+            tar_of({"manifest.json": b'[{"Config": "a", "RepoTags": ["a:1"]}, {"Config": "b"}]'}),
+            "not have web, but a:1",
+        ),
+    ],
+    ids=range(6),
+)
+def test_another_file_is_refused(tmp_path: Path, data: bytes, error: str) -> None:
+    (tmp_path / "image").write_bytes(data)
+    with pytest.raises(ImageError, match=error), open_archive(tmp_path / "image", "web"):
+        pass
+
+
+def read(lines: str) -> build_file.BuildFile:
+    return build_file.read("web.build", syntax.read("", f"[Build web.build]\n{lines}\n").settings, Findings())
+
+
+@pytest.mark.parametrize(
+    ("lines", "context", "file"),
+    [
+        ("File=src/Containerfile", "src", "src/Containerfile"),
+        ("File=src/Containerfile\nSetWorkingDirectory=unit", ".", "src/Containerfile"),
+        ("File=Dockerfile.dev\nSetWorkingDirectory=../src", "../src", "../src/Dockerfile.dev"),
+        ("SetWorkingDirectory=/src/100%%", "/src/100%", ""),
+        ("SetWorkingDirectory=https://git.test/a.git\nFile=b/Dockerfile", "https://git.test/a.git", "b/Dockerfile"),
+    ],
+)
+def test_the_context_of_a_build(lines: str, context: str, file: str) -> None:
+    assert read(lines) == build_file.BuildFile(["localhost/web"], context, file, [])
+
+
+def test_keys_become_options() -> None:
+    found = read('File=f\nImageTag=a:1\nImageTag=b\nBuildArg="A=1 2" B=$C\nArch=aarch64\nPodmanArgs=--ssh default')
+    assert found.tags == ["a:1", "b"]
+    assert found.options == ["--build-arg=A=1 2", "--build-arg=B=$C", "--platform=linux/arm64", "--ssh=default"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "error"),
+    [
+        ("ImageTag=web", "needs a File= or a SetWorkingDirectory="),
+        ("File=f\nImageTag=Web", "is not an image"),
+        ("File=f\nVolume=/a:/b", "docker build has no such option"),
+        ("File=f\nPodmanArgs=--output=/x", "PodmanArgs=--output is not supported"),
+        ("File=f\nTraget=x", "unknown key in .Build."),
+    ],
+)
+def test_an_invalid_build_file_is_reported_with_its_container(tmp_path: Path, lines: str, error: str) -> None:
+    (tmp_path / "web.build").write_text(f"[Build]\n{lines}\n")
+    (tmp_path / "web.container").write_text("[Container]\nImage=web.build\n")
+    text, origins = FileReader().read(str(tmp_path / "web.container")).merged()
+    with pytest.raises(syntax.UnitFileError, match=error):
+        parser.check("web.service", text, "web.container", origins)
+
+
+def test_instances_with_drop_ins_get_their_own_pins() -> None:
+    own = {"2": [DropIn("z.conf", "[Container]\nImage=two\n")], "3": [DropIn("z.conf", "[Container]\nImage=x:%i\n")]}
+    file = UnitFile("web@.container", "[Container]\nImage=one\n", instances=own)
+    text = with_pins(file, named_images(file), lambda named: named.image and f"{named.image}:pinned").merged()[0]
+    specs = [parser.load_as(f"web@{number}.service", text, parser.Dialect.CURRENT) for number in (1, 2, 3)]
+    assert [spec.container.image for spec in specs] == ["one:pinned", "two:pinned", "x:3"]

@@ -1,0 +1,137 @@
+"""Compose files are read with the real Docker Compose."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from msgspec import inspect
+
+from cli.apps import loading
+from cli.apps.compose import read_compose
+from cli.main import cli
+from fleet.apps.project import ProjectError
+from fleet.compose import keys, model
+
+from .. import docker_compose
+from ..fleet.compose.projects import created, lines, notes
+
+pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("compose")]
+SHOP = """
+services:
+  web:
+    image: web:${TAG}
+    command: sh -c 'echo "$$HOME" 100% ${PRICE}'
+    env_file: web.env
+    environment: {EMPTY: "", UNSET: null, URL: "postgres://shop:${PASSWORD}@db", LINES: "a\\n\\n b\\n"}
+    volumes: ["./site.conf:/etc/site.conf:ro", "../uploads:/uploads"]
+    secrets: [token]
+    depends_on: {db: {condition: service_healthy}}
+    x-argosy:
+      route: shop.${DOMAIN}
+  db:
+    image: db:1
+    healthcheck: {test: "check $$USER", interval: 1m30s}
+    mem_limit: 64m
+    ulimits: {core: 0}
+    devices: [/dev/fuse]
+  debug: {image: debug:1, profiles: [debug]}
+secrets:
+  token: {environment: TOKEN}
+"""
+
+
+@pytest.fixture(autouse=True)
+def program(monkeypatch: pytest.MonkeyPatch) -> Path:
+    found = docker_compose.program()
+    monkeypatch.setenv("ARGOSY_COMPOSE", str(found))
+    return found
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Path:
+    files = {
+        "shop/compose.yaml": SHOP,
+        "shop/compose.override.yaml": "services: {web: {user: '7'}}",
+        "shop/.env": "TAG=2\nDOMAIN=example.com\nPRICE='$5'\nPASSWORD=hunter2\nTOKEN=\"a\\nb\"\n",
+        "shop/web.env": "QUOTED='a $b'\n",
+        "shop/site.conf": "",
+        "uploads/picture": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    return tmp_path / "shop"
+
+
+def test_a_project_means_what_it_means_to_compose(shop: Path) -> None:
+    found = read_compose(shop)
+    create = created(found)
+    assert (create["Image"], create["User"]) == ("web:2", "7")
+    assert create["Cmd"] == ["sh", "-c", 'echo "$HOME" 100% $5']
+    assert sorted(create["Env"]) == ["EMPTY=", "LINES=a\n\n b\n", "QUOTED=a $b", "URL=postgres://shop:hunter2@db"]
+    assert created(found, "db")["Healthcheck"]["Test"] == ["CMD-SHELL", "check $USER"]
+    assert {"Route=shop.example.com", "Volume=uploads-dir.volume:/uploads"} <= lines(found)
+    assert found.secrets["token"] == b"a\nb"
+    assert "debug.container" not in found.files and "--profile names them: debug" in notes(found)
+
+
+def test_a_file_is_read_without_its_override_and_with_profiles(shop: Path) -> None:
+    found = read_compose(shop / "compose.yaml", "blog", ["debug"])
+    assert found.name == "blog" and "debug.container" in found.files and "User=7" not in lines(found)
+
+
+def test_a_converted_folder_is_the_same_project(shop: Path) -> None:
+    out = shop.parent / "units"
+    converted = CliRunner().invoke(cli, ["app", "convert", str(shop), "--out", str(out)])
+    assert converted.exit_code == 0, converted.output
+    assert CliRunner().invoke(cli, ["unit", "verify", *map(str, out.glob("*.container"))]).exit_code == 0
+    (original, units), (copy, copied) = (loading.load(path, "shop") for path in (shop, out))
+    assert (copy.secrets, copy.imports) == (original.secrets, original.imports)
+    assert [file.content.replace("=../shop/", "=./") for file in copied.files] == [file.content for file in units.files]
+    assert (out / "secrets/token").stat().st_mode & 0o077 == 0
+    assert "is not empty" in CliRunner().invoke(cli, ["app", "convert", str(shop), "--out", str(out)]).output
+
+
+def test_errors_name_the_cause(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (shop / "web.env").unlink()
+    with pytest.raises(ProjectError, match=r"Docker Compose refuses it: .*web\.env"):
+        read_compose(shop)
+    monkeypatch.delenv("ARGOSY_COMPOSE")
+    monkeypatch.setenv("PATH", str(shop))
+    with pytest.raises(ProjectError, match=r"Docker Compose is not installed.*apt install docker-compose"):
+        read_compose(shop)
+
+
+def test_every_key_of_the_specification_is_known(program: Path) -> None:
+    """The program contains the specification's schema."""
+    data = program.read_bytes()
+    begin = data.rindex(b"{", 0, data.index(b'"title": "Compose Specification"'))
+    schema = json.JSONDecoder().raw_decode(data[begin : begin + 500_000].decode(errors="replace"))[0]
+    definitions = schema.get("$defs") or schema["definitions"]
+
+    def compared(node: dict[str, Any], kind: inspect.Type) -> Iterator[tuple[type, str]]:
+        others = [definitions[node["$ref"].rpartition("/")[2]]] if "$ref" in node else node.get("oneOf", [])
+        for other in others:
+            yield from compared(other, kind)
+        if isinstance(kind, inspect.UnionType):
+            for one in kind.types:
+                yield from compared(node, one)
+        elif isinstance(kind, inspect.ListType):
+            yield from compared(node.get("items", {}), kind.item_type)
+        elif isinstance(kind, inspect.DictType):
+            for entry in node.get("patternProperties", {}).values():
+                yield from compared(entry, kind.value_type)
+        elif isinstance(kind, inspect.StructType):
+            fields = {field.encode_name: field.type for field in kind.fields}
+            for key, entry in node.get("properties", {}).items():
+                yield kind.cls, key
+                yield from compared(entry, fields[key]) if key in fields else ()
+
+    found = set(compared(schema, inspect.type_info(model.Model)))
+    assert len(found) > 200
+    assert {(owner.__name__, key) for owner, key in found if key not in keys.known(owner)} == set()

@@ -1,0 +1,79 @@
+"""Translates projects that are given as Compose would print them, on a disk in memory."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from fleet.apps.project import Project, ProjectError
+from fleet.compose.source import Kind, Source
+from fleet.compose.translation import translate
+from fleet.container import companions
+from fleet.unitfile import dialect, parser
+from fleet.unitfile.spec import UnitSpec
+
+from ..container.requests import start
+
+HOME = "/home/me/shop"
+IMAGE = {"image": "app:1"}
+
+
+class MemoryDisk:
+    """Files by their path below the project; a path that ends with a slash is an empty folder."""
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        self._files = {f"{HOME}/{path}": content for path, content in files.items()}
+
+    def kind(self, path: str) -> Kind:
+        if path in self._files:
+            return Kind.FILE
+        below = [other for other in self._files if other.startswith(f"{path}/")]
+        return Kind.MISSING if not below else Kind.EMPTY_FOLDER if below == [f"{path}/"] else Kind.FOLDER
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        return self._files[path][:bytes_max]
+
+
+def project(services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, **sections: Any) -> Project:
+    whole = {"name": "shop", "services": {name: IMAGE | keys for name, keys in services.items()}, **sections}
+    config = json.dumps(whole).replace("$", "$$").encode()
+    return translate(Source("compose.yaml", HOME, config, MemoryDisk(files or {}), variables={"TOKEN": "t0ken"}))
+
+
+def refusal(services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, **sections: Any) -> str:
+    with pytest.raises(ProjectError) as caught:
+        project(services, files, **sections)
+    return str(caught.value)
+
+
+def spec(found: Project, unit: str = "web") -> UnitSpec:
+    """What the cluster makes of a unit, such as ``web`` or ``web@2``."""
+    prefix, at, _ = unit.partition("@")
+    text = found.files[f"{prefix}{at}.container"]
+    text += "".join(companions.embedded(name, part) for name, part in found.files.items() if f"={name}" in text)
+    return parser.load(f"{unit}.service", dialect.marked(text))[0]
+
+
+def created(found: Project, unit: str = "web") -> dict[str, Any]:
+    """The request with which a machine creates the container."""
+    return start(spec(found, unit), **found.secrets).create
+
+
+def lines(found: Project, file: str = "web.container") -> set[str]:
+    return set(found.files[file].splitlines())
+
+
+def notes(found: Project) -> str:
+    return "\n".join(f"{'warning' if n.is_warning else 'note'}: {n.subject}: {n.text}" for n in found.notes)
+
+
+def bind(source: str, target: str, **options: Any) -> dict[str, Any]:
+    path = source if source.startswith("/") else f"{HOME}/{source}"
+    return {"type": "bind", "source": path, "target": target, "bind": {}, **options}
+
+
+def volume(source: str, target: str = "") -> dict[str, Any]:
+    return {"type": "volume", "source": source, "target": target or f"/{source}"}

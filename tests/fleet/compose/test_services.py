@@ -1,0 +1,138 @@
+"""The keys of services: what each becomes, and what is refused."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from fleet.container import build_file
+from fleet.container.words import Findings
+from fleet.unitfile import syntax
+
+from .projects import HOME, created, lines, notes, project, refusal, spec
+
+
+def test_the_three_conditions_of_depends_on() -> None:
+    health = {"test": ["CMD-SHELL", "true"], "interval": "1m", "timeout": "500ms", "retries": 5, "start_period": "10s"}
+    conditions = {"cache": "service_started", "db": "service_healthy", "migrate": "service_completed_successfully"}
+    found = project(
+        {
+            "web": {"depends_on": {name: {"condition": one} for name, one in conditions.items()}},
+            "cache": {"healthcheck": health, "deploy": {"replicas": 2}},
+            "db": {"healthcheck": health},
+            "migrate": {"restart": "always"},
+        }
+    )
+    assert spec(found).related == {
+        "Wants": ["cache@1.service", "cache@2.service"],
+        "Requires": ["db.service", "migrate.service"],
+        "After": ["cache@1.service", "cache@2.service", "db.service", "migrate.service"],
+    }
+    assert (spec(found, "db").type, spec(found, "db").timeout_start_sec) == ("notify", 373)
+    assert (spec(found, "migrate").type, spec(found, "migrate").restart) == ("oneshot", "on-failure")
+    assert "it waits until cache is healthy" in notes(found)
+
+
+@pytest.mark.parametrize(
+    ("service", "wanted"),
+    [
+        ({"restart": "unless-stopped"}, "Restart=always StartLimitIntervalSec=0"),
+        ({"restart": "on-failure:3"}, "Restart=on-failure StartLimitBurst=4 StartLimitIntervalSec=infinity"),
+        ({"deploy": {"restart_policy": {"delay": "5s"}}}, "Restart=always RestartSec=5s"),
+        ({"deploy": {"mode": "global"}}, "Global=yes"),
+        ({"deploy": {"resources": {"reservations": {"cpus": "0.25", "memory": "1048576"}}}}, "Cpu=0.25 Memory=1M"),
+        ({"deploy": {"placement": {"constraints": ["node.labels.disk != hdd"]}}}, "MachineMetadata=disk!=hdd"),
+        ({"stop_grace_period": "1m30s", "stop_signal": "SIGINT"}, "StopTimeout=90 StopSignal=SIGINT"),
+        ({"healthcheck": {"disable": True}}, "HealthCmd=none"),
+        ({"x-argosy": {"route": ["a.example.com", "b.example.com,port=81"]}}, "Route=b.example.com,port=81"),
+        (
+            {"networks": {"back": {"aliases": ["a"]}}, "container_name": "b"},
+            "Network=back.network:alias=a NetworkAlias=b",
+        ),
+        ({"network_mode": "host"}, "Network=host"),
+        ({"platform": "linux/arm64"}, "Image=web.image"),
+    ],
+)
+def test_keys_of_the_unit(service: dict[str, Any], wanted: str) -> None:
+    assert {*wanted.split()} <= lines(project({"web": service}))
+
+
+@pytest.mark.parametrize(
+    ("service", "wanted"),
+    [
+        ({}, {"PidsLimit": -1}),
+        ({"mem_limit": "10485760", "memswap_limit": "10485760"}, {"Memory": 10 << 20, "MemorySwap": 10 << 20}),
+        ({"cpus": 1.5, "cpu_shares": 512}, {"NanoCpus": 1_500_000_000, "CpuShares": 512}),
+        ({"ulimits": {"core": {}}}, {"Ulimits": [{"Name": "core", "Soft": 0, "Hard": 0}]}),
+        ({"sysctls": {"net.ipv4.ping_group_range": "0 9"}}, {"Sysctls": {"net.ipv4.ping_group_range": "0 9"}}),
+        ({"read_only": True, "tmpfs": ["/run"]}, {"ReadonlyRootfs": True, "Tmpfs": {"/run": "noexec"}}),
+        ({"privileged": True, "pid": "host", "runtime": "x"}, {"Privileged": True, "PidMode": "host", "Runtime": "x"}),
+        ({"extra_hosts": ["a=::1", "b=host-gateway"]}, {"ExtraHosts": ["a:::1", "b:host-gateway"]}),
+        ({"security_opt": ["no-new-privileges:true"]}, {"SecurityOpt": ["no-new-privileges"]}),
+    ],
+)
+def test_settings_of_the_engine(service: dict[str, Any], wanted: dict[str, Any]) -> None:
+    assert wanted.items() <= created(project({"web": service}))["HostConfig"].items()
+
+
+def test_ports() -> None:
+    ports = [{"target": 5000 + n, "published": str(6000 + n), "protocol": "udp"} for n in range(2000)]
+    ports += [{"target": 1}, {"target": 2, "host_ip": "::1"}, {"target": 8080, "published": "80"}]
+    found = project({"web": {"ports": ports}})
+    assert {line.removeprefix("PublishPort=") for line in lines(found) if line.startswith("PublishPort")} == {
+        *("6000-7999:5000-6999/udp", "1", "[::1]::2", "80:8080")
+    }
+    assert "80 cannot be published on a machine that runs the ingress" in notes(found)
+    assert "::1 is reached only from the machine" in notes(found)
+
+
+def test_services_keep_their_names_in_the_network() -> None:
+    found = project({"My_DB": {}, "my-db": {"links": ["My_DB:sql"]}})
+    assert {"NetworkAlias=My_DB", "NetworkAlias=sql"} <= lines(found, "my-db-2.container")
+
+
+def test_an_update_that_starts_first_needs_a_template() -> None:
+    found = project({"web": {"deploy": {"update_config": {"order": "start-first", "monitor": "2s"}}}})
+    assert {"Replicas=1", "Update=order start-first, monitor 2s"} <= lines(found, "web@.container")
+
+
+def test_an_image_is_built_once_for_all_services_that_name_it() -> None:
+    build = {"context": f"{HOME}/app", "target": "prod", "args": {"A": "b $c%"}, "no_cache": True}
+    found = project({"web": {"build": build}, "worker": {}}, {"app/Dockerfile": b""})
+    assert "Image=web.build" in lines(found) & lines(found, "worker.container")
+    assert found.files["web.build"] == (
+        '[Build]\nSetWorkingDirectory=./app\nFile=Dockerfile\nTarget=prod\nBuildArg="A=b $c%%"\nPodmanArgs=--no-cache\n'
+    )
+
+
+def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
+    dockerfile = 'FROM a\nRUN echo "$A" 100%n \\\n  b\n'
+    text = project({"web": {"build": {"context": HOME, "dockerfile_inline": dockerfile}}}).files["web.build"]
+    assert build_file.read("web.build", syntax.read("", text).settings, Findings()).inline == dockerfile
+
+
+@pytest.mark.parametrize(
+    ("service", "wanted"),
+    [
+        ({"networks": {"a": {"ipv4_address": "10.0.0.2"}}}, "networks.a.ipv4_address: is not supported"),
+        ({"network_mode": "service:db"}, "network_mode: service:db is not supported"),
+        ({"pid": "service:db"}, "pid: service:db is not supported"),
+        ({"post_start": [{"command": ["a"]}]}, "post_start: is not supported"),
+        ({"teleport": True}, "teleport: is unknown to this version of Argosy"),
+        ({"x-argosy": {"routes": "a"}}, "x-argosy.routes: is unknown to this version of Argosy (did you mean route?)"),
+        ({"x-argosy": "a.example.com"}, "x-argosy: expected the key 'route"),
+        ({"x-argosy": {"route": "https://a.example.com"}}, "x-argosy.route: 'https://a.example.com' is a URL"),
+        ({"cap_add": ["NET_ADMN"]}, "cap_add: unknown capability 'NET_ADMN'"),
+        ({"user": "a\n[Service]\nExecStartPre=b"}, "user: 'a\\n[Service]\\nExecStartPre=b' has a control character"),
+        ({"restart": "sometimes"}, "restart: 'sometimes' is not one of"),
+        ({"entrypoint": []}, "entrypoint: an empty one"),
+    ],
+)
+def test_what_cannot_work_is_refused_by_name(service: dict[str, Any], wanted: str) -> None:
+    assert f"compose.yaml: services.web.{wanted}" in refusal({"web": service})
+
+
+def test_keys_without_effect_get_a_note() -> None:
+    found = project({"web": {"develop": {"watch": [{}]}, "x-other": 1}}, networks={"default": {"ipam": {}}})
+    assert notes(found) == "note: web: develop: has no effect: it is for 'docker compose watch'"

@@ -1,0 +1,134 @@
+"""The port for images against both stores of the engine, without a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from cli.images import docker
+from cli.images.archive import open_archive
+from fleet.container.arguments import ImageSource
+from fleet.images import names
+from fleet.images.manifest import digest_of
+from fleet.images.port import Download
+from runners.containers.engine import Engine
+from runners.containers.port import Containers
+from runners.images.pulled import PulledImages
+
+from ...image_archives import tar_of, write_archive
+from ..engine import EngineHere, missing
+from ..network import current_engine
+from ..registry import Registry
+
+pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.thorough]
+
+
+@pytest.fixture(scope="module", params=["classic", "containerd"])
+def engine(request: pytest.FixtureRequest) -> Iterator[EngineHere]:
+    """Debian's engine, or a current one with the containerd store."""
+    made = EngineHere()
+    try:
+        if request.param == "containerd":
+            made.search_path = f"{current_engine.search_path()}:{made.search_path}"
+            (made.dir / "config.json").write_text('{"features": {"containerd-snapshotter": true}}')
+        made.start()
+        yield made
+    finally:
+        made.end()
+
+
+def fetch(engine: EngineHere, folder: Path, image: str, blobs: dict[str, bytes]) -> tuple[str, set[str]]:
+    """Why the image cannot be pulled, if it cannot; and the blobs that were requested."""
+    requested = set()
+
+    def deliver(download: Download) -> None:
+        requested.add(download.digest)
+        if download.digest in blobs:
+            download.send(blobs[download.digest], True, lambda *_: None)
+        else:
+            download.fail("no machine has it")
+
+    async def run() -> str:
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[str] = loop.create_future()
+        with closing(Containers(engine.url, loop, folder, "m1", "cluster")) as containers:
+            containers.images.serve(deliver)
+            containers.fetch("web.service", ImageSource(image, "always", 0, 0, None), answer.set_result)
+            return await answer
+
+    return asyncio.run(run()), requested
+
+
+def pushed(path: Path) -> tuple[str, dict[str, bytes]]:
+    """The name that a unit has for the image in an archive, and its blobs."""
+    with open_archive(path, "web") as archive:
+        blobs = {digest: next(archive.parts(digest, 2**30))[1] for digest in archive.blobs}
+        return names.pinned("web", archive.digest), blobs
+
+
+def left(engine: EngineHere) -> list[str]:
+    """The tags of all images."""
+    with closing(engine.client()) as client:
+        return sorted(tag for image in client.images() for tag in image["RepoTags"] or ["<none>"])
+
+
+@pytest.fixture
+def pulled(engine: EngineHere, tmp_path: Path) -> Iterator[PulledImages]:
+    with closing(Engine(engine.url)) as client:
+        yield PulledImages(client, tmp_path / "images/pulled.json")
+
+
+def test_an_engine_gets_only_the_layers_that_it_lacks(
+    engine: EngineHere, pulled: PulledImages, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    base, *tops = (tar_of({name: b"data"}) for name in "abcd")
+    (first, one), (second, two), (third, three) = (pushed(write_archive(tmp_path / "in", [base, top])) for top in tops)
+    assert fetch(engine, tmp_path, first, one) == ("", set(one))
+    assert fetch(engine, tmp_path, first, {}) == ("", set())
+    assert fetch(engine, tmp_path, second, two) == ("", set(two) - {digest_of(base)})
+    assert left(engine) == sorted(pulled.brought()) == sorted(map(names.local_name, (first, second)))
+
+    assert "could not be pulled" in fetch(engine, tmp_path, third, {**three, digest_of(tops[2]): tops[0]})[0]
+    why = fetch(engine, tmp_path, third, {})[0]
+    assert "no machine has it" in why and names.pushed_digest(third) not in why
+
+    monkeypatch.setenv("DOCKER_HOST", engine.url)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
+    docker.save(docker.image_id(names.local_name(second)), tmp_path / "saved")
+    assert pushed(tmp_path / "saved") == (second, two)
+    assert all(map(pulled.remove, pulled.brought())) and not left(engine)
+
+
+def test_an_image_of_a_registry_is_removed_only_if_argosy_pulled_it(
+    engine: EngineHere, pulled: PulledImages, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
+    with Registry() as registry, closing(engine.client()) as client:
+        threading.Thread(target=registry.serve_forever, daemon=True).start()
+        try:
+            image = f"{registry.host}/box:2"
+            digest = pulled.registry_digest(image, None)
+            assert pulled.local_digest(image) is None
+            for name in (image, f"{image}@{digest}"):
+                assert fetch(engine, tmp_path, name, {}) == ("", set())
+                assert pulled.local_digest(name) == digest
+                pulled.remove_replaced()
+                assert pulled.brought() == [names.canonical(name)]
+                assert pulled.remove(names.canonical(name)) and not left(engine)
+            fetch(engine, tmp_path, image, {})
+            client.import_image_from_data(tar_of({"newer": b""}), f"{registry.host}/box", "2")
+            pulled.remove_replaced()
+            assert (left(engine), pulled.brought()) == ([image], [])
+            client.remove_image(image)
+
+            client.pull(image)
+            assert fetch(engine, tmp_path, image, {}) == ("", set())
+            assert not pulled.brought() and not pulled.remove(image)
+            client.remove_image(image)
+        finally:
+            registry.shutdown()

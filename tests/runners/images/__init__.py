@@ -1,0 +1,1 @@
+"""The blobs on a disk, and the endpoint for engines."""

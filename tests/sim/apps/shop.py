@@ -1,0 +1,113 @@
+"""An application in the simulator: a database, a migration and three web servers, whose versions may fail."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from actors.operator.command import Command
+from fleet.workloads import Ended, Process, Started
+from runners.sim.processes import SimHandle
+
+from ..stage import Stage
+
+#: Virtual seconds that a migration takes.
+MIGRATION_S = 1.0
+_OWN = "[X-Argosy]\nApplication=shop\n"
+DB = "[Service]\nExecStart=/bin/serve {}\nRestart=always\n" + _OWN + "Update=monitor 1s, deadline 30s\n"
+MIGRATE = (
+    "[Unit]\nRequires=shop-db.service\nAfter=shop-db.service\n"
+    "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/migrate {}\n" + _OWN
+)
+WEB = (
+    "[Unit]\nRequires=shop-migrate.service\nAfter=shop-migrate.service shop-db.service\n"
+    "[Service]\nExecStart=/bin/serve {}\nRestart=on-abnormal\n"
+    + _OWN
+    + "Port=http\nHealthCheck=http://:PORT/\nUpdate=monitor 2s, deadline 30s\n"
+)
+
+
+def files(db: str = "1", migrate: str = "1", web: str = "1", **more: str) -> list[dict[str, str]]:
+    """Unit files with these versions; one that begins with ``bad`` fails.  ``more``: services that are like db."""
+    texts = {"db": DB.format(db), "migrate": MIGRATE.format(migrate), "web@": WEB.format(web)}
+    texts |= {name: DB.format(version) for name, version in more.items()}
+    return [{"name": f"shop-{name}.service", "content": text} for name, text in texts.items()]
+
+
+class Shop:
+    """Deploys the application, and records which versions were started."""
+
+    def __init__(self, stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.stage, self.fleet, self.world = stage, stage.fleet, stage.world
+        self.started: list[str] = []  # like ``web@1 2``
+        self._last: dict[tuple[str, str], str] = {}  # the version, by unit and machine
+        run = SimHandle.run
+
+        def run_version(handle: SimHandle, step: str, command: Any) -> None:
+            shim = handle._shim
+            if shim is None or not shim.alive or handle._closed or not isinstance(command, Process):
+                run(handle, step, command)
+                return
+            program, version = command.argv
+            self.started.append(f"{shim.unit.removeprefix('shop-').removesuffix('.service')} {version}")
+            self._last[shim.unit, shim.workloads.machine.name] = version
+            run(handle, step, command) if command.main else shim.emit(Started(step, False, 1))
+            main, is_bad = shim.main, version.startswith("bad")
+
+            def end() -> None:
+                if shim.alive and shim.main is main:
+                    if main is not None:
+                        shim.main = None
+                        shim.workloads.ledger.ended(shim.unit, shim.workloads.machine.name)
+                    shim.ends["main" if main else step] = event = Ended(step, main is not None, int(is_bad))
+                    shim.emit(event)
+                    shim.end(0)
+
+            if program == "/bin/migrate" or is_bad:
+                self.world.call_later(MIGRATION_S if program == "/bin/migrate" else 0.3, end)
+
+        monkeypatch.setattr(SimHandle, "run", run_version)
+
+    def begin(self, replicas: int = 3, **versions: str) -> dict[str, Any]:
+        plan: dict[str, Any] = self.fleet.do(
+            "app.deploy", name="shop", files=files(**versions), replicas={"shop-web@.service": replicas}
+        )
+        return plan
+
+    def deploy(self, replicas: int = 3, **versions: str) -> dict[str, Any]:
+        """Deploy, and return the newest release once it has ended; ``started`` has only what it has started."""
+        self.started.clear()
+        self.begin(replicas, **versions)
+        return self.ended()
+
+    def ended(self, seconds: float = 60.0) -> dict[str, Any]:
+        deadline = self.world.now + seconds
+        while not (release := self.releases()[-1])["ended"]:
+            assert self.world.now < deadline, self.fleet.report(str(self.status()))
+            self.world.run(0.25)
+        return release
+
+    def releases(self) -> list[dict[str, Any]]:
+        return list(self.fleet.do("app.releases", name="shop"))
+
+    def status(self) -> dict[str, Any]:
+        return dict(self.fleet.do("app.status", name="shop"))
+
+    def refusal(self, verb: str, **args: Any) -> str:
+        future = self.fleet.machines[0].host.control.ask(Command(verb, args), block=False)
+        self.world.run_until(lambda: future.done, 10)
+        return str(future.error)
+
+    def running(self) -> dict[str, str]:
+        """The version of each service that runs."""
+        return {
+            unit.removeprefix("shop-").removesuffix(".service"): "+".join(self._last[unit, m] for m in machines)
+            for unit, machines in self.fleet.books.running.items()
+            if machines and "migrate" not in unit
+        }
+
+    def settles_on(self, db: str = "1", web: str = "1", replicas: int = 3, **more: str) -> None:
+        """Wait until exactly these versions run."""
+        wanted = {"db": db, **{f"web@{n}": web for n in range(1, replicas + 1)}, **more}
+        assert self.world.run_until(lambda: self.running() == wanted, 60), self.fleet.report(str(self.running()))

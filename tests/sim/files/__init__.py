@@ -1,0 +1,1 @@
+"""Shipped files, versions of secrets and imports of volumes in the simulator."""

@@ -1,0 +1,55 @@
+"""One voter and one agent, with the command line in front of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+
+from actors.operator.access import FromToken
+from actors.operator.command import Command
+from brain.store import prefix_end
+from fleet.files.records import GRACE_S
+
+from ..shell import Shell, open_shell
+
+ON_AGENT = "[X-Fleet]\nMachineID=a1\n"
+
+
+@contextmanager
+def open_site(agents: int = 1) -> Iterator[Shell]:
+    """The collector searches every few seconds."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("actors.leader.file_collector.COLLECT_S", 2.0)
+        patch.setattr("cli.files.imports.POLL_S", 0)
+        patch.setattr("cli.output.volume_progress.POLL_S", 0)
+        with open_shell(agents=agents) as shell:
+            until(shell, lambda: [row["state"] for row in shell.ask("machine.list", {})] == ["ready"] * (1 + agents))
+            yield shell
+
+
+def until(shell: Shell, condition: Callable[[], object], seconds: float = 30.0) -> None:
+    end = shell.world.now + seconds
+    while not condition():
+        assert shell.world.now < end, shell.fleet.report("not so")
+        shell.world.run(0.25)
+
+
+def stored(shell: Shell, prefix: bytes) -> dict[bytes, bytes]:
+    store = shell.fleet.machines[0].host.raft.view.store
+    return {key: item.value for key, item in store.range(prefix, prefix_end(prefix))}
+
+
+def let_offers_expire(shell: Shell) -> None:
+    """Set the clocks ahead, and let the collector search."""
+    for machine in shell.fleet.machines:
+        machine.offset += GRACE_S + 1
+    shell.world.run(5.0)
+
+
+def act_as(shell: Shell, **grant: Any) -> None:
+    """From now on the command line has the token of a new access."""
+    token = shell.ask("access.grant", {"name": "someone", **grant})["token"]
+    shell.relay = lambda verb, args: shell.send(FromToken(token, "10.0.0.8", Command(verb, args)))

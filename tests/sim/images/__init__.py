@@ -1,0 +1,1 @@
+"""Pushed images in a simulated cluster."""

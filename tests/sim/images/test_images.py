@@ -1,0 +1,226 @@
+"""Pushes, copies and removal of images, through the command line."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from actors.images import cleaner
+from actors.operator.arguments import UnitFile
+from actors.replica.messages import Propose
+from brain import commands
+from cli.images.project import fix_images
+from cli.session import ClientSession
+from fleet.apps.records import Contents, Part, release_key
+from fleet.images import copies, names
+from fleet.images.manifest import digest_of
+from kernel.errors import ArgosyError
+from kernel.sim import Faults, World
+from runners.images import layers
+from transport.codec import encode
+from transport.errors import RemoteError
+
+from ...image_archives import MIB, noise
+from .yard import Yard
+
+Open = Callable[..., Yard]
+BASE, TOP, OTHER = noise(1, MIB + 5), noise(2, 2000), noise(3, 2000)
+
+
+@pytest.fixture
+def open_yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]:
+    """Minutes and hours are seconds here."""
+    for module, name, seconds in ((cleaner, "CHECK_S", 1), (cleaner, "CLEAN_S", 2), (layers, "CLAIM_S", 5)):
+        monkeypatch.setattr(module, name, seconds)
+    monkeypatch.setattr(copies, "NEW_S", 5)
+    with World(1, Faults()) as world:
+
+        def make(size: int = 3, agents: int = 0) -> Yard:
+            yard = Yard(world, tmp_path, size, agents)
+
+            def try_ask(_: ClientSession, verb: str, timeout: float | None = None, **args: Any) -> Any:
+                try:
+                    return yard.relay(verb, args)
+                except ArgosyError as error:
+                    raise RemoteError(error.code, str(error)) from None
+
+            monkeypatch.setattr(ClientSession, "try_ask", try_ask)
+            return yard
+
+        yield make
+
+
+@pytest.mark.parametrize("size", [3, pytest.param(120, marks=pytest.mark.thorough)])
+def test_a_push_sends_only_the_layer_that_changed(open_yard: Open, size: int) -> None:
+    yard, base, sent = open_yard(), noise(1, (size - 1) * MIB), []
+    first = yard.push("web:1", base, noise(2, MIB))
+    assert first["size"] >= first["sent"] > size * MIB
+    assert yard.having() == first["machines"] and len(first["machines"]) == 2
+
+    def counted(verb: str, args: dict[str, Any]) -> Any:
+        sent.append(len(encode([verb, args])))
+        return yard.ask(verb, args)
+
+    yard.relay = counted
+    second = yard.push("web:2", base, noise(3, MIB))
+    assert MIB < second["sent"] < sum(sent) < MIB + 16 * 1024
+    assert second["machines"] == first["machines"]
+    assert yard.push("again", base, noise(3, MIB))["sent"] == 0
+    assert yard.push("text", b"text" * MIB)["sent"] < MIB // 10
+
+
+def test_a_lost_copy_is_replaced_and_agents_get_the_image_meanwhile(open_yard: Open) -> None:
+    yard = open_yard(agents=1)
+    lost, kept = yard.push("web:1", BASE, TOP)["machines"]
+    yard.machines[lost].crash()
+    assert yard.download("a1", digest_of(BASE)).data == BASE
+    yard.world.run(8)
+    assert [(row["state"], row["machines"]) for row in yard.images()] == [("degraded", [kept])]
+    yard.wait(lambda: yard.images()[0]["state"] == "ok")
+    assert yard.having() == ["m1", "m2", "m3"]
+    yard.machines[lost].start()
+    yard.wait(lambda: lost not in yard.having())
+    assert yard.having() == yard.images()[0]["machines"]
+    assert "no machine that answers has it" in yard.download("a1", digest_of(b"unknown")).problem
+
+
+def test_a_damaged_copy_is_not_served_and_is_repaired(open_yard: Open) -> None:
+    yard = open_yard()
+    holder = yard.push("web:1", BASE, TOP)["machines"][0]
+    name = digest_of(BASE).removeprefix("sha256:")
+    (yard.disks[holder].folder / "blobs" / name).write_bytes(bytes(len(BASE)))
+    assert yard.download(holder, digest_of(BASE)).data == BASE
+    yard.wait(lambda: yard.images()[0]["state"] == "degraded")
+    yard.wait(lambda: yard.images()[0]["state"] == "ok")
+    assert all((yard.disks[one].folder / "blobs" / name).read_bytes() == BASE for one in yard.images()[0]["machines"])
+
+
+@pytest.mark.parametrize("commands", [2, 6])
+def test_an_interrupted_push_leaves_nothing(open_yard: Open, commands: int) -> None:
+    yard, left = open_yard(2), iter(range(commands))
+
+    def until_interrupted(verb: str, args: dict[str, Any]) -> Any:
+        if next(left, None) is None:
+            raise SystemExit(130)
+        return yard.ask(verb, args)
+
+    yard.relay = until_interrupted
+    assert yard.try_push("web:1", BASE).exit_code == 130
+    yard.world.run(3)
+    assert yard.having() and not yard.images()
+    yard.wait(lambda: not yard.having())
+
+
+def test_a_unit_fixes_its_image_and_its_versions_keep_theirs(open_yard: Open) -> None:
+    yard = open_yard(1)
+    old = yard.push("web", BASE, TOP)["digest"]
+    assert yard.store_unit("web", "docker.io/library/web:latest").exit_code == 0
+    assert f"Image=argosy.localhost/web@{old}\n" in yard.ok("unit", "cat", "web")
+    between = yard.push("web", BASE, noise(9, 10))["digest"]
+    new = yard.push("web", BASE, OTHER)["digest"]
+    assert old in yard.ok("unit", "cat", "web")
+    assert yard.store_unit("web", "web", "update").exit_code == 0
+    assert new in yard.ok("unit", "cat", "web")
+    spare = yard.push("spare:1", noise(8, 10))["digest"]
+    assert between in [row["digest"] for row in yard.images()]
+    yard.wait(lambda: {row["digest"] for row in yard.images()} == {old, new, spare})
+    assert "would remove spare:1" in yard.ok("image", "prune", "--dry-run")
+    assert "removed spare:1" in yard.ok("image", "prune")
+    assert {row["digest"]: row["tags"] for row in yard.images()} == {old: [], new: ["web:latest"]}
+    assert yard.download("m1", digest_of(TOP)).data == TOP
+    yard.ok("unit", "destroy", "web")
+    yard.wait(lambda: not any(row["used"] for row in yard.images()))
+    yard.ok("image", "prune")
+    assert not yard.images() and not yard.having()
+
+
+def test_unused_images_make_room_and_a_push_never_fills_a_disk(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.disks["m1"].size = 4 * MIB + 100_000
+    yard.push("used", noise(1, MIB))
+    yard.store_unit("web", "used")
+    yard.push("unused", noise(2, MIB))
+    refused = yard.try_push("large", noise(3, 2 * MIB))
+    assert refused.exit_code == 1 and "large would fill a disk: m1 has room for 1.09" in refused.output
+    yard.world.run(10)
+    assert [row["image"] for row in yard.images()] == ["unused:latest", "used:latest"]
+    yard.push("large", noise(3, 2 * MIB))
+    assert [row["image"] for row in yard.images()] == ["large:latest", "used:latest"]
+    yard.wait(lambda: [row["image"] for row in yard.images()] == ["used:latest"])
+
+
+def test_engines_lose_unused_images_when_space_is_short(open_yard: Open) -> None:
+    yard = open_yard(1, agents=1)
+    yard.store_unit("web", "docker.io/library/nginx:1")
+    yard.store_unit("db@", "db:%i")
+    pushed = names.local_name(names.pinned("web", digest_of(b"")))
+    for engine in yard.engines.values():
+        engine.pulled = ["nginx:1", "nginx:0", "db:7", pushed]
+    yard.wait(lambda: all(engine.pulled == ["nginx:1", "nginx:0", "db:7"] for engine in yard.engines.values()))
+    yard.engines["a1"].is_short = True
+    yard.wait(lambda: yard.engines["a1"].pulled == ["nginx:1", "db:7"])
+    assert yard.ok("image", "prune") == "m1: removed nginx:0 from its engine\n"
+
+
+def test_what_cannot_run_or_be_named_is_refused(open_yard: Open) -> None:
+    yard = open_yard(1)
+    assert "is for linux/arm64, and the machines are x86-64" in yard.try_push("a", TOP, architecture="arm64").output
+    for name in ("Web", "argosy.localhost/web", f"web@{digest_of(b'')}", "w" * 300):
+        assert yard.try_push(name, TOP).exit_code == 2
+    assert not yard.having()
+    assert "by the tag that it was pushed with" in yard.store_unit("web", "argosy.localhost/web:1").output
+    assert "is not in the cluster" in yard.store_unit("web", names.pinned("web", digest_of(b""))).output
+
+
+def test_an_operator_neither_pushes_nor_names_the_images_of_an_application(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.push("web:1", TOP)
+    yard.push("web:2", OTHER)
+    private = yard.push("localhost/shop/web", BASE)["digest"]
+    yard.store_unit("web", "web:1")
+    yard.act_as(role="operator", units=["web.service"])
+    assert yard.try_push("web:1", OTHER).exit_code == yard.run("image", "prune").exit_code == 1
+    for image in ("localhost/shop/web", names.pinned("web", private), f"web@{private}"):
+        assert "belongs to another application" in yard.store_unit("web", image, "update").output
+    assert yard.store_unit("web", "web:2", "update").exit_code == 0
+
+
+def test_an_application_keeps_the_images_of_its_releases_and_its_operator_pushes_them(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.push("localhost/blog/web", BASE)
+    (folder := yard.folder / "shop").mkdir()
+    yard.act_as(role="operator", applications=["shop"])
+    assert "blog is not your application" in yard.try_push("localhost/blog/web", TOP).output
+    assert yard.try_push("nginx", TOP).exit_code == yard.run("image", "list").exit_code == 1
+    digest = yard.push("localhost/shop/web", TOP)["digest"]
+    assert "blog" not in yard.ok("image", "list", "--app", "shop")
+    (folder / "web.container").write_text("[Container]\nImage=localhost/blog/web\n")
+    assert "belongs to another application" in yard.run("app", "plan", folder).output
+    release = Contents({"shop-web.service": Part(f"[Container]\nImage={names.pinned('web', digest)}\n", "")})
+    put = Propose(commands.put(release_key("shop", 1), release.dump()))
+    yard.machines["m1"].host.raft.ask(put, block=False)
+    yard.wait(lambda: [row["used"] for row in yard.images()] == [False, True])
+
+
+def test_the_images_of_an_application_are_fixed_once(open_yard: Open, capsys: pytest.CaptureFixture[str]) -> None:
+    yard = open_yard(1)
+    first, second, engine = digest_of(b"1"), digest_of(b"2"), yard.engines["m1"]
+    engine.registry, engine.digests = {"db:1": first, "cache:1": second}, {"cache:1": first, "loaded:1": ""}
+    pushed = yard.push("web:1", TOP)["digest"]
+    wanted = ("db", "cache", "loaded", "web", "absent")
+    files = [UnitFile(f"{name}.container", f"[Container]\nImage={name}:1\n") for name in wanted]
+
+    def fixed(refresh: bool = False) -> list[str]:
+        found = fix_images(ClientSession(), files, "shop", False, refresh)
+        yard.ask("unit.submit", {"files": found, "replace": True})
+        return [file.merged()[0].rpartition("Image=")[2].strip() for file in found]
+
+    expected = [f"db:1@{first}", f"cache:1@{first}", "loaded:1", names.pinned("web", pushed), "absent:1"]
+    assert fixed() == expected
+    assert "absent:1 is not fixed by digest: its registry did not give one" in capsys.readouterr().err
+    engine.registry = {"db:1": second}
+    assert fixed() == expected
+    assert fixed(refresh=True) == [f"db:1@{second}", *expected[1:]]
