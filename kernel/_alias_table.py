@@ -117,7 +117,7 @@ MODULES = {
     "runners.engine_calls": "runners.containers.engine_calls",
     "runners.engine_log": "runners.containers.engine_log",
     "runners.etcd": "runners.storage.etcd",
-    "runners.images": "runners.containers.image_pull",
+    "runners.images": "runners.images.pull",
     "runners.listeners": "runners.units.listeners",
     "runners.loader": "runners.slots.loader",
     "runners.loader_slots": "runners.slots.loader_port",

@@ -33,12 +33,12 @@ from fleet.workloads import (
 )
 
 from ..container_guard import RECORD_FILE
+from ..images.pull import Cancelled
 from ..machine.processes import visible_start
 from ..units.sessions import UnitSession
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
-from .image_pull import Cancelled
 from .machine_commands import MachineCommands, Owner
 from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession

@@ -21,6 +21,7 @@ from fleet.workloads import Event
 
 from ..container_guard import RECORD_FILE
 from ..images.port import HostImages
+from ..images.pull import ImagePull
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
 from .bridge import MachineBridge
@@ -29,7 +30,6 @@ from .engine_calls import EngineCalls
 from .engine_networks import StandIns
 from .fence import ContainerFence
 from .handle import ContainerHandle
-from .image_pull import ImagePull
 from .record import CLUSTER, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
 

@@ -11,9 +11,9 @@ from typing import Any
 from fleet.container.arguments import ContainerRun
 from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 
+from ..images.pull import Cancelled, ImagePull, shown
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
-from .image_pull import Cancelled, ImagePull, shown
 from .networking import Connector
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord

@@ -11,9 +11,9 @@ from fleet.container.arguments import ImageSource
 from fleet.images import names
 from kernel.errors import Failed
 
-from ..images.port import HostImages
-from .engine import EngineUnavailable, Refused, interrupt_stream
-from .engine_calls import EngineCalls
+from ..containers.engine import EngineUnavailable, Refused, interrupt_stream
+from ..containers.engine_calls import EngineCalls
+from .port import HostImages
 
 #: The engine's status for an image that the registry does not have, or does not allow us to see.
 NOT_THERE = 404
