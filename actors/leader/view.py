@@ -352,11 +352,9 @@ class View:
     def keep_data(self, unit: str, machine: str) -> None:
         """Bind a unit's volumes to a machine, as far as their data is on no other one."""
         spec = self.specs[unit]
-        for volume in spec.volumes if spec is not None else ():
-            if not self.placements.volumes.home(volume, unit):
-                known = self.placements.volumes.copies(volume).get(machine)
-                copy = (known or VolumeCopy(self.placements.machines[machine].name, ())).with_unit(unit)
-                self.placements.volumes.set(volume, machine, copy)
+        if spec is not None and spec.volumes:
+            name = self.placements.machines[machine].name
+            for volume, copy in self.placements.volumes.bind(spec, machine, name).items():
                 self._assumed_data[machine, volume] = copy
 
     def data_steps(self) -> Iterator[tuple[Compare, Operation]]:

@@ -85,7 +85,7 @@ def _leave(row: OperationRow, why: str, status: int) -> NoReturn:
 def _doing(row: OperationRow) -> str:
     if not _is_over(row):
         return row.activity
-    return "starting the units" if row.starting else "deleting old files"
+    return "starting the units" if row.starting else "cleaning up"
 
 
 @contextmanager

@@ -117,7 +117,7 @@ def _spread(unit: Unit) -> None:
     if unit.replicas is None:
         return
     unit.text.add(_ORIGIN, "X-Argosy.MaxPerMachine", placement.max_replicas_per_node)
-    for preference in placement.preferences[:1]:
-        unit.text.add(_ORIGIN, "X-Argosy.Spread", preference.spread.removeprefix("node.labels."))
+    key = placement.preferences[0].spread.removeprefix("node.labels.") if placement.preferences else "machine"
+    unit.text.add(_ORIGIN, "X-Argosy.Spread", key)  # also for one replica, so that scaling changes no file
     if len(placement.preferences) > 1:
         unit.text.note(_ORIGIN, "only the first of the preferences has an effect")

@@ -85,6 +85,15 @@ class Volumes:
             del self._copies[volume]
         return {unit for one in (before, copy) if one is not None for unit in one.units}
 
+    def bind(self, spec: UnitSpec, machine: str, name: str) -> dict[str, VolumeCopy]:
+        """Give a unit's volumes a home on a machine of this name, unless they have one; returns the changed copies."""
+        unit, bound = spec.name.full, {}
+        for volume in spec.volumes:
+            if not self.home(volume, unit):
+                bound[volume] = (self.copies(volume).get(machine) or VolumeCopy(name, ())).with_unit(unit)
+                self.set(volume, machine, bound[volume])
+        return bound
+
     def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
         """Replace the known operations with the stored ones."""
         self._operations, self._operations_on = {}, {}
