@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Item
 from fleet.apps.parts import Run, Seen
-from fleet.apps.records import set_of
+from fleet.apps.records import owner_of, set_of
 from fleet.apps.release import Delete, Edit, Put, Revert, Roll
 from fleet.deploy import rollout
 from fleet.deploy.rollout import Target
@@ -55,22 +55,33 @@ class UnitStates:
         units = stored.instances(name) if names.parse(name).is_template else [name] * (name in stored)
         runs = {unit: self._run(unit, stored[unit].record) for unit in units}
         if name not in stored:
-            return Seen(runs=runs, is_foreign=any(stored[unit].record.set != set_of(application) for unit in units))
+            return Seen(runs=runs, is_foreign=any(self.owner(unit) != application for unit in units))
         record, item = stored[name].record, self.items(ROLLOUTS).get(key_of(ROLLOUTS, name))
         is_own = item is not None and item.mod > stored.created(name)  # else it is that of a destroyed unit
         last = RolloutRecord.load(item.value) if item is not None and is_own else None
-        return Seen(record.hash, record.replicas, runs, last, record.set != set_of(application))
+        extra = [unit for unit in rollout.surge_names(name, last) if unit in stored] if last is not None else []
+        beside = {unit: self._run(unit, stored[unit].record) for unit in extra}
+        return Seen(record.hash, record.replicas, runs, last, self.owner(name) != application, beside)
+
+    def owner(self, unit: str) -> str:
+        """The application of a stored unit; empty if it has none.  Its file tells if a ``unit`` command has made it."""
+        return owner_of(self.stored[unit].record) or (spec.application if (spec := self.stored.spec(unit)) else "")
 
     def _run(self, unit: str, wanted: UnitRecord) -> Run:
         is_launched, end = wanted.desired is Desired.LAUNCHED, self.items(DONE).get(key_of(DONE, unit))
         if unit.endswith(".timer") or (end is not None and JobEnd.load(end.value).run_id == wanted.run_id):
-            return Run(Target(wanted.hash, True), is_launched)
+            return Run(Target(wanted.hash, True), is_launched, has_ended=not unit.endswith(".timer"))
         states, places = self.states_of(unit), self.places_of(unit)
+        spec = self.stored.spec(unit) if not places and wanted.desired is not Desired.INACTIVE else None
+        if spec is not None and spec.is_global:  # the scheduler reports only the others
+            target = Target(wanted.hash, not is_launched, reason="no machine can take it", unplaced=True)
+            return Run(target, is_launched, is_placed=False, is_troubled=True)
         if not places:
             return Run(Target(wanted.hash, not is_launched, reason="it has no machine"), is_launched, is_placed=False)
         targets = {machine: target_of(wanted.on(machine), states, machine) for machine in places}
-        machine = min(targets, key=lambda one: (not targets[one].failed, targets[one].well, -targets[one].since))
-        target, place, state = changed(targets[machine], version=wanted.hash), places[machine], states.get(machine)
+        updated = [machine for machine in targets if targets[machine].version != wanted.hash]  # of a global unit
+        machine = min(updated or targets, key=lambda m: (not targets[m].failed, targets[m].well, -targets[m].since))
+        wanted, target, place, state = wanted.on(machine), targets[machine], places[machine], states.get(machine)
         if place.hold and place.run_id == wanted.run_id:
             return Run(changed(target, reason=place.hold), is_launched, is_troubled=bool(place.blocked))
         if state is None or state.run_id != wanted.run_id:
@@ -81,6 +92,7 @@ class UnitStates:
             is_starting=state.active == "activating" and state.sub != "auto-restart",
             is_checked=state.health == "passing",
             is_troubled=state.health == "failing" and not state.starting,
+            has_ended=state.is_over,
             restarts=state.restarts,
         )
 

@@ -7,6 +7,7 @@ transaction that fails if the application or one of the edited units has changed
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, ClassVar
@@ -68,7 +69,7 @@ class Releases(LeaderActor):
     def on_lead(self) -> None:
         """Forget what another term has observed."""
         self._busy: dict[str, AppRecord] = {}  # the applications that have a deployment
-        self._fetches: dict[tuple[str, int], Fetches] = {}  # by application and release
+        self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
         self._stored: StoredUnits | None = None
@@ -216,23 +217,31 @@ class Releases(LeaderActor):
                 run = replace(run, state=replace(run.state, failed=run.state.failed or now - since > TROUBLE_S))
             return run
 
+        def all_judged(runs: Mapping[str, Run]) -> dict[str, Run]:
+            return {unit: judged(unit, run) for unit, run in runs.items()}
+
         return {
-            part: replace(one, runs={unit: judged(unit, run) for unit, run in one.runs.items()})
-            for part, one in seen.items()
+            part: replace(one, runs=all_judged(one.runs), beside=all_judged(one.beside)) for part, one in seen.items()
         }
 
     def _images(self, name: str, record: AppRecord, new: Contents, seen: dict[str, Seen]) -> dict[str, str | None]:
         """Ask the live machines of new and changed containers to pull their images."""
         newest, found = record.releases[-1], dict[str, str | None]()
-        if (name, newest.number) not in self._fetches:
-            self._fetches[name, newest.number] = Fetches(self, self._machine, self._router, self._arm)
-        fetches = self._fetches[name, newest.number]
+        assert record.deployment is not None
+        if (name, newest.began) not in self._fetches:
+            self._fetches[name, newest.began] = Fetches(self, self._machine, self._router, self._arm)
+        fetches = self._fetches[name, newest.began]
         for part_name, change in newest.changes.items():
             part = new.parts.get(part_name)
             if part is None or not part.has_image or change not in (Change.CREATE, Change.UPDATE):
                 continue
-            for unit in seen[part_name].runs if not (part.is_job and newest.restores) else ():
-                alive = [m for m in self._by_unit[PLACES].get(unit, ()) if key_of(ALIVE, m) in self.items(ALIVE)]
+            if part.is_job and part.units and newest.restores:
+                continue  # it does not run
+            homes = {unit: list(self._by_unit[PLACES].get(unit, ())) for unit in seen[part_name].runs}
+            if not any(homes.values()) and (machine := record.deployment.fetch_on.get(part_name)):
+                homes = {part.units[0] if part.units else part_name.replace("@.", "@1."): [machine]}
+            for unit, machines in homes.items():
+                alive = [machine for machine in machines if key_of(ALIVE, machine) in self.items(ALIVE)]
                 outcomes = [fetches.outcome(Fetch(machine, unit, part.hash), part.content) for machine in alive]
                 found[unit] = next(filter(None, outcomes), None if None in outcomes else "")
         return found

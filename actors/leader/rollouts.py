@@ -163,9 +163,14 @@ class Rollouts(LeaderActor):
     def _forget_destroyed(self) -> Transaction | None:
         """Delete the versions and rollouts of destroyed units, and the instances that ran beside them."""
         units = self.items(UNITS)
+
+        def is_destroyed(name: str, item: Item) -> bool:
+            unit = units.get(key_of(UNITS, name))
+            return unit is None or unit.create > item.mod  # another unit has its name already
+
         for key, item in self.items(ROLLOUTS).items():
             name = name_in(ROLLOUTS, key)
-            if key_of(UNITS, name) not in units:
+            if is_destroyed(name, item):
                 beside = [key_of(UNITS, unit) for unit in surge_names(name, RolloutRecord.load(item.value))]
                 left = [unit for unit in beside if unit in units]
                 if left:
@@ -176,13 +181,12 @@ class Rollouts(LeaderActor):
             (key_of(UNITS, name_in(prefix, key)), key, item.mod)
             for prefix in (ROLLOUTS, VERSIONS)
             for key, item in self.items(prefix).items()
-            if key_of(UNITS, name_in(prefix, key)) not in units
+            if is_destroyed(name_in(prefix, key), item)
         ][:CHANGES_MAX]
         if not gone:
             return None
-        guards = [commands.absent(unit) for unit, _, _ in gone] + [
-            commands.modified_at(key, mod) for _, key, mod in gone
-        ]
+        guards = [commands.modified_at(unit, units[unit].mod if unit in units else 0) for unit, _, _ in gone]
+        guards += [commands.modified_at(key, mod) for _, key, mod in gone]
         return guards, [commands.delete(key) for _, key, _ in gone]
 
     def _advance_restarts(self) -> Transaction | None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from actors.operator.arguments import UnitFile
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Project, ProjectError, check_name, scoped
@@ -37,19 +36,29 @@ def _project(path: Path, name: str, profiles: Sequence[str]) -> Project:
     return read_folder(path, name)
 
 
-def fixed(session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool, pull: bool) -> list[UnitFile]:
-    """The files with the versions of their shipped files, images and secrets; a dry run uploads none of them."""
-    files = ship_files(session, files, project.name, dry_run)
+def prepare(
+    session: ClientSession, project: Project, units: Units, is_named: bool, dry_run: bool, pull: bool
+) -> tuple[DeployArguments, list[str]]:
+    """The release with the versions of its shipped files, images and secrets, and notes about imports for its plan.
+
+    Files and images are stored at once: nothing uses them, and the cluster collects them if no release follows.
+    Folders are imported, and then secrets set, only when the release has passed all checks.  A dry run stores nothing.
+    """
+    files = ship_files(session, units.files, project.name, dry_run)
     files = fix_images(session, files, project.name, dry_run, refresh=pull)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
-    return pin_secrets(session, files, project.name, dry_run, values)
 
+    def release(is_plan: bool) -> DeployArguments:
+        pinned = pin_secrets(session, files, project.name, is_plan, values)
+        return DeployArguments(pinned, project.name, units.replicas, is_named)
 
-def import_data(session: ClientSession, project: Project, release: DeployArguments, dry_run: bool) -> list[str]:
-    """Fill the project's new volumes, unless its release would be refused; returns lines of its plan."""
-    folders, plan = imports_of(project, release.files), app_verbs.PLAN.of(release)
-    found = import_folders(session, release.files, folders, dry_run, check=lambda: session.call(plan))
-    return [f"note: {note}" for note in found]
+    if not dry_run and not values and not project.imports:
+        return release(is_plan=False), []
+    planned = release(is_plan=True)
+    if not dry_run:
+        session.call(app_verbs.PLAN.of(planned))
+    imported = import_folders(session, planned.files, imports_of(project, planned.files), dry_run)
+    return planned if dry_run else release(is_plan=False), [f"note: {note}" for note in imported]
 
 
 def notes(project: Project) -> list[str]:

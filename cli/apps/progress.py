@@ -17,12 +17,13 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..output import show
-from ..session import TIMED_OUT, UNREACHABLE, ClientSession, die, warn
+from ..output.volume_progress import INTERRUPTED
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 
 #: Seconds for which a host waits for news, and between attempts to reach one.
 POLL_S, RETRY_S = 2.0, 0.5
-#: Lines of the log of a unit that has failed a release.
-LOG_LINES = 10
+#: Lines of the log of a unit that has failed a release, and the seconds to wait for them.
+LOG_LINES, LOG_S = 10, 10.0
 SERVICE_COLUMNS: show.Columns = [
     ("SERVICE", "unit"),
     ("STATE", "state"),
@@ -37,24 +38,33 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
 
     The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
     """
+    goes_on = f"the cluster goes on with release {number}: argosy app status {name}"
+    try:
+        return _follow(session, name, number, is_quiet, goes_on)
+    except KeyboardInterrupt:
+        die(f"interrupted; {goes_on}; 'argosy app rollback {name}' undoes it", INTERRUPTED)
+
+
+def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
     source = click.get_current_context().find_root().get_parameter_source("timeout")
     deadline = time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
-    goes_on = f"the cluster goes on with release {number}: argosy app status {name}"
     token, has_failed = "", False
     with _display(is_quiet) as display:
         while True:
             status = _status(session, name, token, min(POLL_S, max(0.0, deadline - time.monotonic())), goes_on)
             release: dict[str, Any] | None = next((r for r in status["releases"] if r["release"] == number), None)
             if release is None:
-                die(f"{name} was removed and deployed again meanwhile", TIMED_OUT)
+                die(f"{name} was removed and deployed again meanwhile", FAILED)
             token = status["token"]
             if release["reason"] and not has_failed and not is_quiet:
                 has_failed = True
                 warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
                 _show_log(session, release["culprit"])
             display([row for row in status["services"] if row["unit"] in release["changes"]])
-            if release["ended"] or any(row["state"] == "canary" for row in status["services"]):
-                return release
+            canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
+            is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
+            if release["ended"] or (canaries and not is_moving):
+                return release | {"canaries": canaries, "live": status["release"]}
             if time.monotonic() > deadline:
                 die(f"not done in time; {goes_on}", TIMED_OUT)
 
@@ -80,7 +90,7 @@ def _status(session: ClientSession, name: str, token: str, within: float, goes_o
 def _show_log(session: ClientSession, unit: str) -> None:
     """Print the last lines of a unit, if they can be had."""
     try:
-        logs = session.try_call(unit_verbs.LOGS(units=[unit], lines=LOG_LINES), POLL_S) if unit else {"streams": []}
+        logs = session.try_call(unit_verbs.LOGS(units=[unit], lines=LOG_LINES), LOG_S) if unit else {"streams": []}
     except (RemoteError, ClientTimeout, UnreachableError):
         return
     for stream in logs["streams"]:
@@ -100,13 +110,16 @@ def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]
         with Live(console=screen.console, auto_refresh=False) as live:
             yield lambda rows: live.update(screen.table(show.lines(rows, SERVICE_COLUMNS)), refresh=True)
     else:
-        printed: dict[str, str] = {}
+        printed: dict[str, tuple[str, set[str]]] = {}  # by unit: its state, and the lines since it has that
 
         def print_news(rows: list[dict[str, Any]]) -> None:
             for row in rows:
                 line = show.cell(f"{row['unit']}: {row['state']}" + (f": {row['detail']}" if row["detail"] else ""))
-                if printed.get(row["unit"]) != line:
+                state, lines = printed.get(row["unit"], ("", set[str]()))
+                if state != row["state"]:
+                    lines = set()
+                if not lines or (row["detail"] and line not in lines):
                     click.echo(line)
-                    printed[row["unit"]] = line
+                    printed[row["unit"]] = row["state"], lines | {line}
 
         yield print_news

@@ -94,10 +94,8 @@ def app_plan(
 
     try:
         project, units = loading.load(path, name, profiles)
-        files = loading.fixed(session, project, units.files, dry_run=True, pull=pull)
-        release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
+        release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull)
         plan = session.call(app_verbs.PLAN.of(release))
-        imported = loading.import_data(session, project, release, dry_run=True)
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     plan["notes"] = loading.notes(project) + imported
@@ -123,9 +121,7 @@ def app_deploy(
     from ..apps import loading
 
     project, units = loading.load(path, name, profiles)
-    files = loading.fixed(session, project, units.files, dry_run=False, pull=pull)
-    release = app_verbs.DeployArguments(files, project.name, units.replicas, is_named=bool(name))
-    imported = loading.import_data(session, project, release, dry_run=False)
+    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull)
     plan = session.call(app_verbs.DEPLOY.of(release))
     plan["notes"] = loading.notes(project) + imported
     _release(session, plan, no_block, as_json)
@@ -182,12 +178,14 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
     if as_json:
         print_json(plan | {"state": state, "reason": row.get("reason", "")})
     if state == "failed":
-        is_first = not session.call(app_verbs.STATUS(name))["release"]
-        then = "its units were destroyed" if is_first else f"{name} has its previous release"
+        then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
         die(show.cell(f"release {number} was undone, and {then}: {row['reason']}"), FAILED)
-    if row and not as_json:
-        waits = "waits for its canaries: 'argosy unit rollout UNIT promote' continues, 'argosy app rollback' undoes it"
-        click.echo(f"release {number} of {name} {'is live' if row['ended'] else waits}")
+    if row and not as_json and row["ended"]:
+        click.echo(f"release {number} of {name} is live")
+    elif row and not as_json:
+        promote = " and ".join(f"'argosy unit rollout {unit} promote'" for unit in row["canaries"])
+        click.echo(f"release {number} of {name} has healthy canaries: continue with {promote},")
+        click.echo(f"or undo it with 'argosy app rollback {name}'")
 
 
 @app.command("list")

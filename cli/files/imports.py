@@ -6,7 +6,7 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
@@ -44,16 +44,11 @@ def imports_of(project: Project, files: list[UnitFile]) -> dict[str, Path]:
 
 
 def import_folders(
-    session: ClientSession,
-    files: list[UnitFile],
-    imports: Mapping[str, Path],
-    dry_run: bool,
-    check: Callable[[], object] = lambda: None,
+    session: ClientSession, files: list[UnitFile], imports: Mapping[str, Path], dry_run: bool
 ) -> list[str]:
     """Fill each volume that no machine has with its folder; returns notes for the plan, and exits on an error.
 
-    ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.  ``check`` is
-    called before the first import, and exits if the units would be refused.
+    ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.
     """
     known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
     notes, sizes = [], {}
@@ -64,7 +59,6 @@ def import_folders(
             notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}, once")
             sizes[volume] = size
     if sizes and not dry_run:
-        check()
         for volume, size in sizes.items():
             _import(session, files, volume, imports[volume], size)
     return notes

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 
 from msgspec.structs import replace
 
@@ -17,6 +18,7 @@ from .project import ProjectError
 from .records import UNITS_MAX, Change, Contents, Part
 
 _REQUIRES = ("Requires", "Requisite", "BindsTo")
+_STARTS = ("Wants", "Requires", "BindsTo", "Upholds")
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +31,13 @@ class Run:
     is_starting: bool = False  # of a job: its command runs
     is_checked: bool = False  # a health check passes
     is_troubled: bool = False  # it fails its checks, or cannot start; that may pass
+    has_ended: bool = False  # by itself
     restarts: int = 0
+
+    @property
+    def is_ailing(self) -> bool:
+        """Whether it is not well for another reason than that it has only just been started."""
+        return not self.state.well and (self.state.failed or self.is_troubled or self.restarts > 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +49,7 @@ class Seen:
     runs: Mapping[str, Run] = field(default_factory=dict)  # the unit itself, or the instances
     rollout: RolloutRecord | None = None  # the last one
     is_foreign: bool = False  # it does not belong to the application
+    beside: Mapping[str, Run] = field(default_factory=dict)  # the extra instances of a rollout (start-first)
 
     @property
     def active(self) -> RolloutRecord | None:
@@ -73,6 +82,7 @@ def contents_of(
     """The contents of a release; raises :class:`ProjectError`.  ``replicas``: the instances of templates."""
     aliases = {alias: name for name, spec in services.items() for alias in spec.aliases}
 
+    @cache
     def part_of(unit: str) -> str:
         found = (aliases.get(name, name) for name in (unit, names.parse(unit).template))
         return next((name for name in found if name in texts), "")
@@ -85,17 +95,21 @@ def contents_of(
     triggered = {timer.unit for timer in timers.values()}
     triggered |= {unit for spec in specs.values() for unit in named(spec, ("OnFailure", "OnSuccess"))}
     triggered = {aliases.get(unit, unit) for unit in triggered}
+    always = [spec for unit, spec in specs.items() if unit not in triggered]
+    triggered -= {aliases.get(unit, unit) for spec in always for unit in named(spec, _STARTS)}
     graph = Graph({unit: _with_names(spec, aliases) for unit, spec in specs.items()})
     if cycle := graph.cycle(specs):
         raise ProjectError(f"these units would wait for each other for ever: {' after '.join(cycle)}")
-    parts = {}
+    parts, made = {}, dict[str, list[str]]()
+    for unit in specs:
+        made.setdefault(part_of(unit), []).append(unit)
     for name, text in sorted(texts.items()):
         digest = parser.content_hash(text)
         if name in timers:
             units = () if names.parse(name).is_template else (name,)
             parts[name] = Part(text, digest, units, after=_others(name, [part_of(timers[name].unit)]))
             continue
-        spec, own = services[name], [unit for unit in specs if part_of(unit) == name]
+        spec, own = services[name], made.get(name, [])
         parts[name] = Part(
             text,
             digest,
@@ -137,7 +151,7 @@ def _runnable(
             specs[unit] = parser.load_shared(unit, texts[name])
     queue = list(specs.values())
     for spec in queue:  # it grows during the loop
-        for unit in (unit for key in ("Wants", "Requires", "BindsTo", "Upholds") for unit in spec.related.get(key, ())):
+        for unit in (unit for key in _STARTS for unit in spec.related.get(key, ())):
             if unit not in specs and (template := names.parse(unit).template) in services:
                 specs[unit] = parser.load_shared(unit, texts[template])
                 queue.append(specs[unit])
@@ -182,6 +196,7 @@ def order(
     parts = new.parts
     names_ = [name for name in changed if name in parts]
     before = {name: _reachable(name, lambda one: parts[one].after) for name in names_}
+    required = {name: _reachable(name, lambda one: parts[one].requires) for name in names_}
     needed = {other for part in parts.values() if part.units for other in (*part.after, *part.requires)}
     gates = {name for name in names_ if parts[name].is_job and parts[name].units and name in needed}
     down = {name for name in names_ if not any(map(seen[name].is_up, parts[name].units))}
@@ -200,10 +215,22 @@ def order(
                 other
                 for other in first
                 if not (other in before[name] and name in before[other])
-                and not (name in down and name in _reachable(other, lambda one: parts[one].requires))
+                and not (name in down and name in required[other])
             )
         )
     return waits
+
+
+def outdated_for(
+    new: Contents, changed: Mapping[str, Change], waits: Mapping[str, Collection[str]]
+) -> dict[str, list[str]]:
+    """By job, the services that it needs and that are updated only after it has run; ``waits``: from :func:`order`."""
+    parts, updated = new.parts, [name for name in waits if changed[name] is Change.UPDATE]
+    found = {}
+    for job in (name for name in waits if parts[name].is_job):
+        needs = _reachable(job, lambda one: parts[one].after + parts[one].requires)
+        found[job] = [name for name in updated if name in needs and job in waits[name] and not parts[name].is_job]
+    return {job: services for job, services in found.items() if services}
 
 
 def _reachable(name: str, edges: Callable[[str], Collection[str]]) -> set[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from ..records import Record, RolloutPolicy, key_of
+from ..records import Record, RolloutPolicy, UnitRecord, key_of
 
 #: :class:`AppRecord` by application.
 APPS = b"/_argosy/apps/"
@@ -15,6 +15,7 @@ RELEASES = b"/_argosy/app-releases/"
 RELEASES_KEPT = 10
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
 APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 200, 2 * 1024 * 1024, 2_000
+_SET_PREFIX = "app:"
 
 
 def release_key(application: str, number: int) -> bytes:
@@ -24,7 +25,12 @@ def release_key(application: str, number: int) -> bytes:
 
 def set_of(application: str) -> str:
     """``UnitRecord.set`` of an application's units; no set of ``unit apply`` has such a name."""
-    return f"app:{application}"
+    return f"{_SET_PREFIX}{application}"
+
+
+def owner_of(record: UnitRecord) -> str:
+    """The application that has deployed a unit; empty if none has."""
+    return record.set.removeprefix(_SET_PREFIX) if record.set and record.set.startswith(_SET_PREFIX) else ""
 
 
 class Part(Record, frozen=True, omit_defaults=True):
@@ -112,6 +118,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     waits: dict[str, tuple[str, ...]] = {}  # by changed part: those that come first
     progress: dict[str, Progress] = {}
     is_canceled: bool = False  # by an operator: jobs are not waited for
+    #: by part: a machine that fetches its image if none of its units is placed, as between the runs of a job
+    fetch_on: dict[str, str] = {}
 
 
 class AppRecord(Record, frozen=True, omit_defaults=True):

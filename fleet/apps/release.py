@@ -15,8 +15,9 @@ from ..records import Desired, RolloutPhase, RolloutPolicy
 from .parts import Run, Seen
 from .records import RELEASES_KEPT, AppRecord, Change, Contents, Deployment, Part, Phase, Progress, Release, Stage
 
-#: The most edits of one step, each of which is up to three operations of a transaction.
-EDITS_MAX = 30
+#: The most edits of one step, each of which is up to three operations of a transaction, and the characters of their
+#: files after which it takes no more.
+EDITS_MAX, EDIT_CHARS_MAX = 30, 256 * 1024
 #: Seconds for which a new unit must run before the release counts as live, and one whose health check passes.
 SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 #: Seconds after which a release fails whose images have not arrived.
@@ -92,10 +93,13 @@ class _Failure(Exception):
         self.unit = unit
 
 
-def begin(record: AppRecord | None, release: Release, waits: dict[str, tuple[str, ...]]) -> AppRecord:
+def begin(
+    record: AppRecord | None, release: Release, waits: dict[str, tuple[str, ...]], fetch_on: dict[str, str]
+) -> AppRecord:
     """The record of an application whose next release is to be deployed."""
     record = record or AppRecord(())
-    return replace(record, releases=(*record.releases, release), deployment=Deployment(Phase.FETCHING, waits))
+    deployment = Deployment(Phase.FETCHING, waits, fetch_on=fetch_on)
+    return replace(record, releases=(*record.releases, release), deployment=deployment)
 
 
 def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
@@ -125,6 +129,7 @@ class _Turn:
         self._facts, self._now = facts, round(facts.now, 3)
         self._progress = dict(record.deployment.progress)
         self._edits: list[Edit] = []
+        self._chars = 0  # of their files
 
     def take(self) -> Step:
         """The step of the present phase."""
@@ -194,15 +199,17 @@ class _Turn:
     def _advance(self, name: str) -> None:
         part, seen, has_rolled = self._facts.new.parts[name], self._own(name), self._stage(name) is Stage.ROLLING
         rollout = seen.rollout
+        if has_rolled and not seen.hash:
+            raise _Failure(name, "another command has destroyed it")
         if rollout is not None and (has_rolled or seen.active is not None):
             if rollout.new != part.hash:
                 raise _Failure(name, "another command has begun to update it")
             if rollout.cause or rollout.failed or rollout.phase is RolloutPhase.FAILED:
                 why = (rollout.cause or rollout.reason).removeprefix("rolled back, because ")
                 unit, _, rest = why.partition(": ")
-                raise _Failure(unit, rest) if unit in seen.runs else _Failure(name, why)
+                raise _Failure(unit, rest) if unit in seen.runs or "@surge-" in unit else _Failure(name, why)
         if seen.active is not None:
-            for unit, run in seen.runs.items():
+            for unit, run in (*seen.runs.items(), *seen.beside.items()):
                 if run.state.version == part.hash:
                     self._check(unit, run, RESTARTS_MAX)
         elif has_rolled and seen.differs(part):
@@ -210,8 +217,9 @@ class _Turn:
         elif surplus := seen.surplus(part):
             self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif _needs_rollout(name, part, seen):
-            self._change(name, [Roll(name, part, part.policy)], Stage.BEGUN, Stage.ROLLING)
-        else:
+            policy = replace(part.policy, canary=0) if self._release.restores else part.policy
+            self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
+        elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             edits = _puts(name, part, seen, self._skips(part), retries=not has_rolled)
             self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, Stage.STARTED)
 
@@ -229,7 +237,7 @@ class _Turn:
                 if progress.stage is Stage.DONE:
                     continue
                 raise _Failure(unit, "another command has stopped it")
-            self._check(unit, run, FIRST_RESTARTS_MAX if self._release.changes[name] is Change.CREATE else None)
+            self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
             is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
                 raise _Failure(unit, f"it is not well after {part.policy.deadline:g} s: {run.state.reason}")
@@ -238,7 +246,7 @@ class _Turn:
         if progress.stage is not Stage.DONE and all(map(seen.is_up, part.units)):
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, progress.since)
 
-    def _check(self, unit: str, run: Run, restarts_max: int | None) -> None:
+    def _check(self, unit: str, run: Run, restarts_max: int) -> None:
         """Fail the release if a unit has failed; but a unit without a machine first gets the room of obsolete ones."""
         if run.state.unplaced and run.state.failed:
             obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
@@ -249,7 +257,7 @@ class _Turn:
                 return
         if run.state.failed:
             raise _Failure(unit, run.state.reason)
-        if restarts_max is not None and run.restarts >= restarts_max and not run.state.well:
+        if run.restarts >= restarts_max and not run.state.well:
             raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}")
 
     def _own(self, name: str) -> Seen:
@@ -281,6 +289,8 @@ class _Turn:
         part, active = self._facts.old.parts.get(name), seen.active
         if seen.is_foreign or part is None:
             self._change(name, self._deletions([name]), Stage.BEGUN, Stage.RETURNED)
+        elif not seen.hash and seen.runs:  # a destroyed template: its instances return one by one all the same
+            self._add([Put(name, part)])
         elif active is not None:
             leads_back = active.new == part.hash and active.phase is not RolloutPhase.WAITING
             if not leads_back and active.phase is not RolloutPhase.ROLLING_BACK:
@@ -305,13 +315,19 @@ class _Turn:
 
     def _add(self, edits: Sequence[Edit]) -> bool:
         """Add as many edits as fit into the step; returns whether all did."""
-        room = EDITS_MAX - len(self._edits)
-        self._edits += edits[:room]
-        return len(edits) <= room
+        for edit in edits:
+            if self._is_full():
+                return False
+            self._edits.append(edit)
+            self._chars += len(edit.part.content) if isinstance(edit, Put | Roll) else 0
+        return True
+
+    def _is_full(self) -> bool:
+        return len(self._edits) >= EDITS_MAX or self._chars >= EDIT_CHARS_MAX
 
     def _change(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
         """Add the edits of a part, and note the stage that they bring it to."""
-        if len(self._edits) < EDITS_MAX or not edits:
+        if not self._is_full() or not edits:
             self._progress[name] = Progress(wholly if self._add(edits) else partly, self._now)
 
     def _step(self) -> Step:
@@ -324,8 +340,14 @@ class _Turn:
         return Step(replace(self._record, releases=kept, deployment=None), self._edits)
 
 
+def is_at_work(part: Part, seen: Seen) -> bool:
+    """Whether a job is running with another file, which the new one would interrupt."""
+    return part.is_job and any(run.is_starting and run.state.version != part.hash for run in seen.runs.values())
+
+
 def _needs_rollout(name: str, part: Part, seen: Seen) -> bool:
-    is_running = any(run.is_launched for run in seen.runs.values())
+    wanted = set(part.units)
+    is_running = any(run.is_launched and (unit in wanted or not run.has_ended) for unit, run in seen.runs.items())
     return is_running and seen.differs(part) and not part.is_job and not name.endswith(".timer")
 
 
@@ -342,6 +364,8 @@ def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list
         if unit in wanted and (is_stale or is_down):
             again = part.is_job or (run is not None and run.state.failed)
             edits.append(Put(unit, part, Desired.LAUNCHED, again, skips))
+        elif is_stale and run is not None and run.has_ended and not part.is_job:
+            edits.append(Put(unit, part, Desired.LOADED))  # it must not start before its timer says so
         elif is_stale:
             was_started = part.is_job and run is not None and run.is_launched
             edits.append(Put(unit, part, None, was_started, was_started))

@@ -111,5 +111,10 @@ def record_of(claims: Collection[Claim], current: RouteRecord | None, created: M
         return (*differs, created[claim.unit], claim.unit)
 
     first = min(claims, key=rank)
-    successors = {claim.service for claim in claims if family(claim.unit) == family(first.unit)} - {first.service}
+    application = first.service.partition(".")[2]
+    successors = {
+        claim.service
+        for claim in claims
+        if family(claim.unit) == family(first.unit) or (application and claim.service.endswith(f".{application}"))
+    } - {first.service}
     return RouteRecord(first.service, first.tls, tuple(sorted(successors)))

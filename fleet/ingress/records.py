@@ -45,7 +45,8 @@ class RouteRecord(Record, frozen=True):
 
     service: str
     tls: Tls = Tls.DEFAULT
-    #: the services of instances of the same template, while a rollout changes its Service=
+    #: the services of instances of the same template, while a rollout changes its Service=; and those of the same
+    #: application, while a release moves the route
     successors: tuple[str, ...] = ()
 
     def admits(self, service: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from msgspec import Struct
 
@@ -16,25 +16,42 @@ from fleet.apps.records import (
     APPS_MAX,
     PARTS_MAX,
     RELEASE_BYTES_MAX,
+    UNITS_MAX,
     AppRecord,
     Change,
     Contents,
+    Part,
     Phase,
     Release,
     release_key,
 )
 from fleet.records import key_of
+from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
 from fleet.unitfile import diff, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS
 from kernel.errors import BadRequest, Failed, Missing
 
+from ...leader.inventory import placements
+from ...leader.stored_units import StoredUnits
 from ..app_rights import check_release
 from ..call import Call
+from ..fleet_mirror import FleetMirror
 from ..pace import Pace
 from ..verbs.app import DeployArguments, RollbackArguments
 from .app_records import catch_up, contents, find_app, unit_states
-from .edits import EDIT_TRIES, CheckedFiles, check_files, is_timer, parse_related, refuse_cycles, refuse_other_names
+from .edits import (
+    EDIT_TRIES,
+    CheckedFiles,
+    check_files,
+    count_dependencies,
+    is_timer,
+    parse_related,
+    refuse_cycles,
+    refuse_large_instances,
+    refuse_many_dependencies,
+    refuse_other_names,
+)
 from .plans import DIFF_LINES_MAX, PlanRow, predict
 from .route_claims import Reservation, reserve
 from .shipped import require_stored
@@ -61,6 +78,9 @@ class _Draft:
     seen: Mapping[str, Seen]
     changes: dict[str, Change]
     reservation: Reservation | None = None
+    waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    #: by part that gets a new file: the ids of the machines that could take it
+    machines: dict[str, list[str]] = field(default_factory=dict)
 
     @property
     def is_new(self) -> bool:
@@ -105,7 +125,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
             return AppPlan(name, record.releases[-1].number, [], 0, [])
     else:
         raise Failed(f"{name} is changing too fast; nothing was changed, try again")
-    number = _earlier(name, record, args.to)
+    number = _earlier(fleet, name, record, args.to)
     old, pace = contents(fleet, name, number), Pace(call.actor)
     files = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, [])
     for unit, text in files.texts.items():
@@ -118,15 +138,17 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
     return await _begin(call, name, files, old, restores=number)
 
 
-def _earlier(name: str, record: AppRecord, to: int) -> int:
-    """The release to return to.  Repeated rollbacks go further back, not to and fro."""
+def _earlier(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
+    """The release to return to.  Repeated rollbacks go further back, not to and fro, and pass over equal releases."""
     good = {one.number: one for one in record.releases if one.ended and not one.failure}
     if to and to not in good:
         raise Missing(f"{name} has no release {to} that was live; it has {', '.join(map(str, good)) or 'none'}")
     origin = record.current
     while origin in good and good[origin].restores:
         origin = good[origin].restores
-    if not (number := to or max((number for number in good if number < origin), default=0)):
+    live = contents(fleet, name, record.current)
+    others = (number for number in reversed(good) if number < origin and contents(fleet, name, number) != live)
+    if not (number := to or next(others, 0)):
         raise Missing(f"{name} has no earlier release; see 'argosy app releases {name}'")
     return number
 
@@ -158,6 +180,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         for unit, spec in files.services.items()
         if spec.update.on_failure != "rollback"
     )
+    _refuse_large(call.fleet.stored_units(), files, args.replicas)
     try:
         new = parts.contents_of(files.texts, files.services, files.timers, args.replicas)
     except ProjectError as error:
@@ -168,6 +191,14 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         if names.parse(unit).is_template and not part.units and part.replicas is None and not part.is_job
     )
     return files, new
+
+
+def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str, int]) -> None:
+    """Apply the limits of ``unit scale`` to the instances of a release, before they are parsed."""
+    counts = {unit: min(count, UNITS_MAX) for unit, count in replicas.items() if unit in files.services}
+    refuse_large_instances(sum(count * len(files.texts[unit]) for unit, count in counts.items()))
+    more = {unit: max(0, count - len(known.instances(unit))) for unit, count in counts.items()}
+    refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))
 
 
 async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _Draft:
@@ -193,6 +224,8 @@ async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _
         raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
     for unit in new.parts:
         if seen[unit].is_foreign:
+            if unit in known and (owner := unit_states(fleet).owner(unit)):
+                raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
             raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
         if (active := seen[unit].active) is not None:
             raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
@@ -206,23 +239,50 @@ async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _
     claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
     own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
     reservation = await reserve(call, claiming, own) if changes else None
-    return _Draft(name, record, revision, new, seen, changes, reservation)
+    waits = parts.order(new, changes, seen, is_first=record is None or not record.current)
+    given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
+    machines = await _qualified(call, {unit: new.parts[unit] for unit in given})
+    return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines)
+
+
+async def _qualified(call: Call, given: Mapping[str, Part]) -> dict[str, list[str]]:
+    """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
+    found, pace = dict[str, list[str]](), Pace(call.actor)
+    snapshot = placements(call.fleet.items, {}, call.wall()) if given else Placements()
+    for name, part in given.items():
+        spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
+        refusals = {m: lasting_refusal(spec, one, snapshot.volumes) for m, one in sorted(snapshot.machines.items())}
+        found[name] = [machine for machine, why in refusals.items() if not why]
+        if refusals and not found[name] and (part.units or not names.parse(name).is_template):
+            reasons = sorted(set(refusals.values()))
+            why = NO_ENGINE_ANYWHERE if reasons == [NO_ENGINE] else "; ".join(reasons[:3])
+            raise Failed(f"{name}: no machine can take it: {why}; nothing was changed")
+        await pace.spend(len(part.content) + 20 * len(refusals))
+    return found
+
+
+def _fetch_on(fleet: FleetMirror, draft: _Draft, rows: list[PlanRow]) -> dict[str, str]:
+    """For containers that the release does not place before it starts them: where each will probably run."""
+    found = {}
+    for row in rows:
+        part, machines = draft.new.parts.get(row.unit), draft.machines.get(row.unit)
+        if part is not None and part.has_image and machines and not (part.units and row.change == Change.CREATE):
+            planned = row.machine.split(",")
+            found[row.unit] = next((one for one in machines if fleet.machine_name(one) in planned), machines[0])
+    return found
 
 
 async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, restores: int = 0) -> AppPlan:
     for _ in range(EDIT_TRIES):
         draft = await _draft(call, name, files, new)
-        answer = await _plan(call, draft, files)
+        answer = await _plan(call, draft, files, is_rollback=bool(restores))
         if not draft.is_new:
             return answer
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
-        waits = parts.order(new, draft.changes, draft.seen, is_first=draft.record is None or not draft.record.current)
+        begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows))
         key = key_of(APPS, name)
         guards = [commands.modified_at(key, draft.revision)]
-        steps = [
-            commands.put(key, release.begin(draft.record, entry, waits).dump()),
-            commands.put(release_key(name, draft.number), new.dump()),
-        ]
+        steps = [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
         if draft.reservation is not None:
             guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
         if revision := await call.transaction(guards, steps):
@@ -232,7 +292,7 @@ async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, rest
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
 
 
-async def _plan(call: Call, draft: _Draft, files: CheckedFiles) -> AppPlan:
+async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: bool = False) -> AppPlan:
     """The rows of a plan: one for each file, with the machines of its units."""
     fleet, pace, rows = call.fleet, Pace(call.actor), {}
     for name in sorted({*draft.new.parts, *draft.changes}):
@@ -242,7 +302,7 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles) -> AppPlan:
             if part.replicas is not None and part.replicas != draft.seen[name].replicas:
                 row.reason = f"{part.replicas} instances"
             elif part.is_job:
-                row.reason = "a job" if part.units else "a job that is not run now"
+                row.reason = "a job" if part.units and not is_rollback else "a job that is not run now"
             if change is Change.UPDATE and stored is not None:
                 row.diff = diff.lines(unmarked(stored.content), unmarked(part.content))[:DIFF_LINES_MAX]
                 await pace.spend(len(part.content))
@@ -255,4 +315,10 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles) -> AppPlan:
             row = rows[owner[one.unit]]
             row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))
             row.reason = one.reason or row.reason
-    return AppPlan(draft.name, draft.number, list(rows.values()), len(draft.changes), files.warnings)
+    warnings = [
+        f"{job} runs before {', '.join(services[:5])} {'is' if len(services) == 1 else 'are'} updated, so that its "
+        "failure changes no service; if it needs the new version, deploy that first"
+        for job, services in parts.outdated_for(draft.new, draft.changes, draft.waits).items()
+        if not is_rollback
+    ]
+    return AppPlan(draft.name, draft.number, list(rows.values()), len(draft.changes), files.warnings + warnings)

@@ -12,9 +12,10 @@ from brain import commands
 from fleet.apps.parts import Seen
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Change, Contents, Deployment, Part, Phase, Release, Stage
+from fleet.apps.release import is_at_work
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.unitfile import names
-from kernel.errors import Failed
+from kernel.errors import Failed, Missing
 
 from ...replica.messages import ReplicaError
 from ..access import Forbidden
@@ -108,7 +109,9 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
             pass  # nothing has changed
     record, services, token = progress()
     stored = fleet.stored_units()
-    units = [unit for row in services for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
+    states = unit_states(fleet)
+    own = [row for row in services if row.unit not in stored or states.owner(row.unit) == name]
+    units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
     instances = rows(fleet, [unit for unit in units if not names.parse(unit).is_template])
     row, history = _summary(fleet, name, record, services), _releases(record)
     return AppStatus(
@@ -153,19 +156,16 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
     for unit, part in sorted(parts.items()):
         one = seen[unit] if not seen[unit].is_foreign else Seen()
         is_scaled = deployment is None and one.replicas != part.replicas  # by hand
-        own = [run for run in one.runs if one.runs[run].is_launched and not (part.is_job and not part.units)]
+        is_timed = not part.units and part.replicas is None  # its units count only while they run as services
+        own = [
+            u for u, run in one.runs.items() if run.is_launched and not (is_timed and (part.is_job or run.has_ended))
+        ]
         units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
         down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
         if deployment is not None and unit in newest.changes:
-            state = _stage(unit, deployment, one, part) or state
-            if one.active is not None:
-                detail = one.active.reason
-            elif state == "waiting":
-                first = [o for o in deployment.waits.get(unit, ()) if not _has_passed(deployment, o)]
-                detail = f"for {', '.join(first)}" if first else ""
-            elif state in ("fetching", "undone"):
-                detail = next((run.state.reason for run in one.runs.values() if not run.is_placed), "")
+            if stage := _stage(unit, deployment, one, part):
+                state, detail = stage, _about_stage(unit, stage, deployment, one, part)
         found.append(
             ServiceRow(unit, "unknown" if fleet.is_outdated else state, len(units), len(units) - len(down), detail)
         )
@@ -182,7 +182,10 @@ def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tup
         return "failed" if first.failed else "degraded", f"{ailing[0]}: " * (len(units) > 1) + first.reason
     if down:
         return "stopped" if len(down) == len(units) else "degraded", f"not started: {', '.join(down[:5])}"
-    state = "idle" if not units else "completed" if part.is_job else "running"
+    if failed := [run.state.reason for run in seen.runs.values() if run.state.failed and not units]:
+        return "idle", f"its last run has failed: {failed[0]}"
+    has_ended = part.is_job or all(seen.runs[unit].has_ended for unit in units)
+    state = "idle" if not units else "completed" if has_ended else "running"
     return state, "its file is not that of the release" if seen.differs(part) else ""
 
 
@@ -202,6 +205,20 @@ def _stage(unit: str, deployment: Deployment, seen: Seen, part: Part) -> str:
     if stage in (None, Stage.PLACED):
         return "waiting"
     return "" if stage in (Stage.UP, Stage.DONE) else "updating" if stage is Stage.ROLLING else "starting"
+
+
+def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part) -> str:
+    """What a part is waiting for; the ordinary steps of a start are not worth a word."""
+    if stage == "waiting":
+        if first := [other for other in deployment.waits.get(unit, ()) if not _has_passed(deployment, other)]:
+            return f"for {', '.join(first[:5])}"
+        return "for the end of its present run" if is_at_work(part, seen) else ""
+    if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
+        return "the job is not interrupted; 'argosy app rollback' stops it"
+    for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
+        if run.is_ailing and run.is_launched:
+            return f"{name}: " * (name != unit) + run.state.reason
+    return seen.active.reason if seen.active is not None else ""
 
 
 def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[ServiceRow]) -> AppRow:
@@ -266,9 +283,10 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     deletes = args.volumes or args.secrets
     if call.keeps_rights and deletes:
         raise Forbidden("only administrators delete volumes and secrets")
+    is_gone = False
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
-        if deletes and key not in fleet.items(APPS):
+        if is_gone := deletes and key not in fleet.items(APPS):
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
@@ -287,6 +305,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     own = sorted({volume for volume, _ in copies})
     listed = await secrets.list_names(call, Arguments()) if args.secrets else []
     gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
+    if is_gone and not gone and not own:
+        raise Missing(f"unknown application {name}, and nothing of it is left to delete")
     for secret in gone:
         await secrets.delete(call, SecretArguments(secret))
     return Removed(name, own if args.volumes else [], [] if args.volumes else own, gone)

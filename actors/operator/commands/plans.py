@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps.records import owner_of
 from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
 from fleet.scheduling import placement
@@ -148,6 +149,11 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     origin = _origin(args)
     verdict = _judge(units, files, group, origin)
     warnings = checked.warnings + (_about_kept(units, verdict, group, args.origin is None) if args.prune else [])
+    warnings += [
+        f"{unit} belongs to the application {owner}, whose next deployment restores its file"
+        for unit in sorted(files.keys() & units.keys())
+        if (owner := owner_of(units[unit].record))
+    ]
     if args.prune:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
@@ -379,16 +385,22 @@ def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str])
         stored = units[unit].record if unit in units else None
         record = stored or _created(made, units, unit)
         runs = not names.parse(unit).is_template and unit not in made.timed
+        if not _is_of_application(units, unit):
+            origin = made.origin if made.origin.place else record.origin if record.set == group else None
+            record = replace(record, set=group, origin=origin)
         changed = replace(
             record,
-            set=group,
-            origin=made.origin if made.origin.place else record.origin if record.set == group else None,
             replicas=made.counts.get(unit, record.replicas),
             desired=Desired.LOADED if unit in held else Desired.LAUNCHED if runs else record.desired,
         )
         if changed != stored:
             edits[unit] = commands.put(key, changed.dump())
     return edits
+
+
+def _is_of_application(units: StoredUnits, unit: str) -> bool:
+    """Whether a unit, or the template of a new instance, belongs to an application; no set takes it from there."""
+    return bool((source := units.source(unit)) and owner_of(units[source].record))
 
 
 def _created(made: ApplyPlan, units: StoredUnits, unit: str) -> UnitRecord:

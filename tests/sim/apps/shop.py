@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
+from fleet.container.arguments import ContainerRun
+from fleet.records import UNITS, UnitRecord, name_in
 from fleet.workloads import Ended, Process, Started
 from runners.sim.processes import SimHandle
 
@@ -35,6 +37,26 @@ def files(db: str = "1", migrate: str = "1", web: str = "1", **more: str) -> lis
     return [{"name": f"shop-{name}.service", "content": text} for name, text in texts.items()]
 
 
+def arguments(texts: dict[str, str], replicas: int = 2) -> dict[str, Any]:
+    """Those of ``app.deploy``; each template gets the same number of instances."""
+    named = {f"shop-{name}" + ".service" * ("." not in name): text for name, text in texts.items()}
+    return {
+        "name": "shop",
+        "files": [{"name": name, "content": text} for name, text in named.items()],
+        "replicas": {name: replicas for name in named if "@." in name},
+    }
+
+
+def service(version: str = "1", more: str = "", update: str = "") -> str:
+    """A file like that of db, with further sections and parts of ``Update=``."""
+    return DB.format(version).replace("deadline 30s", f"deadline 30s, {update}") + more
+
+
+def container(tag: str, more: str = "") -> str:
+    """A container; the simulator cannot pull the tag ``missing``."""
+    return f"[Container]\nImage=r.example/app:{tag}\nNetwork=none\n{_OWN}Update=monitor 1s\n{more}"
+
+
 class Shop:
     """Deploys the application, and records which versions were started."""
 
@@ -46,7 +68,15 @@ class Shop:
 
         def run_version(handle: SimHandle, step: str, command: Any) -> None:
             shim = handle._shim
-            if shim is None or not shim.alive or handle._closed or not isinstance(command, Process):
+            if shim is not None and isinstance(command, ContainerRun):
+                self._last[shim.unit, shim.workloads.machine.name] = command.create["Image"].rpartition(":")[2]
+            if (
+                shim is None
+                or not shim.alive
+                or handle._closed
+                or not isinstance(command, Process)
+                or not shim.unit.startswith("shop-")
+            ):
                 run(handle, step, command)
                 return
             program, version = command.argv
@@ -69,6 +99,17 @@ class Shop:
 
         monkeypatch.setattr(SimHandle, "run", run_version)
 
+    def complete(self, unit: str) -> None:
+        """Let the container of a job exit with 0."""
+        self.stage.wait(lambda: bool(self.fleet.books.running.get(unit)))
+        machine = self.stage.machine(self.stage.where(unit.removesuffix(".service")))
+        shim = machine.place.shims[unit]
+        main, shim.main = shim.main, None
+        self.fleet.books.ended(unit, machine.name)
+        shim.ends["main"] = event = Ended(main.step, True, 0)
+        shim.emit(event)
+        shim.end(0)
+
     def begin(self, replicas: int = 3, **versions: str) -> dict[str, Any]:
         plan: dict[str, Any] = self.fleet.do(
             "app.deploy", name="shop", files=files(**versions), replicas={"shop-web@.service": replicas}
@@ -80,6 +121,27 @@ class Shop:
         self.started.clear()
         self.begin(replicas, **versions)
         return self.ended()
+
+    def release(self, texts: dict[str, str], replicas: int = 2) -> dict[str, Any]:
+        """Begin a release with any files, by names like ``web@`` and ``backup.timer``; returns its plan."""
+        self.started.clear()
+        plan: dict[str, Any] = self.fleet.do("app.deploy", **arguments(texts, replicas))
+        return plan
+
+    def outcome(self, texts: dict[str, str], replicas: int = 2) -> str:
+        """Deploy any files; returns why the release has failed, or nothing."""
+        self.release(texts, replicas)
+        return str(self.ended()["reason"])
+
+    def states(self) -> dict[str, str]:
+        return {
+            row["unit"].removeprefix("shop-").removesuffix(".service"): row["state"]
+            for row in self.status()["services"]
+        }
+
+    def stored(self) -> dict[str, UnitRecord]:
+        live = self.fleet.machines[0].host.raft.view.store.live
+        return {name_in(UNITS, key): UnitRecord.load(item.value) for key, item in live.items() if key.startswith(UNITS)}
 
     def ended(self, seconds: float = 60.0) -> dict[str, Any]:
         deadline = self.world.now + seconds
@@ -104,7 +166,7 @@ class Shop:
         return {
             unit.removeprefix("shop-").removesuffix(".service"): "+".join(self._last[unit, m] for m in machines)
             for unit, machines in self.fleet.books.running.items()
-            if machines and "migrate" not in unit
+            if machines and unit.startswith("shop-") and "migrate" not in unit
         }
 
     def settles_on(self, db: str = "1", web: str = "1", replicas: int = 3, **more: str) -> None:

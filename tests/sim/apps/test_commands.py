@@ -11,7 +11,9 @@ import pytest
 
 from actors.operator.access import FromToken
 from actors.operator.command import Command
+from fleet.records import SECRETS
 
+from ..files.site import stored, until
 from ..shell import Shell, open_shell
 
 DB = "[Service]\nExecStart=/bin/serve 1\nUser=app\n[X-Argosy]\nUpdate=monitor 0s\n"
@@ -52,6 +54,78 @@ def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shel
     shell.ok("app", "logs", "shop", "web")
     shell.ok("app", "remove", "shop")
     assert shell.units() == {"blog-db", "blog-web@", "blog-web@1", "blog-web@2"}
+
+
+@pytest.mark.thorough
+def test_a_refused_deployment_sets_no_secret(shell: Shell, shop: Path) -> None:
+    (shop / "secrets").mkdir()
+    (shop / "secrets/pw").write_text("first")
+    (shop / "db.service").write_text(DB + "Secret=pw\n")
+    (shop / "bad.service").write_text(DB + "Colour=blue\n")
+    assert shell.run("app", "deploy", shop).exit_code == 2 and not stored(shell, SECRETS)
+    (shop / "bad.service").unlink()
+    shell.ok("app", "deploy", shop, "--no-block")
+    before = stored(shell, SECRETS)
+    (shop / "secrets/pw").write_text("second")
+    assert "is being deployed" in shell.run("app", "deploy", shop).stderr and stored(shell, SECRETS) == before
+
+
+@pytest.mark.thorough
+def test_progress_has_few_lines_and_names_the_canaries(shell: Shell, shop: Path) -> None:
+    (shop / "web@.service").write_text(WEB.replace("monitor 0s", "monitor 1s, canary 1"))
+    lines = [line for line in shell.ok("app", "deploy", shop).splitlines() if line.startswith("shop-web@.service:")]
+    states = ["waiting: for shop-db.service", "starting", "running"]
+    assert [line.partition(": ")[2] for line in lines] in (
+        states,
+        ["waiting", *states],
+        states[1:],
+        ["waiting", *states[1:]],
+    )
+    (shop / "web@.service").write_text((shop / "web@.service").read_text().replace("serve 1", "serve 2"))
+    assert "'argosy unit rollout shop-web@.service promote'" in shell.ok("app", "deploy", shop)
+    assert shell.ok("app", "rollback", "shop") == "release 2 of shop is undone\n"
+
+
+@pytest.mark.thorough
+def test_an_interrupted_command_leaves_the_release_to_the_cluster(shell: Shell, shop: Path) -> None:
+    def interrupt(verb: str, args: dict[str, Any]) -> Any:
+        if verb == "app.status":
+            raise KeyboardInterrupt
+        return shell.ask(verb, args)
+
+    shell.relay = interrupt
+    result = shell.run("app", "deploy", shop)
+    assert result.exit_code == 130 and "the cluster goes on with release 1" in result.stderr
+    until(shell, lambda: shell.ask("app.list", {})[0]["state"] == "running")
+
+
+@pytest.mark.thorough
+def test_volumes_and_secrets_stay_unless_their_removal_is_asked_for(shop: Path) -> None:
+    def left() -> list[str]:
+        volumes = [row["volume"] for row in shell.ask("volume.list", {})]
+        return sorted(volumes + [row["name"] for row in shell.ask("secret.list", {})])
+
+    (shop / "secrets").mkdir()
+    (shop / "secrets/pw").write_text("first")
+    (shop / "store.container").write_text(
+        "[Container]\nImage=r.example/db\nNetwork=none\nVolume=data:/data\nSecret=pw\n"
+    )
+    with open_shell() as shell:
+        shell.fleet.has_engines = True
+        shell.fleet.machines[0].crash(power=True)
+        shell.fleet.machines[0].start()
+        shell.world.run(10.0)
+        for name in ("shop", "shop-x"):
+            shell.ok("app", "deploy", shop, "--name", name)
+            shell.fleet.data["m1"][f"{name}.data"] = b"rows"
+        assert shell.ok("app", "remove", "shop") == "shop is removed\nkept volumes: shop.data\n"
+        assert left() == ["shop-x.data", "shop-x.pw", "shop.data", "shop.pw"]
+        assert "deleted secrets: shop.pw" in shell.ok("app", "remove", "shop", "--secrets")
+        assert "deleted volumes: shop.data" in shell.ok("app", "remove", "shop", "--volumes")
+        assert left() == ["shop-x.data", "shop-x.pw"] and list(shell.fleet.data["m1"]) == ["shop-x.data"]
+        assert "unknown application shpo" in shell.run("app", "remove", "shpo", "--volumes").stderr
+        shell.ok("app", "remove", "shop-x", "--volumes", "--secrets")
+        assert not left() and not shell.fleet.data["m1"] and not stored(shell, SECRETS)
 
 
 def test_an_operator_runs_and_deploys_only_its_application(shell: Shell, shop: Path) -> None:

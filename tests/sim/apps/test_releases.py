@@ -78,7 +78,7 @@ def test_a_release_excludes_others_and_a_rollback_cancels_it(shop: Shop) -> None
     shop.fleet.do("app.rollback", name="shop")
     assert shop.ended()["reason"] == "an operator asked for it"
     shop.settles_on()
-    shop.fleet.do("unit.submit", files=files(cache="1")[-1:])
+    shop.stage.put(**{"shop-cache": ""})
     assert "does not belong to shop" in shop.refusal("app.deploy", name="shop", files=files(cache="1"))
     other = shop.refusal("app.deploy", name="shop", files=files(blog="1")[-1:], is_named=False)
     assert "seems to be another project" in other

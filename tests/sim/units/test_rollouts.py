@@ -9,7 +9,7 @@ import pytest
 
 from actors.operator.table import COMMANDS
 from kernel.sim import Faults, World
-from runners.sim.processes import IMAGE_S
+from runners.sim.processes import IMAGE_S, SimContainers
 
 from ..fleet import Fleet
 from ..stage import Stage
@@ -352,7 +352,9 @@ def test_a_new_image_is_fetched_before_an_instance_is_replaced(containers: Stage
     assert "api:2" in containers.fleet.do("unit.cat", unit="api@4")
 
 
-def test_a_paused_update_fetches_its_image_again_when_it_is_resumed(containers: Stage) -> None:
+def test_a_paused_update_fetches_its_image_again_when_it_is_resumed(
+    containers: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An operator who has pushed the missing image meanwhile need not start over."""
     begun = len(containers.log())
     containers.fleet.do("unit.update", files=[image("missing", "on-failure pause")])
@@ -360,6 +362,9 @@ def test_a_paused_update_fetches_its_image_again_when_it_is_resumed(containers: 
     containers.fleet.do("unit.rollout", unit="api@", action="resume")
     assert until(containers, "rolling")["reason"] != "paused"
     assert "manifest unknown" in until(containers, "paused")["reason"] and len(containers.log()) == begun
+    monkeypatch.setattr(SimContainers, "fetch", lambda _, unit, source, done: done(""))
+    containers.fleet.do("unit.rollout", unit="api@", action="resume")
+    until(containers, "done")
 
 
 def test_machines_of_the_previous_version_are_updated_as_before(
