@@ -81,7 +81,8 @@ class ImageCopier(StoreClient):
         leases = await self.ask_all([(self.raft_ref, Range(key_of(ALIVE, one))) for one in others], SOURCES_S)
         lost = {one for one, got in zip(others, leases, strict=True) if isinstance(got, BaseException) or not got[1]}
         controls = [self._router.ref(machine, "control") for machine in sorted(others, key=lost.__contains__)]
-        return [LayerStore(self, self._images), *(RemoteStore(self, control, LAYER) for control in controls)]
+        here = LayerStore(self, self._images, compresses=False)
+        return [here, *(RemoteStore(self, control, LAYER) for control in controls)]
 
     async def _copy(self, blobs: Iterable[str], sink: Sink, is_wanted: Callable[[], bool] = lambda: True) -> None:
         async def report(_: Progress) -> bool:

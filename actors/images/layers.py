@@ -14,12 +14,14 @@ from ..blobs.kinds import LAYER
 from ..blobs.pieces import DAMAGED, Piece, Position
 
 T = TypeVar("T")
+#: The size of the samples that show whether a piece is worth compressing, and their distance.
+SAMPLE_BYTES, SAMPLE_STEP = 4 * 1024, 128 * 1024
 
 
 def packed(name: str, offset: int, data: bytes, is_last: bool) -> Piece:
-    """A piece, which is compressed if that makes it smaller."""
-    smaller = zlib.compress(data, 1)
-    if len(smaller) < len(data):
+    """A piece, which is compressed if that makes it smaller.  Compressed data would take the longest to try."""
+    sample = b"".join(data[at : at + SAMPLE_BYTES] for at in range(0, len(data), SAMPLE_STEP))
+    if len(zlib.compress(sample, 1)) < len(sample) * 0.95 and len(smaller := zlib.compress(data, 1)) < len(data):
         return Piece(name, offset, smaller, is_last, inflated=len(data))
     return Piece(name, offset, data, is_last)
 
@@ -49,17 +51,18 @@ async def in_thread(turns: Turns, images: Images, work: Callable[[], T]) -> T:
 class LayerStore:
     """This machine's blobs as a :class:`~actors.blobs.pieces.BlobStore`.  Writing needs the ticket of a claim."""
 
-    def __init__(self, turns: Turns, images: Images, ticket: str = "") -> None:
+    def __init__(self, turns: Turns, images: Images, ticket: str = "", compresses: bool = True) -> None:
         self._turns = turns
         self._images = images
         self._ticket = ticket
+        self._piece = packed if compresses else Piece
 
     async def read(self, positions: list[Position]) -> list[Piece]:
         """The pieces that this machine has."""
 
         def read() -> list[Piece]:
             found = ((at, self._images.layers.read(at.name, at.offset, LAYER.piece_bytes_max)) for at in positions)
-            return [packed(at.name, at.offset, *part) for at, part in found if part is not None]
+            return [self._piece(at.name, at.offset, *part) for at, part in found if part is not None]
 
         return await in_thread(self._turns, self._images, read)
 
@@ -85,7 +88,7 @@ class EngineSink:
         """Wait until the engine can take more."""
         (piece,) = pieces
         try:
-            data = await in_thread(self._turns, self._images, lambda: unpacked(piece))
+            data = await in_thread(self._turns, self._images, lambda: unpacked(piece)) if piece.inflated else piece.data
         except CodedError as error:  # a stream cannot begin again
             raise Failed(str(error)) from None
         await self._turns.outcome(lambda done: self._download.send(data, piece.is_last, done))

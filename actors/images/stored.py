@@ -12,7 +12,19 @@ from fleet.apps.records import RELEASES, Contents
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.images.usage import Usage
-from fleet.records import ALIVE, PLACES, UNITS, VERSIONS, PlaceRecord, UnitRecord, key_of, load_versions, name_in
+from fleet.records import (
+    ALIVE,
+    ORDERS,
+    PLACES,
+    UNITS,
+    VERSIONS,
+    Orders,
+    PlaceRecord,
+    UnitRecord,
+    key_of,
+    load_versions,
+    name_in,
+)
 from kernel.turns import Turns
 
 from ..operator.pace import Pace
@@ -43,7 +55,15 @@ def _items(store: Store, prefix: bytes) -> dict[str, Item]:
 def keepers(store: Store, status: ReplicaStatus) -> list[str]:
     """The machines that may keep images now."""
     alive = {machine for machine in (*status.voters, *status.learners) if key_of(ALIVE, machine) in store.live}
-    return copies.keepers(status.voters, status.learners, alive)
+    voters = alive.intersection(status.voters)
+    return copies.keepers(voters, alive - voters, {machine for machine in voters if _is_drained(store, machine)})
+
+
+def _is_drained(store: Store, machine: str) -> bool:
+    """Whether an operator has drained a machine, perhaps to remove it.  After an update it returns by itself."""
+    item = store.live.get(key_of(ORDERS, machine))
+    drain = Orders.load(item.value).drain if item is not None else None
+    return drain is not None and drain.by is None
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,14 +12,18 @@ from .records import ImageRecord
 COPIES = 2
 #: Seconds for which a copy may be missing before the first machine replaces it, and until each further one tries.
 REPLACE_S = 10.0
-#: Seconds after its push during which only ``image prune`` removes an image: a unit may be about to name it.
+#: Seconds after its push during which an unused image stays: a unit may be about to name it.
 NEW_S = 3600.0
 
 
-def keepers(voters: Collection[str], standbys: Collection[str], alive: Collection[str]) -> list[str]:
-    """The machines that may keep images now.  Agents reach only voters, so standbys count only if those are too few."""
-    found = sorted(machine for machine in voters if machine in alive)
-    return found if len(found) >= COPIES else found + sorted(machine for machine in standbys if machine in alive)
+def keepers(voters: Collection[str], standbys: Collection[str], drained: Collection[str]) -> list[str]:
+    """Those of the live machines that may keep images now: the voters that are not drained.
+
+    If these are too few, drained ones fill up, and only then standbys, which agents do not reach.
+    """
+    found = sorted(machine for machine in voters if machine not in drained)
+    found += sorted(machine for machine in voters if machine in drained)[: max(COPIES - len(found), 0)]
+    return found if len(found) >= COPIES else found + sorted(standbys)
 
 
 def holders(image: ImageRecord, able: Collection[str]) -> tuple[str, ...]:
@@ -62,12 +66,14 @@ def choose(blobs: Mapping[str, int], surveys: Mapping[str, Survey], voters: Coll
 
 
 def expired(unused: Mapping[str, ImageRecord], tagged: Collection[str], now: float, shortage: int) -> Sequence[str]:
-    """The unused images to remove: those without a tag, and the oldest others until ``shortage`` bytes are free."""
-    old = sorted((image.pushed, digest) for digest, image in unused.items() if now - image.pushed >= NEW_S)
-    found = [digest for _, digest in old if digest not in tagged]
-    shortage -= sum(unused[digest].size for digest in found)
-    for _, digest in old:
-        if digest in tagged and shortage > 0:
+    """The unused images to remove: old ones without a tag, and others until ``shortage`` bytes are free.
+
+    Those without a tag go first, the oldest first.  A new image with a tag always stays.
+    """
+    found = []
+    for digest in sorted(unused, key=lambda digest: (digest in tagged, unused[digest].pushed, digest)):
+        is_old, is_short = now - unused[digest].pushed >= NEW_S, shortage > 0
+        if (is_old and is_short) if digest in tagged else (is_old or is_short):
             found.append(digest)
             shortage -= unused[digest].size
     return found

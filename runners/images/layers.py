@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 from fleet.images import names
 from fleet.images.port import Layers, Survey
@@ -36,6 +37,8 @@ _TICKET = re.compile(r"[0-9a-f]{32}")
 class _Claim:
     blobs: dict[str, int]
     used: float
+    #: for each blob that is being written: the bytes so far, and their hash
+    hashes: dict[str, tuple[int, hashlib._Hash]]
 
 
 class LayerFiles(Layers):
@@ -52,6 +55,12 @@ class LayerFiles(Layers):
         self._claims: dict[str, _Claim] = {}
         self._removable: set[str] = set()
         self._verified: dict[str, tuple[int, float]] = {}  # the file's time of modification, and when
+        self._busy: WeakValueDictionary[Path, threading.Lock] = WeakValueDictionary()
+
+    def _turn(self, path: Path) -> threading.Lock:
+        """The lock that lets one thread at a time write or verify a file."""
+        with self._lock:
+            return self._busy.setdefault(path, threading.Lock())
 
     def _path(self, digest: str) -> Path:
         if not names.DIGEST.fullmatch(digest):
@@ -93,7 +102,8 @@ class LayerFiles(Layers):
                 raise CodedError("overloaded", f"pushes_max: {CLAIMS_MAX} pushes are unfinished; try again later")
             if sum(blobs[digest] for digest in missing) > max(survey.room, 0):
                 raise self._no_space()
-            self._claims[ticket] = _Claim(dict(blobs), self._clock())
+            hashes = self._claims[ticket].hashes if ticket in self._claims else {}
+            self._claims[ticket] = _Claim(dict(blobs), self._clock(), hashes)
             self._removable.difference_update(blobs)
             return missing
 
@@ -124,25 +134,36 @@ class LayerFiles(Layers):
         size, end = claim.blobs.get(digest, -1), offset + len(data)
         if end > size or (is_last and end < size):
             raise CodedError("damaged", f"{digest:.80} does not have the size that the image's manifest gives it")
-        if self._space(self._folder).room < len(data):
-            self.release(ticket)
-            raise self._no_space()
+        path = self._incoming_path(ticket, digest)
+        with self._turn(path):
+            if _size(self._path(digest)) == size:  # the last piece was repeated, or another push was faster
+                path.unlink(missing_ok=True)
+                return
+            written, hashed = claim.hashes[digest] if offset and digest in claim.hashes else (0, hashlib.sha256())
+            if offset > written:
+                raise BadRequest(f"the pieces of {digest} are not in order")
+            if self._space(self._folder).room < len(data):
+                self.release(ticket)
+                raise self._no_space()
+            new = data[written - offset :]  # a piece whose answer was lost is sent again
+            self._append(path, written, new)
+            hashed.update(new)
+            claim.hashes[digest] = written + len(new), hashed
+            if is_last:
+                del claim.hashes[digest]
+                self._complete(path, digest, f"sha256:{hashed.hexdigest()}")
+
+    def _append(self, path: Path, offset: int, data: bytes) -> None:
         for folder in (self._folder, self._blobs, self._incoming):
             folder.mkdir(mode=0o700, exist_ok=True)
-        path = self._incoming_path(ticket, digest)
-        if offset > max(_size(path), 0):
-            raise BadRequest(f"the pieces of {digest} are not in order")
         with open(path, "r+b" if offset else "wb") as file:
             file.seek(offset)
             file.write(data)
-            file.truncate()
             file.flush()
             os.fdatasync(file.fileno())  # gigabytes of dirty pages would delay the syncs of the Raft log
-        if is_last:
-            self._complete(path, digest)
 
-    def _complete(self, path: Path, digest: str) -> None:
-        if _digest(path) != digest:
+    def _complete(self, path: Path, digest: str, found: str) -> None:
+        if found != digest:
             path.unlink()
             raise CodedError("damaged", f"the data of {digest} has another digest")
         with self._lock:
@@ -156,8 +177,10 @@ class LayerFiles(Layers):
 
     def read(self, digest: str, offset: int, count: int) -> tuple[bytes, bool] | None:
         try:
-            if not offset and not self._verify(digest):
-                return None
+            if not offset:
+                with self._turn(self._path(digest)):  # in a rollout, all machines ask at once
+                    if not self._verify(digest):
+                        return None
             with open(self._path(digest), "rb") as file:
                 data = os.pread(file.fileno(), count, offset)
                 return data, offset + len(data) >= os.fstat(file.fileno()).st_size
