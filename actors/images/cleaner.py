@@ -11,6 +11,7 @@ from functools import partial
 from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Store
@@ -51,7 +52,8 @@ class ImageCleaner(StoreClient):
         self._due = 0.0
 
     def on_start(self) -> None:
-        """Check regularly."""
+        """Check regularly, and when a pull makes space short."""
+        self._images.on_shortage(self.in_turn(self._check))
         self.every(CHECK_S, self._check)
 
     async def _check(self) -> None:
@@ -62,18 +64,27 @@ class ImageCleaner(StoreClient):
     async def _on_clean(self, message: Clean) -> Cleaned:
         while self._is_cleaning:  # one at a time: ``Layers.remove`` refers to the last listing
             await self.sleep(TURN_S)
-        self._is_cleaning, freed = True, 0
+        self._is_cleaning = True
         is_due = message.everything or self.now() >= self._due
         if is_due:
             self._due = self.now() + CLEAN_S
         try:
-            if not isinstance(self.raft_ref.view, Voters):
-                freed = await self._clean_disk(is_due, message.needed)
-            return Cleaned(freed, await self._clean_engine(is_due, message.everything))
-        except UNAVAILABLE as error:
-            return Cleaned(freed, problem=str(error))
+            return await self._clean(message, is_due)
         finally:
             self._is_cleaning = False
+
+    async def _clean(self, message: Clean, is_due: bool) -> Cleaned:
+        """The engine comes first: if it shares a disk with the cluster's copies, those are the ones to keep."""
+        try:
+            cleaned = Cleaned(images=await self._clean_engine(is_due, message))
+        except UNAVAILABLE as error:
+            cleaned = Cleaned(problem=str(error))
+        if isinstance(self.raft_ref.view, Voters):
+            return cleaned
+        try:
+            return replace(cleaned, bytes=await self._clean_disk(is_due, message.needed))
+        except UNAVAILABLE as error:
+            return replace(cleaned, problem=str(error))
 
     async def _work(self, work: Callable[[], T]) -> T:
         return await in_thread(self, self._images, work)
@@ -118,20 +129,25 @@ class ImageCleaner(StoreClient):
 
     # -- the engine's images -----------------------------------------------------------------------
 
-    async def _clean_engine(self, is_due: bool, everything: bool) -> list[str]:
+    async def _clean_engine(self, is_due: bool, message: Clean) -> list[str]:
         """Images of registries stay while there is space: unlike pushed ones, they may be hard to get again."""
         engine = self._images.engine
         brought = await self._work(engine.brought)
         if not brought:
             return []
-        is_short = everything or await self._work(engine.is_short_of_space)
-        if is_short:
+
+        async def is_short() -> bool:
+            return message.everything or await self._work(partial(engine.is_short_of_space, message.needed))
+
+        candidates = [name for name in brought if is_due and names.local_digest(name)]
+        if await is_short():
             await self._work(engine.remove_replaced)
-        candidates = [name for name in brought if is_short or (is_due and names.local_digest(name))]
-        removed = []
-        for name in await self._unused(candidates[: image_verbs.NAMES_MAX]) if candidates else ():
-            may_go = everything or names.local_digest(name) or await self._work(engine.is_short_of_space)
-            if may_go and await self._work(partial(engine.remove, name)):
+            candidates = brought
+        unused = await self._unused(candidates[: image_verbs.NAMES_MAX]) if candidates else []
+        kept, removed = set(brought).difference(unused), []
+        for name in sorted(unused, key=lambda name: not names.local_digest(name)):
+            may_go = names.local_digest(name) or await is_short()
+            if may_go and await self._work(partial(engine.remove, name, kept)):
                 logger.info("removed the unused image %s from the engine", names.shortened(name))
                 removed.append(name)
         return removed

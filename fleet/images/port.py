@@ -19,6 +19,13 @@ class Survey(Struct, frozen=True):
     room: int  # the bytes that it can still take; negative if its disk is too full already
 
 
+class LocalImage(Struct, frozen=True):
+    """An image in a machine's engine."""
+
+    digest: str  # empty if it has never been in a registry
+    is_in_registry: bool = True  # False: the engine cannot tell; the containerd store gives every image a digest
+
+
 class Layers(Protocol):
     """Blobs by their digests.  All methods block, and raise ``OSError`` and ``ArgosyError``."""
 
@@ -59,20 +66,20 @@ class EngineImages(Protocol):
     def brought(self) -> list[str]:
         """The canonical names of the images that Argosy has pulled, oldest first."""
 
-    def remove(self, name: str) -> bool:
-        """Remove an image that Argosy has pulled; False if a container uses it."""
+    def remove(self, name: str, kept: Collection[str]) -> bool:
+        """Remove an image that Argosy has pulled; False if a container uses it, or a name in ``kept`` would go too."""
 
     def remove_replaced(self) -> None:
         """Remove the images that Argosy has pulled, and whose names now belong to newer ones."""
 
-    def is_short_of_space(self) -> bool:
-        """Whether space should be freed on the engine's disk."""
+    def is_short_of_space(self, needed: int = 0) -> bool:
+        """Whether space should be freed on the engine's disk, if ``needed`` more bytes were written to it."""
 
-    def local_digest(self, image: str) -> str | None:
-        """The digest in its registry of an image in the engine; empty if it has none, None if the image is missing."""
+    def find(self, image: str) -> LocalImage | None:
+        """The image with this tag, if the engine has one."""
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
-        """The digest that a tag has in its registry now."""
+        """The digest that a name has in its registry now."""
 
 
 class Download(Protocol):
@@ -107,3 +114,6 @@ class Images(Protocol):
 
     def serve(self, deliver: Callable[[Download], None]) -> None:
         """Have ``deliver`` called for each blob of a pushed image that the engine requests."""
+
+    def on_shortage(self, clean: Callable[[], None]) -> None:
+        """Have ``clean`` called when space becomes short while the engine pulls an image."""

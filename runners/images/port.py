@@ -11,18 +11,22 @@ from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from fleet.images.port import Done, Download, Images
+from fleet.sizes import format_size
 from kernel.errors import Failed
 
 from ..containers.engine import Engine
 from .endpoint import Endpoint
 from .layers import LayerFiles
 from .pulled import PulledImages
+from .space import PULL_FREE_BYTES_MIN
 
 T = TypeVar("T")
 #: Threads for the disk, the engine and compression; they start when they are needed.
 THREADS = 6
 #: Seconds to wait for the next part of a blob: the actor that delivers it may have been restarted.
 PART_S = 100.0
+#: Seconds between looks at the free space during a pull, and between the cleanings that they cause.
+SPACE_S, CLEAN_S = 0.2, 2.0
 
 
 class _Download:
@@ -79,6 +83,8 @@ class HostImages(Images):
         self._pulled = PulledImages(engine, folder / "pulled.json")
         self._threads = ThreadPoolExecutor(THREADS, "argosy-images")
         self._deliver: Callable[[Download], None] = lambda download: download.fail("this host is still starting")
+        self._clean: Callable[[], None] = lambda: None
+        self._clean_at = 0.0
         self._pulls: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     @property
@@ -106,6 +112,28 @@ class HostImages(Images):
 
     def serve(self, deliver: Callable[[Download], None]) -> None:
         self._deliver = deliver
+
+    def on_shortage(self, clean: Callable[[], None]) -> None:
+        self._clean = clean
+
+    async def check_space(self) -> None:
+        """Have unused images removed if space is short; raises ``Failed`` if a pull must not take more."""
+        try:
+            space = await self._loop.run_in_executor(self._threads, self._pulled.space)
+        except Failed:  # the pull reports what is wrong with the engine
+            return
+        if space is not None and space.shortage > 0 and self._loop.time() >= self._clean_at:
+            self._clean_at = self._loop.time() + CLEAN_S
+            self._clean()
+        if space is not None and space.free < PULL_FREE_BYTES_MIN:
+            least = format_size(PULL_FREE_BYTES_MIN)
+            raise Failed(f"it would leave less than {least} free on the engine's disk; try 'argosy image prune'")
+
+    async def watch_space(self) -> None:
+        """Repeat :meth:`check_space` until it fails."""
+        while True:
+            await asyncio.sleep(SPACE_S)
+            await self.check_space()
 
     @asynccontextmanager
     async def endpoint(self, digest: str) -> AsyncIterator[Endpoint]:

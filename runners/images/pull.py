@@ -48,8 +48,11 @@ class ImagePull:
     def cancel(self) -> None:
         """End the pull at once; :meth:`run` raises :class:`Cancelled`."""
         self._cancelled.set()
-        if self._stream is not None:
-            interrupt_stream(self._stream)
+        self._interrupt()
+
+    def _interrupt(self) -> None:
+        if (stream := self._stream) is not None:
+            interrupt_stream(stream)
 
     async def run(self, source: ImageSource, on_begin: Callable[[], None]) -> bool:
         """Make the image available; returns whether it was pulled, in which case ``on_begin`` is called first.
@@ -91,8 +94,14 @@ class ImagePull:
 
         async with self._calls.pulls:
             self._raise_if_cancelled()
-            is_pushed = names.pushed_digest(source.image)
-            await self._unless_cancelled(self._from_cluster(source) if is_pushed else self._calls.stream(from_registry))
+            try:
+                await self._images.check_space()
+                is_pushed = names.pushed_digest(source.image)
+                pulling = self._from_cluster(source) if is_pushed else self._calls.stream(from_registry)
+                await self._unless_cancelled(pulling, self._images.watch_space())
+            except Failed as error:  # it is tried again: unused images are being removed
+                self._interrupt()
+                raise Refused(str(error), 0) from error
 
     async def _from_cluster(self, source: ImageSource) -> None:
         name = names.local_name(source.image)
@@ -123,17 +132,16 @@ class ImagePull:
             self._stream = None
             self._raise_if_cancelled()
 
-    async def _unless_cancelled(self, work: Awaitable[None]) -> None:
-        """A stop does not wait for an engine that is slow to cancel a pull."""
-        working, stopped = asyncio.ensure_future(work), asyncio.ensure_future(self._cancelled.wait())
+    async def _unless_cancelled(self, *works: Awaitable[object]) -> None:
+        """Wait for the first of some works.  A stop does not wait for an engine that is slow to cancel a pull."""
+        tasks = [asyncio.ensure_future(work) for work in (*works, self._cancelled.wait())]
         try:
-            await asyncio.wait({working, stopped}, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            stopped.cancel()
-            if not working.done():
-                working.cancel()
+            for task in tasks:
+                task.cancel()
         self._raise_if_cancelled()
-        working.result()
+        next(task for task in tasks if task in done).result()
 
     def _raise_if_cancelled(self) -> None:
         if self._cancelled.is_set():

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -15,13 +15,13 @@ from typing import Any, TypeVar
 import msgspec
 
 from fleet.images import names
-from fleet.images.port import EngineImages
+from fleet.images.port import EngineImages, LocalImage
 from kernel.atomic_file import write_atomically
 from kernel.errors import Failed
 
 from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
 from .endpoint import REPOSITORY
-from .space import space_of
+from .space import Space, space_of
 
 logger = logging.getLogger("argosy.images")
 
@@ -47,11 +47,15 @@ class PulledImages(EngineImages):
     # -- for pulls; these raise the errors of the engine -------------------------------------------
 
     def note(self, image: str, was_present: bool) -> None:
-        """An image has been pulled.  If the engine had one of that name, it is Argosy's only if that one was."""
+        """An image has been pulled.  If the engine had one of that name, it is Argosy's only if that one was.
+
+        Its digest is listed too: a release may name it by that, and then needs no pull.
+        """
         name, found = names.canonical(image), self._inspect(image)
         if found is not None and (not was_present or name in self.brought()):
-            entry = _Entry(name, found["Id"])
-            self._change(lambda entries: entries if entry in entries else [*entries, entry])
+            digests = [] if names.local_digest(name) else _of_repository(name, found.get("RepoDigests"))
+            new = [_Entry(one, found["Id"]) for one in (name, *digests)]
+            self._change(lambda entries: list(dict.fromkeys((*entries, *new))))
 
     def rename(self, pulled: str, name: str) -> None:
         """Replace the name of an image that came from the endpoint, whose address differs for each pull."""
@@ -64,12 +68,16 @@ class PulledImages(EngineImages):
     def brought(self) -> list[str]:
         return list(dict.fromkeys(entry.name for entry in self._entries()))
 
-    def remove(self, name: str) -> bool:
-        return _reported(lambda: self._remove_own(name))
+    def remove(self, name: str, kept: Collection[str]) -> bool:
+        return _reported(lambda: self._remove_own(name, kept))
 
-    def _remove_own(self, name: str) -> bool:
+    def _remove_own(self, name: str, kept: Collection[str]) -> bool:
+        """Engines remove an image's digest with its last tag, and the containerd store a tag with its digest."""
         found = self._inspect(name)
         if found is None or (entry := _Entry(name, found["Id"])) not in self._entries():
+            return False
+        tags, digests = (_of_repository(name, found.get(key)) for key in ("RepoTags", "RepoDigests"))
+        if any(one in kept for one in digests) or ("@" in name and any("@" not in tag for tag in tags)):
             return False
         for left in found.get("RepoDigests") or ():  # if the host ended between a pull and the renaming
             if f"/{REPOSITORY}@" in left:
@@ -92,24 +100,31 @@ class PulledImages(EngineImages):
                 if found is None or has_other_name or self._remove(entry.id):
                     self._forget(entry)
 
-    def is_short_of_space(self) -> bool:
+    def is_short_of_space(self, needed: int = 0) -> bool:
+        space = self.space()
+        return space is not None and space.shortage + needed > 0
+
+    def space(self) -> Space | None:
+        """The space on the engine's disk, if this host can see it."""
         if not self._engine.base_url.startswith("unix://"):
-            return False
+            return None
         if not self._root:
             self._root = _reported(
                 lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()["DockerRootDir"])
             )
         try:
-            return space_of(Path(self._root)).shortage > 0
+            return space_of(Path(self._root))
         except OSError:  # the host's user may not look there
-            return False
+            return None
 
-    def local_digest(self, image: str) -> str | None:
+    def find(self, image: str) -> LocalImage | None:
         found = _reported(lambda: self._inspect(image))
         if found is None:
             return None
-        known = map(names.split, sorted(found.get("RepoDigests") or ()))
-        return next((digest for repository, _, digest in known if repository == names.split(image)[0]), "")
+        known = _of_repository(image, found.get("RepoDigests"))
+        digest = names.split(min(known))[2] if known else ""
+        was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
+        return LocalImage(digest, is_in_registry=digest != found["Id"] or was_pulled)
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         def ask(client: Any) -> str:
@@ -154,6 +169,11 @@ class PulledImages(EngineImages):
                     write_atomically(self._path, msgspec.json.encode(after), sync=True)
             except OSError as error:
                 logger.warning("the list of pulled images cannot be written: %s", error)
+
+
+def _of_repository(image: str, others: list[str] | None) -> list[str]:
+    """Those of the names that have the repository of ``image``, in their canonical form."""
+    return [names.canonical(other) for other in others or () if names.split(other)[0] == names.split(image)[0]]
 
 
 def _reported(work: Callable[[], T]) -> T:
