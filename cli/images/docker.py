@@ -9,14 +9,28 @@ import sys
 import tempfile
 from pathlib import Path
 
+import msgspec
+
 from fleet.container.build_file import BuildFile
+from fleet.images import names
 
 #: Lines of a failed build that are shown if its output was not.
 TAIL_LINES = 30
+#: Seconds to wait for an engine that the command can do without.
+LOOK_S = 30.0
 
 
 class ImageError(Exception):
     """An image cannot be built or read; the text names the cause and the remedy."""
+
+
+class Present(msgspec.Struct, frozen=True, rename="pascal"):
+    """An image in the user's engine."""
+
+    id: str
+    os: str
+    architecture: str
+    repo_tags: list[str] | None = None
 
 
 def _run(*arguments: str, folder: Path | None = None, shows_output: bool = False) -> subprocess.CompletedProcess[str]:
@@ -42,6 +56,17 @@ def image_id(image: str) -> str:
     if done.returncode:
         raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
     return done.stdout.split()[-1]
+
+
+def present(images: list[str]) -> dict[str, Present]:
+    """Those of the tags that the user's engine has, by their canonical names; none if there is no engine."""
+    try:
+        command = ["docker", "image", "inspect", "--", *images]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=LOOK_S, check=False)
+        found = msgspec.json.decode(done.stdout, type=list[Present])
+    except (OSError, subprocess.TimeoutExpired, msgspec.DecodeError):
+        return {}
+    return {names.canonical(tag): one for one in found for tag in one.repo_tags or ()}
 
 
 def save(image: str, path: Path) -> None:

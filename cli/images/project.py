@@ -9,16 +9,16 @@ import msgspec
 from actors.images.pins import Named, named_images, with_pins
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import image as image_verbs
-from actors.operator.verbs.image import Resolved, Wanted
+from actors.operator.verbs.image import Pull, Resolution, Resolved, Wanted
 from fleet.apps.project import image_prefix
 from fleet.container import build_file, companions
 from fleet.container.words import Findings
-from fleet.images import names
+from fleet.images import manifest, names
 from fleet.sizes import format_size
 
 from ..session import FAILED, ClientSession, die, warn
 from . import docker
-from .push import push_from_engine
+from .push import Outcome, push_from_engine
 
 #: Seconds that the cluster has to find the digest of one image.
 RESOLVE_S = 30.0
@@ -35,8 +35,8 @@ def fix_images(
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
-    Built images get tags of the application.  A stored unit keeps the digest that it has for the tag of a registry,
-    unless ``refresh`` or its ``Pull=`` asks for the newest.
+    Built images get tags of the application, and so do those that are in the client's engine and in no registry.  A
+    stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
     """
     builder = _Builder(session, application, dry_run)
     files = [builder.built(file) for file in files]
@@ -47,19 +47,52 @@ def fix_images(
         if built := builder.by_tag.get(names.canonical(one.image)):
             pins[one.unit] = built
         else:
-            is_fresh = one.container.pull != "never" and (refresh or one.container.pull != "missing")
-            wanted.append(Wanted(one.unit, one.image, is_fresh))
-    pins |= _resolve(session, application, wanted) if wanted else {}
+            wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
+    pins |= _resolve(session, application, wanted, dry_run) if wanted else {}
     return [with_pins(file, own, lambda one: pins.get(one.unit, "")) for file, own in zip(files, named, strict=True)]
 
 
-def _resolve(session: ClientSession, application: str, wanted: list[Wanted]) -> dict[str, str]:
+def _pull(policy: str, refresh: bool) -> Pull:
+    return Pull.NEVER if policy == "never" else Pull.ALWAYS if refresh or policy != "missing" else Pull.MISSING
+
+
+def _resolve(session: ClientSession, application: str, wanted: list[Wanted], dry_run: bool) -> dict[str, str]:
+    """The image of each unit."""
     seconds = max(session.timeout, RESOLVE_S * len({one.image for one in wanted}))
-    answers = msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), list[Resolved])
-    for answer in dict.fromkeys(answer for answer in answers if answer.reason):
-        image, _, digest = answer.image.partition("@")
-        warn(f"{image} {'keeps its digest' if digest else 'is not fixed by digest'}: {answer.reason}")
-    return {one.unit: answer.image for one, answer in zip(wanted, answers, strict=True)}
+    found = msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
+    answers = dict(zip(wanted, found.images, strict=True))
+    local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
+    own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
+    answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
+    for image, answer in dict.fromkeys((one.image, answer) for one, answer in answers.items() if answer.reason):
+        if "@" in answer.image:
+            warn(f"{image} keeps its digest: {answer.reason}")
+        else:
+            remedy = "for failover and rollback, send it with 'argosy image push'"
+            warn(f"{image} is not fixed by digest: {answer.reason}; {remedy}")
+    return {one.unit: answer.image for one, answer in answers.items()}
+
+
+def _borrow(
+    session: ClientSession, application: str, images: list[str], architectures: list[str], dry_run: bool
+) -> dict[str, str]:
+    """Push those images that the client's engine has, if the machines can run them; returns their new names."""
+    present, pins = docker.present(images), {}
+    for image in images:
+        own = present.get(names.canonical(image))
+        if own is not None and any(manifest.runs_on(f"{own.os}/{own.architecture}", one) for one in architectures):
+            try:
+                pins[image] = _push(session, image, own.id, names.borrowed(application, image), dry_run).pinned
+            except docker.ImageError as error:
+                die(str(error), FAILED)
+    return pins
+
+
+def _push(session: ClientSession, subject: str, source: str, tag: str, dry_run: bool) -> Outcome:
+    outcome = push_from_engine(session, source, tag, dry_run, shows_progress=True)
+    if outcome.sent:
+        warn(f"{subject}: pushed as {outcome.image}; sent {format_size(outcome.sent)} of {format_size(outcome.size)}")
+    return outcome
 
 
 class _Builder:
@@ -99,9 +132,6 @@ class _Builder:
             default = build_file.default_tag(name)
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
-        source = docker.build(name, wanted, folder, local)
-        outcome = push_from_engine(self._session, source, tag, self._dry_run, shows_progress=False)
-        if outcome.sent:
-            warn(f"{name}: pushed as {outcome.image}; sent {format_size(outcome.sent)} of {format_size(outcome.size)}")
+        outcome = _push(self._session, name, docker.build(name, wanted, folder, local), tag, self._dry_run)
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)
         return outcome.pinned

@@ -43,7 +43,7 @@ class Outcome(Struct, frozen=True):
 def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bool, shows_progress: bool) -> Outcome:
     """Push the image with the id ``source`` as ``name``; raises ``ImageError``.  A dry run only finds its digest."""
     known = msgspec.convert(session.call(image_verbs.SHOW(name)), Pushed | None)
-    if known is not None and known.source == source and known.machines:
+    if known is not None and known.source == source and known.machines and not known.lacks_copies:
         return Outcome(known.name, known.digest, known.size, 0, known.machines)
     with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
         path = Path(folder) / "image.tar"

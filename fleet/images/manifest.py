@@ -20,7 +20,7 @@ LAYERS_MAX = 128
 #: The largest manifest, and the largest configuration.
 MANIFEST_BYTES_MAX, CONFIG_BYTES_MAX = 64 * 1024, 4 * 1024 * 1024
 #: The name of an architecture in images -> systemd's, where they differ.
-_ARCHITECTURES = {"amd64": "x86-64", "386": "x86", "ppc64le": "ppc64-le"}
+_ARCHITECTURES = {"amd64": "x86-64", "386": "x86", "ppc64le": "ppc64-le", "loong64": "loongarch64"}
 
 Digest = Annotated[str, Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
 Size = Annotated[int, Meta(ge=0, le=2**50)]
@@ -69,9 +69,13 @@ def blobs_of(manifest: bytes) -> Blobs:
     return {one.digest: one.size for one in (*read.layers, read.config)} | {digest_of(manifest): len(manifest)}
 
 
+def architecture_of(platform: str) -> str:
+    """The architecture of a platform like ``linux/arm/v7``, as systemd names it."""
+    name = platform.partition("/")[2].partition("/")[0]
+    return _ARCHITECTURES.get(name, name)
+
+
 def runs_on(platform: str, architecture: str) -> bool:
     """Whether an image for a platform like ``linux/amd64`` runs on a machine; ``architecture`` is systemd's name."""
-    system, _, rest = platform.partition("/")
-    wanted = rest.partition("/")[0]
-    wanted = _ARCHITECTURES.get(wanted, wanted)
+    system, wanted = platform.partition("/")[0], architecture_of(platform)
     return system == "linux" and (architecture in ("", wanted) or (wanted, architecture) == ("x86", "x86-64"))

@@ -41,9 +41,26 @@ def application_of(tag: str) -> str:
 
 def pinned(tag: str, digest: str) -> str:
     """The name by which a unit fixes a pushed image.  Only the digest counts; the path is for people."""
-    parts = split(tag)[0].removeprefix("localhost/").lower().split("/")
-    path = "/".join(re.sub(r"[^a-z0-9]+", "-", part).strip("-") or "image" for part in parts)
-    return f"{CLUSTER}/{path}@{digest}"
+    return f"{CLUSTER}/{_plain(split(tag)[0].removeprefix('localhost/'))}@{digest}"
+
+
+def _plain(path: str) -> str:
+    """A path that is valid in the name of a repository."""
+    return "/".join(re.sub(r"[^a-z0-9]+", "-", part).strip("-") or "image" for part in path.lower().split("/"))
+
+
+def borrowed(application: str, image: str) -> str:
+    """The tag with which an application pushes an image that only the client's engine has.
+
+    The image's own tag becomes a part of the path, which :func:`pinned` preserves.
+    """
+    repository, tag, _ = split(image)
+    return f"localhost/{application}/local/" + _plain(f"{repository}/{tag or 'latest'}")
+
+
+def is_borrowed(image: str) -> bool:
+    """Whether a unit's name for a pushed image was made from a :func:`borrowed` tag."""
+    return re.match(rf"{re.escape(CLUSTER)}/[^/]+/local/", image) is not None
 
 
 def is_reserved(image: str) -> bool:

@@ -29,6 +29,7 @@ class TagRecord(Record, frozen=True):
 
     digest: str
     source: str = ""  # its id in the engine that it came from: a client that has this image need not read it again
+    by_operator: bool = False  # nobody can verify ``source``, so administrators do not rely on an operator's
 
 
 IMAGES = b"/_argosy/images/"  # ImageRecord by digest

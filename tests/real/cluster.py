@@ -88,6 +88,8 @@ def run_argosy(
     home: Path, *args: str, seconds: float = 300.0, before: tuple[str, ...] = (), **more: str
 ) -> subprocess.CompletedProcess[str]:
     """Run the command line and wait for it; ``before`` is the command prefix of a wrapper."""
+    if "--mount" not in before:  # without a /run of its own, it would find this machine's engine
+        more.setdefault("DOCKER_HOST", f"unix://{home}/no-engine")
     return subprocess.run(
         [*before, argosy_command(), *args],
         env=environment(home, **more),

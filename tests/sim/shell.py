@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import chdir, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from click.testing import CliRunner, Result
@@ -46,8 +47,12 @@ class Shell:
     def ask(self, verb: str, args: dict[str, Any]) -> Any:
         return self.send(FromUser("root", Command(verb, args)))
 
+    def own_images(self, tags: list[str]) -> dict[str, Any]:
+        """What the client's engine has; the engine of the machine that runs the tests is never asked."""
+        return {}
+
     def run(self, *words: str | Path, cwd: Path | None = None, stdin: bytes | None = None) -> Result:
-        with chdir(cwd or Path.cwd()):
+        with chdir(cwd or Path.cwd()), mock.patch("cli.images.docker.present", self.own_images):
             return CliRunner().invoke(cli, list(map(str, words)), input=stdin, catch_exceptions=False)
 
     def ok(self, *words: str | Path, cwd: Path | None = None) -> str:

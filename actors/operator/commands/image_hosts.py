@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import TypeVar
 
-from fleet.images.port import Images, Survey
+from fleet.images.port import Images, LocalImage, Survey
 from fleet.unitfile import secrets
 from kernel.errors import Failed
 
@@ -66,11 +66,11 @@ async def clean(call: Call, args: CleanArguments) -> Cleaned:
     return cleaned
 
 
-async def find(call: Call, args: FindArguments) -> str | None:
-    """The digest of an image in its registry: empty if this machine's has none, None if the engine lacks the image."""
+async def find(call: Call, args: FindArguments) -> LocalImage | None:
+    """An image in this machine's engine, or in its registry."""
     if not args.in_registry:
-        return await _work(call, lambda images: images.engine.local_digest(args.image))
+        return await _work(call, lambda images: images.engine.find(args.image))
     name = secrets.login_of(secrets.registry_of(args.image))
     kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((name,)))
     login = json.loads(kept[name]) if name in kept else None
-    return await _work(call, lambda images: images.engine.registry_digest(args.image, login))
+    return await _work(call, lambda images: LocalImage(images.engine.registry_digest(args.image, login)))

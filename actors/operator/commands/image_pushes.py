@@ -9,6 +9,7 @@ from __future__ import annotations
 from functools import partial
 
 import msgspec
+from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
@@ -19,7 +20,9 @@ from fleet.images.records import IMAGES, IMAGES_MAX, TAGS, ImageRecord, TagRecor
 from fleet.records import key_of
 from fleet.sizes import format_size
 from fleet.version import KEEPS_IMAGES
+from kernel.actor import AskTimeout
 from kernel.errors import BadRequest, CodedError, Failed, code_of
+from transport.errors import LinkLostError
 
 from ...blobs.kinds import LAYER
 from ...images import stored
@@ -59,7 +62,7 @@ async def keepers(call: Call) -> list[str]:
 
 def _pushed(call: Call, name: str, tag: TagRecord, image: ImageRecord) -> Pushed:
     alive = sorted(call.fleet.machine_name(machine) for machine in image.holders if call.fleet.is_alive(machine))
-    return Pushed(name, tag.digest, image.size, alive, tag.source)
+    return Pushed(name, tag.digest, image.size, alive, tag.source if call.keeps_rights or not tag.by_operator else "")
 
 
 async def show(call: Call, args: TagArguments) -> Pushed | None:
@@ -73,7 +76,9 @@ async def show(call: Call, args: TagArguments) -> Pushed | None:
         return tag, ImageRecord.load(store.live[key_of(IMAGES, tag.digest)].value)
 
     found = await call.read(read)
-    return _pushed(call, name, *found) if found is not None else None
+    if found is None:
+        return None
+    return replace(_pushed(call, name, *found), lacks_copies=copies.lacks_copies(found[1], await keepers(call)))
 
 
 # -- before the data ------------------------------------------------------------------------------------
@@ -90,7 +95,7 @@ def _check_machines(call: Call, args: BeginArguments) -> list[str]:
             f"{args.name} is for {args.platform}, and the machines are {', '.join(others)}; "
             "build it for them, with --platform or with Arch= in its .build file"
         )
-    remedy = "keep its units off them with MachineMetadata="
+    remedy = f"give its units MachineMetadata=architecture={manifest.architecture_of(args.platform)}"
     return [f"{args.name} is for {args.platform}, and some machines are {', '.join(others)}: {remedy}"] * bool(others)
 
 
@@ -101,13 +106,14 @@ def _check_count(store: Store, name: str, digest: str) -> None:
             raise Failed(f"images_max: a cluster keeps {IMAGES_MAX} images and tags; run 'argosy image prune'")
 
 
-async def _on_each(call: Call, machines: list[str], command: Command) -> list[object]:
+async def _on_each(call: Call, machines: list[str], command: Command, seconds: float = STEP_S + 1) -> list[object]:
     """The answers of all machines; raises the first error, with the name of its machine."""
-    answers = await call.on_all([(machine, command) for machine in machines], STEP_S + 1)
+    answers = await call.on_all([(machine, command) for machine in machines], seconds)
     for machine, answer in zip(machines, answers, strict=True):
         if isinstance(answer, BaseException):
             code = code_of(answer) if code_of(answer) in ("no_space", "overloaded") else Failed.code
-            raise CodedError(code, f"{call.fleet.machine_name(machine)} cannot keep the image: {answer}")
+            cause = "it does not answer; push it again" if isinstance(answer, AskTimeout | LinkLostError) else answer
+            raise CodedError(code, f"{call.fleet.machine_name(machine)} cannot keep the image: {cause}")
     return answers
 
 
@@ -159,7 +165,7 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
 async def write(call: Call, args: WriteArguments) -> None:
     """Pass a piece on to the machine that has the push's claim."""
     machine = call.fleet.find_machine(args.machine)
-    await call.on(machine, blob.WRITE_HERE(LAYER.name, [args.piece], args.ticket), LAYER.timeout_s)
+    await _on_each(call, [machine], blob.WRITE_HERE(LAYER.name, [args.piece], args.ticket), LAYER.timeout_s)
 
 
 async def copy(call: Call, args: PushArguments) -> bool:
@@ -172,7 +178,8 @@ async def copy(call: Call, args: PushArguments) -> bool:
 
 async def push(call: Call, args: PushArguments) -> Pushed:
     """Record an image whose machines have all blobs, and give it its tag."""
-    name, blobs, tag = _tag(args.name), _blobs(args), TagRecord(manifest.digest_of(args.manifest), args.source)
+    name, blobs = _tag(args.name), _blobs(args)
+    tag = TagRecord(manifest.digest_of(args.manifest), args.source, by_operator=call.keeps_rights)
     _check_machines(call, args)
     if not await copy(call, args):
         raise Failed(f"{args.name} is still being copied")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import Enum
 from typing import Annotated
 
 from msgspec import Meta, Struct
@@ -78,6 +79,7 @@ class Pushed(Struct, frozen=True):
     size: int
     machines: list[str]  # the names of the live ones that keep it
     source: str
+    lacks_copies: bool = False
 
 
 class PruneArguments(Arguments, frozen=True):
@@ -86,12 +88,20 @@ class PruneArguments(Arguments, frozen=True):
     dry_run: bool = False
 
 
+class Pull(Enum):
+    """When the registry is asked for the digest of a tag."""
+
+    ALWAYS = "always"
+    MISSING = "missing"  # if no digest is known
+    NEVER = "never"
+
+
 class Wanted(Struct, frozen=True):
-    """The image of a unit.  ``is_fresh``: ask the registry, even if a digest is known."""
+    """The image of a unit."""
 
     unit: str
     image: Text
-    is_fresh: bool = False
+    pull: Pull = Pull.MISSING
 
 
 class ResolveArguments(ApplicationArguments, frozen=True):
@@ -101,10 +111,17 @@ class ResolveArguments(ApplicationArguments, frozen=True):
 
 
 class Resolved(Struct, frozen=True):
-    """An image with its digest, or as it was asked for with the reason why it has none."""
+    """An image, with a digest if one is known.  ``reason``: why none was found now."""
 
     image: str
     reason: str = ""
+
+
+class Resolution(Struct, frozen=True):
+    """The answer to ``image.resolve``."""
+
+    images: list[Resolved]
+    architectures: list[str]  # of the machines
 
 
 class NamesArguments(Arguments, frozen=True):

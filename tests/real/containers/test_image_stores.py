@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -15,10 +15,11 @@ from cli.images.archive import open_archive
 from fleet.container.arguments import ImageSource
 from fleet.images import names
 from fleet.images.manifest import digest_of
-from fleet.images.port import Download
+from fleet.images.port import Download, LocalImage
 from runners.containers.engine import Engine
 from runners.containers.port import Containers
 from runners.images.pulled import PulledImages
+from runners.images.space import Space
 
 from ...image_archives import tar_of, write_archive
 from ..engine import EngineHere, missing
@@ -53,15 +54,26 @@ def fetch(engine: EngineHere, folder: Path, image: str, blobs: dict[str, bytes])
         else:
             download.fail("no machine has it")
 
+    return pull(engine, folder, image, deliver), requested
+
+
+def pull(
+    engine: EngineHere,
+    folder: Path,
+    image: str,
+    deliver: Callable[[Download], None],
+    clean: Callable[[], None] = lambda: None,
+) -> str:
     async def run() -> str:
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[str] = loop.create_future()
         with closing(Containers(engine.url, loop, folder, "m1", "cluster")) as containers:
             containers.images.serve(deliver)
+            containers.images.on_shortage(clean)
             containers.fetch("web.service", ImageSource(image, "always", 0, 0, None), answer.set_result)
             return await answer
 
-    return asyncio.run(run()), requested
+    return asyncio.run(run())
 
 
 def pushed(path: Path) -> tuple[str, dict[str, bytes]]:
@@ -101,7 +113,25 @@ def test_an_engine_gets_only_the_layers_that_it_lacks(
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
     docker.save(docker.image_id(names.local_name(second)), tmp_path / "saved")
     assert pushed(tmp_path / "saved") == (second, two)
-    assert all(map(pulled.remove, pulled.brought())) and not left(engine)
+    assert all(pulled.remove(name, ()) for name in pulled.brought()) and not left(engine)
+
+
+def test_a_pull_ends_before_the_disk_is_full(
+    engine: EngineHere, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    layer, free, cleanings = tar_of({"large": b"data"}), [2**40], []
+    image, blobs = pushed(write_archive(tmp_path / "in", [layer]))
+    monkeypatch.setattr("runners.images.pulled.space_of", lambda _: Space(free[0], reserve=2**28))
+
+    def deliver(download: Download) -> None:
+        if download.digest == digest_of(layer):
+            free[0] = 2**20
+        else:
+            download.send(blobs[download.digest], True, lambda *_: None)
+
+    why = pull(engine, tmp_path, image, deliver, lambda: cleanings.append(free[0]))
+    assert "would leave less than 128M free on the engine's disk" in why and cleanings == [2**20]
+    assert not left(engine)
 
 
 def test_an_image_of_a_registry_is_removed_only_if_argosy_pulled_it(
@@ -113,22 +143,29 @@ def test_an_image_of_a_registry_is_removed_only_if_argosy_pulled_it(
         try:
             image = f"{registry.host}/box:2"
             digest = pulled.registry_digest(image, None)
-            assert pulled.local_digest(image) is None
-            for name in (image, f"{image}@{digest}"):
-                assert fetch(engine, tmp_path, name, {}) == ("", set())
-                assert pulled.local_digest(name) == digest
-                pulled.remove_replaced()
-                assert pulled.brought() == [names.canonical(name)]
-                assert pulled.remove(names.canonical(name)) and not left(engine)
+            fixed = names.canonical(f"{image}@{digest}")
+            assert pulled.find(image) is None
+            assert fetch(engine, tmp_path, image, {}) == ("", set())
+            assert pulled.find(image) == LocalImage(digest) and pulled.brought() == [image, fixed]
+            assert not pulled.remove(image, [fixed]) and not pulled.remove(fixed, [image]), "each would take the other"
+            assert pulled.remove(image, ()) and not left(engine)
+            pulled.remove_replaced()
+            assert fetch(engine, tmp_path, f"{image}@{digest}", {}) == ("", set())
+            assert pulled.brought() == [fixed] and pulled.remove(fixed, ()) and not left(engine)
+
             fetch(engine, tmp_path, image, {})
             client.import_image_from_data(tar_of({"newer": b""}), f"{registry.host}/box", "2")
+            made = pulled.find(image)
+            assert made is not None and not (made.digest and made.is_in_registry)
             pulled.remove_replaced()
+            pulled.remove(fixed, ())
             assert (left(engine), pulled.brought()) == ([image], [])
             client.remove_image(image)
 
             client.pull(image)
             assert fetch(engine, tmp_path, image, {}) == ("", set())
-            assert not pulled.brought() and not pulled.remove(image)
+            assert pulled.registry_digest(f"{image}@{digest}", None) == digest
+            assert not pulled.brought() and not pulled.remove(image, ())
             client.remove_image(image)
         finally:
             registry.shutdown()

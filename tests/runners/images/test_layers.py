@@ -26,7 +26,8 @@ def test_a_blob_is_visible_once_it_is_complete_and_only_to_its_owner(files: Laye
     for _ in range(2):  # a client repeats a piece whose answer was lost
         files.write(TICKET, DIGEST, 0, DATA[:4], False)
     assert files.read(DIGEST, 0, 100) is None
-    files.write(TICKET, DIGEST, 4, DATA[4:], True)
+    for _ in range(2):
+        files.write(TICKET, DIGEST, 4, DATA[4:], True)
     assert [files.read(DIGEST, offset, 5) for offset in (0, 5)] == [(DATA[:5], False), (DATA[5:], True)]
     assert (tmp_path / "images").stat().st_mode & 0o077 == 0
 

@@ -12,18 +12,22 @@ from actors.images import cleaner
 from actors.operator.arguments import UnitFile
 from actors.replica.messages import Propose
 from brain import commands
+from cli.images import docker
+from cli.images.archive import open_archive
 from cli.images.project import fix_images
+from cli.images.push import push
 from cli.session import ClientSession
 from fleet.apps.records import Contents, Part, release_key
 from fleet.images import copies, names
 from fleet.images.manifest import digest_of
+from fleet.images.port import LocalImage
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from runners.images import layers
 from transport.codec import encode
 from transport.errors import RemoteError
 
-from ...image_archives import MIB, noise
+from ...image_archives import MIB, noise, write_archive
 from .yard import Yard
 
 Open = Callable[..., Yard]
@@ -48,6 +52,8 @@ def open_yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]
                     raise RemoteError(error.code, str(error)) from None
 
             monkeypatch.setattr(ClientSession, "try_ask", try_ask)
+            monkeypatch.setattr(docker, "present", yard.own_images)
+            monkeypatch.setattr(docker, "save", yard.save)
             return yard
 
         yield make
@@ -85,6 +91,37 @@ def test_a_lost_copy_is_replaced_and_agents_get_the_image_meanwhile(open_yard: O
     yard.wait(lambda: lost not in yard.having())
     assert yard.having() == yard.images()[0]["machines"]
     assert "no machine that answers has it" in yard.download("a1", digest_of(b"unknown")).problem
+
+
+@pytest.mark.thorough
+def test_the_copies_leave_machines_that_are_drained_and_removed(open_yard: Open) -> None:
+    yard = open_yard(5)
+    first = yard.push("web:1", BASE, TOP)["machines"]
+    for machine in first:
+        yard.ok("machine", "drain", machine)
+    yard.wait(lambda: len(yard.having()) == 2 and not {*first} & {*yard.having()}, 120)
+    removed, kept = yard.images()[0]["machines"]
+    yard.machines[removed].crash()
+    yard.wait(lambda: yard.images()[0]["state"] == "degraded")
+    yard.ok("machine", "remove", removed)
+    yard.wait(lambda: yard.images()[0]["state"] == "ok")
+    assert yard.download(first[0], digest_of(BASE)).data == BASE and kept in yard.images()[0]["machines"]
+
+
+def test_a_push_that_loses_a_machine_says_so_and_can_be_repeated(open_yard: Open) -> None:
+    yard = open_yard()
+
+    def cut_power(verb: str, args: dict[str, Any]) -> Any:
+        if verb == "image.write" and args["piece"]["offset"]:
+            yard.machines[next(iter(yard.having()))].crash()
+        return yard.ask(verb, args)
+
+    yard.relay = cut_power
+    done = yard.try_push("web:1", BASE, TOP)
+    assert done.exit_code == 1 and f"{yard.having()[0]} cannot keep the image" in done.output
+    assert "push it again" in done.output and not yard.images()
+    yard.relay = yard.ask
+    assert len(yard.push("web:1", BASE, TOP)["machines"]) == 2
 
 
 def test_a_damaged_copy_is_not_served_and_is_repaired(open_yard: Open) -> None:
@@ -152,6 +189,14 @@ def test_unused_images_make_room_and_a_push_never_fills_a_disk(open_yard: Open) 
     yard.wait(lambda: [row["image"] for row in yard.images()] == ["used:latest"])
 
 
+def test_images_whose_tag_has_moved_make_room_at_once(open_yard: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(copies, "NEW_S", 3600)
+    yard = open_yard(1)
+    yard.disks["m1"].size = 4 * MIB + 100_000
+    digests = [yard.push("web", noise(seed, MIB))["digest"] for seed in range(5)]
+    assert {row["digest"] for row in yard.images()} <= set(digests[2:])
+
+
 def test_engines_lose_unused_images_when_space_is_short(open_yard: Open) -> None:
     yard = open_yard(1, agents=1)
     yard.store_unit("web", "docker.io/library/nginx:1")
@@ -208,7 +253,8 @@ def test_an_application_keeps_the_images_of_its_releases_and_its_operator_pushes
 def test_the_images_of_an_application_are_fixed_once(open_yard: Open, capsys: pytest.CaptureFixture[str]) -> None:
     yard = open_yard(1)
     first, second, engine = digest_of(b"1"), digest_of(b"2"), yard.engines["m1"]
-    engine.registry, engine.digests = {"db:1": first, "cache:1": second}, {"cache:1": first, "loaded:1": ""}
+    engine.registry, engine.images = {"db:1": first, "cache:1": second}, {"cache:1": LocalImage(first)}
+    engine.images["loaded:1"] = LocalImage("")
     pushed = yard.push("web:1", TOP)["digest"]
     wanted = ("db", "cache", "loaded", "web", "absent")
     files = [UnitFile(f"{name}.container", f"[Container]\nImage={name}:1\n") for name in wanted]
@@ -223,4 +269,52 @@ def test_the_images_of_an_application_are_fixed_once(open_yard: Open, capsys: py
     assert "absent:1 is not fixed by digest: its registry did not give one" in capsys.readouterr().err
     engine.registry = {"db:1": second}
     assert fixed() == expected
+    assert "loaded:1 is not fixed by digest" in capsys.readouterr().err
     assert fixed(refresh=True) == [f"db:1@{second}", *expected[1:]]
+
+
+def deployed(yard: Yard, image: str, more: str = "") -> str:
+    """The image that a unit of an application gets."""
+    files = fix_images(
+        ClientSession(), [UnitFile("web.container", f"[Container]\nImage={image}\n{more}")], "shop", False
+    )
+    yard.ask("unit.submit", {"files": files, "replace": True})
+    return files[0].merged()[0].rpartition("Image=")[2].split()[0]
+
+
+def test_a_digest_of_the_containerd_store_counts_only_if_the_registry_has_it(open_yard: Open) -> None:
+    yard, digest = open_yard(1), digest_of(b"1")
+    engine = yard.engines["m1"]
+    engine.images = dict.fromkeys(("built:1", "pulled:1", "never:1"), LocalImage(digest, is_in_registry=False))
+    engine.registry = {f"pulled:1@{digest}": digest, "built:1": digest_of(b"2")}
+    assert deployed(yard, "built:1") == "built:1"
+    assert deployed(yard, "pulled:1") == f"pulled:1@{digest}"
+    engine.asked.clear()
+    for image, more in (("never:1", "Pull=never"), ("absent:1", "Pull=never"), ("localhost/web:1", "Pull=always")):
+        assert deployed(yard, image, more) == image
+    assert not engine.asked
+
+
+def test_an_image_that_only_the_client_has_is_pushed(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.own = {"web:1": docker.Present("first", "linux", "amd64"), "arm:1": docker.Present("arm", "linux", "arm64")}
+    first = deployed(yard, "web:1")
+    assert first == f"argosy.localhost/shop/local/web/1@{yard.images()[0]['digest']}"
+    yard.own["web:1"] = docker.Present("second", "linux", "amd64")
+    second = deployed(yard, "web:1")
+    assert second != first and yard.engines["m1"].asked == ["web:1"]
+    del yard.own["web:1"]
+    yard.push(names.borrowed("shop", "web:1"), OTHER)  # as an operator of the application can
+    assert deployed(yard, "web:1") == second
+    assert [deployed(yard, image) for image in ("web:2", "arm:1")] == ["web:2", "arm:1"]
+
+
+def test_an_operator_cannot_pass_an_image_off_as_an_administrators(open_yard: Open) -> None:
+    yard = open_yard(1)
+    yard.own = {"web:1": docker.Present("id", "linux", "amd64")}
+    genuine = deployed(yard, "web:1")
+    yard.act_as(role="operator", applications=["shop"])
+    with open_archive(write_archive(yard.folder / "in", [OTHER]), "") as archive:
+        push(ClientSession(), archive, names.borrowed("shop", "web:1"), "id", shows_progress=False)
+    yard.relay = yard.ask
+    assert deployed(yard, "web:1") == genuine

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
 from actors.operator.access import FromToken
 from actors.operator.command import Command
+from cli.images.docker import Present
+from fleet.images.port import LocalImage
 from kernel.errors import Failed
 from kernel.sim import SimMachine, World
 from runners.images.layers import LayerFiles
@@ -25,26 +27,28 @@ class SimEngine:
     def __init__(self) -> None:
         self.pulled: list[str] = []
         self.is_short = False
-        self.digests: dict[str, str] = {}
+        self.images: dict[str, LocalImage] = {}
         self.registry: dict[str, str] = {}
+        self.asked: list[str] = []  # of the registry
 
     def brought(self) -> list[str]:
         return list(self.pulled)
 
-    def remove(self, name: str) -> bool:
+    def remove(self, name: str, kept: Collection[str]) -> bool:
         self.pulled.remove(name)
         return True
 
     def remove_replaced(self) -> None:
         """No name is ever replaced here."""
 
-    def is_short_of_space(self) -> bool:
+    def is_short_of_space(self, needed: int = 0) -> bool:
         return self.is_short
 
-    def local_digest(self, image: str) -> str | None:
-        return self.digests.get(image)
+    def find(self, image: str) -> LocalImage | None:
+        return self.images.get(image)
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
+        self.asked.append(image)
         if image not in self.registry:
             raise Failed("the registry does not answer")
         return self.registry[image]
@@ -91,6 +95,9 @@ class SimImages:
     def serve(self, deliver: Callable[[Any], None]) -> None:
         self.deliver = deliver
 
+    def on_shortage(self, clean: Callable[[], None]) -> None:
+        self.clean = clean
+
 
 class _Download:
     def __init__(self, digest: str) -> None:
@@ -115,6 +122,7 @@ class Yard(Shell):
         self.disks = {name: Disk(folder / name) for name in names}
         self.engines = {name: SimEngine() for name in names}
         self.ports: dict[str, SimImages] = {}
+        self.own: dict[str, Present] = {}  # the client's engine
         self.fleet.has_engines, self.fleet.images_of = True, self._port
         self.fleet.start()
         self.fleet.do("cluster.status")
@@ -123,6 +131,13 @@ class Yard(Shell):
     def _port(self, machine: SimMachine) -> SimImages:
         port = self.ports[machine.name] = SimImages(machine, self.disks[machine.name], self.engines[machine.name])
         return port
+
+    def own_images(self, tags: list[str]) -> dict[str, Present]:
+        return self.own
+
+    def save(self, image: str, path: Path) -> None:
+        """Stands for ``docker save``: the only layer of an image is its id."""
+        write_archive(path, [image.encode()])
 
     def send(self, message: Any) -> Any:
         answers: list[Any] = []
