@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import stat
 import subprocess
 import textwrap
 from collections.abc import Sequence
@@ -16,9 +15,11 @@ import msgspec
 
 from fleet.apps.project import Project, ProjectError, check_name
 from fleet.compose.model import EXTENSION
-from fleet.compose.source import Kind, Source, unescaped
+from fleet.compose.source import Source, unescaped
 from fleet.compose.translation import translate
 from fleet.unitfile.names import FILE_SUFFIXES
+
+from .disk import LocalDisk
 
 #: The files that Compose looks for in a folder, in its order.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -60,26 +61,6 @@ class _Document(msgspec.Struct):
     written: _Document | None = msgspec.field(default=None, name="x-written")
 
 
-class LocalDisk:
-    """The files of this computer, for a translation."""
-
-    def kind(self, path: str) -> Kind:
-        """What is at a path, following symbolic links."""
-        try:
-            mode = os.stat(os.fsdecode(path.encode())).st_mode
-        except (FileNotFoundError, NotADirectoryError):
-            return Kind.MISSING
-        if not stat.S_ISDIR(mode):
-            return Kind.FILE if stat.S_ISREG(mode) else Kind.SPECIAL
-        with os.scandir(path.encode()) as entries:
-            return Kind.FOLDER if next(entries, None) else Kind.EMPTY_FOLDER
-
-    def read(self, path: str, bytes_max: int) -> bytes:
-        """The beginning of a file."""
-        with open(path.encode(), "rb") as file:
-            return file.read(bytes_max)
-
-
 def compose_file(path: Path) -> Path | None:
     """The Compose file that a path means: itself, or the one in that folder; None for a folder without one."""
     if not path.is_dir():
@@ -87,19 +68,29 @@ def compose_file(path: Path) -> Path | None:
     return next((path / name for name in FILE_NAMES if (path / name).is_file()), None)
 
 
-def read_compose(path: Path, name: str = "", profiles: Sequence[str] = (), origin: Path | None = None) -> Project:
+def read_compose(
+    path: Path,
+    name: str = "",
+    profiles: Sequence[str] = (),
+    files: Sequence[Path] = (),
+    env_files: Sequence[Path] = (),
+    origin: Path | None = None,
+) -> Project:
     """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
 
-    As with Compose, the override file in a folder applies.  ``origin``: the folder that the unit files are meant for.
+    As with Compose, ``files`` replace those in a folder and ``env_files`` its ``.env``, and the override file applies
+    only if no file is named.  ``origin``: the folder that the unit files are meant for.
     """
-    file = compose_file(path)
+    named = [*files] if path.is_dir() else [path, *files]
+    file = named[0] if named else compose_file(path)
     if file is None:
         raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
     if file.name.lower().endswith(FILE_SUFFIXES):
         raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
     directory = file.parent.resolve()
-    program = _Program(find_program(), directory, str(file))
-    options = [] if path.is_dir() else ["--file", str(directory / file.name)]
+    command = [*find_program(), *(f"--env-file={one.resolve()}" for one in env_files)]
+    program = _Program(command, directory, str(file))
+    options = [f"--file={one.parent.resolve() / one.name}" for one in named]
     options += ["--project-name", check_name(name)] if name else []
     options += [f"--profile={profile}" for profile in profiles]
     with ThreadPoolExecutor() as pool:
@@ -116,12 +107,24 @@ def read_compose(path: Path, name: str = "", profiles: Sequence[str] = (), origi
         config,
         LocalDisk(),
         {key: service.extension for key, service in services.items() if service.extension is not None},
-        {(key, one.target): one.source for key, one in mounts if one.type == "bind" and one.source[:1] != "/"},
+        {
+            (key, os.path.normpath(one.target)): one.source
+            for key, one in mounts
+            if one.type == "bind" and one.source[:1] != "/"
+        },
         variables,
         sorted({*known} - active),
-        warnings,
+        [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
     )
     return translate(source, name, _text(origin.resolve()) if origin else "")
+
+
+def _unread_overrides(file: Path) -> list[str]:
+    """Warnings about the files that ``docker compose up`` would merge into this one."""
+    others = (file.with_suffix(f".override{suffix}") for suffix in (".yml", ".yaml") if file.name in FILE_NAMES)
+    return [
+        f"{other} is not read; to apply it, name the folder instead of the file" for other in others if other.exists()
+    ]
 
 
 def _text(path: Path) -> str:

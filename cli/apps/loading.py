@@ -19,20 +19,26 @@ from .compose import compose_file, read_compose
 from .folder import Units, read_folder, units_of
 
 
-def load(path: Path, name: str, profiles: Sequence[str] = ()) -> tuple[Project, Units]:
+def load(
+    path: Path, name: str, profiles: Sequence[str] = (), files: Sequence[Path] = (), env_files: Sequence[Path] = ()
+) -> tuple[Project, Units]:
     """The project at a path, and its units; exits if it cannot be deployed."""
     try:
-        project = _project(path, check_name(name) if name else "", profiles)
+        project = _project(path, check_name(name) if name else "", profiles, files, env_files)
         return project, units_of(project)
     except (ProjectError, UnitFileError) as error:
         die(str(error), USAGE)
 
 
-def _project(path: Path, name: str, profiles: Sequence[str]) -> Project:
-    if compose_file(path) is not None:
-        return read_compose(path, name, profiles)
-    if profiles:
-        raise ProjectError(f"{path}: --profile is for Compose files, and this folder has none")
+def _project(
+    path: Path, name: str, profiles: Sequence[str], files: Sequence[Path], env_files: Sequence[Path]
+) -> Project:
+    if files or compose_file(path) is not None:
+        return read_compose(path, name, profiles, files, env_files)
+    if profiles or env_files:
+        raise ProjectError(
+            f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
+        )
     return read_folder(path, name)
 
 
@@ -45,7 +51,7 @@ def prepare(
     Folders are imported, and then secrets set, only when the release has passed all checks.  A dry run stores nothing.
     """
     files = ship_files(session, units.files, project.name, dry_run)
-    files = fix_images(session, files, project.name, dry_run, refresh=pull)
+    files = fix_images(session, files, project.name, dry_run, refresh=pull, secrets=project.secrets)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
 
     def release(is_plan: bool) -> DeployArguments:

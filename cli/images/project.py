@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
@@ -26,19 +27,25 @@ RESOLVE_S = 30.0
 
 def build_images(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
     """Build the images of ``.build`` files, push them with their ``ImageTag=``, and fix them; exits on an error."""
-    builder = _Builder(session, "", dry_run)
+    builder = _Builder(session, "", dry_run, {})
     return [builder.built(file) for file in files]
 
 
 def fix_images(
-    session: ClientSession, files: list[UnitFile], application: str, dry_run: bool, refresh: bool = False
+    session: ClientSession,
+    files: list[UnitFile],
+    application: str,
+    dry_run: bool,
+    refresh: bool = False,
+    secrets: Mapping[str, bytes] | None = None,
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
     Built images get tags of the application, and so do those that are in the client's engine and in no registry.  A
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
+    ``secrets``: the project's, for the arguments of builds.
     """
-    builder = _Builder(session, application, dry_run)
+    builder = _Builder(session, application, dry_run, secrets or {})
     files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
@@ -98,7 +105,8 @@ def _push(session: ClientSession, subject: str, source: str, tag: str, dry_run: 
 class _Builder:
     """Builds each ``.build`` file once."""
 
-    def __init__(self, session: ClientSession, application: str, dry_run: bool) -> None:
+    def __init__(self, session: ClientSession, application: str, dry_run: bool, secrets: Mapping[str, bytes]) -> None:
+        self._secrets = secrets
         self._session = session
         self._application = application
         self._dry_run = dry_run
@@ -126,7 +134,10 @@ class _Builder:
     def _build(self, folder: Path, named: Named) -> str:
         name = named.written
         settings = [setting for setting in named.settings if companions.file_of(setting.section) == name]
-        wanted = build_file.read(name, settings, Findings())
+        try:
+            wanted = build_file.with_secrets(build_file.read(name, settings, Findings()), self._secrets)
+        except ValueError as error:
+            raise docker.ImageError(f"{folder / name}: {error}") from None
         tag, local = wanted.tags[0], wanted.tags
         if self._application:
             default = build_file.default_tag(name)

@@ -29,6 +29,8 @@ def _limits(unit: Unit) -> None:
     text.add("mem_limit", "Memory", _size(memory))
     if service.memswap_limit >= memory > 0:
         text.add("memswap_limit", "Service.MemorySwapMax", _size(service.memswap_limit - memory) or "0")
+    elif service.memswap_limit > 0 and memory:
+        text.warn("memswap_limit", "has no effect: it counts memory and swap, but is below the limit of memory")
     elif service.memswap_limit and memory:
         text.note("memswap_limit", "swap cannot be unlimited: the container gets as much of it as of memory")
     if cpus := limits.cpus or service.cpus or max(service.cpu_quota, 0) / (service.cpu_period or _PERIOD):
@@ -111,4 +113,4 @@ def _security_option(context: Context, unit: Unit, option: str) -> None:
     elif name == "label" and part in _LABELS:
         text.add(origin, _LABELS[part], label)
     else:
-        text.refuse(origin, f"{option} is not supported: units have no such setting")
+        text.refuse(origin, f"{option} is not supported: units have no such setting; remove it")

@@ -6,11 +6,17 @@ import posixpath
 import re
 
 from ..apps.project import scoped
+from ..files.archive import ARCHIVE_BYTES_MAX
+from ..sizes import format_size
 from ..unitfile import secrets
 from .context import Context, Unit
 from .model import Content, Grant
 from .report import Place
 from .source import Kind
+
+#: Files that programs refuse if others can read them: by their names, and by their first bytes.
+_PRIVATE_NAME = re.compile(r"(?i).*keyfile|\.pgpass")
+_PRIVATE_KEY, _PRIVATE_KEY_BYTES = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----"), 200
 
 
 def load(context: Context) -> dict[tuple[str, str], str]:
@@ -82,8 +88,28 @@ def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **op
     source = context.relative(path)
     if re.search(r",\s*[A-Za-z]+=", f"{source} {target}"):
         unit.text.refuse(origin, f"{context.shown(path)} or its target has a part like ',name='; rename it")
+    elif not context.can_ship(path, (*unit.text.place, origin)):
+        limit, remedy = format_size(ARCHIVE_BYTES_MAX), "mount a folder that contains it, which becomes a volume"
+        unit.text.refuse(origin, f"{context.shown(path)} is larger than the {limit} that can be shipped; {remedy}")
     else:
+        options = options if any(options.values()) else _protection(context, unit, origin, path)
         unit.text.add(origin, "X-Argosy.File", ",".join((source, *_options({"target": target, **options}))))
+
+
+def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:
+    """The options with which a private key keeps its owner and mode; other shipped files are readable by all."""
+    disk, place = context.source.disk, (*unit.text.place, origin)
+    if context.kind(path, place) is not Kind.FILE:
+        return {}
+    try:
+        start, access = disk.read(path, _PRIVATE_KEY_BYTES), disk.access(path)
+    except OSError as error:
+        context.report.refuse(place, f"cannot read {context.shown(path)}: {error.strerror}")
+        return {}
+    if not _PRIVATE_KEY.search(start) and not _PRIVATE_NAME.fullmatch(posixpath.basename(path)):
+        return {}
+    unit.text.warn(origin, f"{context.shown(path)} is private, but shipped files are not encrypted; use secrets")
+    return {} if access.mode & 0o004 else {"uid": str(access.uid), "gid": str(access.gid), "mode": octal(access.mode)}
 
 
 def _options(options: dict[str, str]) -> list[str]:

@@ -89,11 +89,18 @@ class Context:
     secrets: dict[str, bytes] = field(default_factory=dict)
     secret_names: Names = field(default_factory=Names)
     imports: list[Import] = field(default_factory=list)
+    _shippable: dict[str, bool] = field(default_factory=dict)
 
     def add_companion(self, file: str, section: str, place: Place) -> UnitText:
         """Begin a file such as ``data.volume``."""
         text = self.companions[file] = UnitText(section, place, self.report)
         return text
+
+    def add_secret(self, unit: Unit, name: str, value: str) -> str:
+        """Store a password of a service, and return the name of its secret."""
+        secret = self.secret_names.of((unit.name, name, value), f"{unit.stem}-{name}")
+        self.secrets[secret] = value.encode()
+        return secret
 
     def relative(self, path: str) -> str:
         """An absolute path, as the unit files name it."""
@@ -110,6 +117,15 @@ class Context:
         except OSError as error:
             self.report.refuse(place, f"cannot read {self.shown(path)}: {error.strerror}")
             return Kind.FOLDER
+
+    def can_ship(self, path: str, place: Place) -> bool:
+        """Whether a file or folder is small enough to be shipped; one that cannot be examined is refused."""
+        if path not in self._shippable:
+            try:
+                self._shippable[path] = self.source.disk.can_ship(path)
+            except OSError as error:
+                self.report.refuse(place, f"cannot read {self.shown(path)}: {error.strerror}")
+        return self._shippable.get(path, True)
 
 
 def is_within(path: str, folder: str) -> bool:

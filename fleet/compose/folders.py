@@ -4,31 +4,67 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterable
 
 from .context import is_within
+from .model import Mount
 
 #: Folders that programs only read, although Compose files seldom mount them with ``:ro``.
 _ONLY_READ = """
     /docker-entrypoint-initdb.d /docker-entrypoint.d /etc/nginx/templates /usr/share/nginx/html /etc/prometheus
     /etc/alertmanager /etc/grafana/provisioning /etc/mysql/conf.d /etc/mysql/mariadb.conf.d /usr/local/etc/haproxy
-    /etc/caddy /usr/local/etc/php /usr/share/logstash/pipeline
+    /etc/caddy /usr/local/etc/php /usr/share/logstash/pipeline /etc/nginx/sites-available /etc/nginx/sites-enabled
+    /etc/nginx/snippets /etc/grafana/dashboards /etc/loki /etc/promtail /etc/telegraf /etc/haproxy /etc/envoy
+    /etc/traefik/dynamic /opt/keycloak/data/import /opt/keycloak/themes /etc/clickhouse-server/config.d
 """.split()
+#: nginx writes its sites to the first folder only if it has the second, or the engine's socket.
+_NGINX_SITES, _NGINX_TEMPLATES = "/etc/nginx/conf.d", "/etc/nginx/templates"
+#: Folders whose files a new container does not need.
+_SCRATCH = ("/tmp", "/run", "/var/run", "/var/tmp", "/var/cache")  # noqa: S108
+#: Where programs keep the sockets and the memory that they share.
+_MEETING_PLACES = ("/run", "/var/run", "/dev/shm")  # noqa: S108
 #: Paths that every machine has, and whose files are no data.
 _OF_EVERY_MACHINE = """
     /dev /proc /sys /run /var/run /lib/modules /usr/lib/modules /usr/src /usr/share/zoneinfo /usr/share/ca-certificates
     /etc/localtime /etc/timezone /etc/machine-id /etc/os-release /etc/hostname /etc/hosts /etc/resolv.conf /etc/passwd
-    /etc/group /etc/ssl/certs /var/lib/docker /var/log/journal
+    /etc/group /etc/ssl/certs /var/lib/docker /var/log/journal /cgroup
 """.split()
 _FILE_NAME = re.compile(
     r".*\.(conf|cnf|cfg|ini|toml|ya?ml|json|xml|env|properties|sql|sh|py|php|js|exs|rb|lua|vcl|html|txt|pem|crt|key"
     r"|template|htpasswd|htaccess|sqlite3?)|[A-Z][a-z]+file"
 )
+_DATA_FILE = re.compile(r"acme\w*\.json|.*\.(db|sqlite3?|rdb|aof|log)")
+#: Images that declare a volume for their data.
+_DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|couchdb|influxdb|cassandra|neo4j)([:@].*)?")
 _SUFFIX = re.compile(r"[^.].*\.([A-Za-z]\w+)")
 
 
-def is_only_read(target: str) -> bool:
-    """Whether containers are known not to write to a folder."""
+def is_only_read(target: str, mounts: Iterable[Mount]) -> bool:
+    """Whether a container with these mounts is known not to write to a folder."""
+    if target == _NGINX_SITES:
+        return not any(is_within(one.target, _NGINX_TEMPLATES) or is_engine_socket(one.source) for one in mounts)
     return any(is_within(target, folder) for folder in _ONLY_READ)
+
+
+def is_scratch(target: str, mounts: Iterable[Mount]) -> bool:
+    """Whether a volume without a name holds no data: it is temporary, or only covers a part of a mounted folder."""
+    outer = [*_SCRATCH, *(one.target for one in mounts if one.type == "bind")]
+    return posixpath.basename(target) == "node_modules" or any(is_within(target, folder) for folder in outer)
+
+
+def is_data_file(target: str) -> bool:
+    """Whether a program is known to write to a file."""
+    return _DATA_FILE.fullmatch(posixpath.basename(target)) is not None
+
+
+def is_database(image: str) -> bool:
+    """Whether an image is known to keep data in a volume without a name, unless it is given one."""
+    return _DATABASE.fullmatch(image) is not None
+
+
+def is_meeting_place(path: str) -> bool:
+    """Whether services that write to this path of the machine mean to reach each other there."""
+    return path not in _MEETING_PLACES and any(is_within(path, folder) for folder in _MEETING_PLACES)
 
 
 def is_of_every_machine(path: str) -> bool:

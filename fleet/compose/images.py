@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 
+from ..container.build_file import secret_argument
 from .context import Context, Unit
 from .model import Build
 from .passwords import Passwords, is_password
@@ -17,15 +19,15 @@ _REMOTE = re.compile(r"[a-z][a-z+-]*://|git@|github\.com/")
 def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     """Add the keys about the image."""
     service, text = unit.service, unit.text
-    builder = unit if service.build else _builder_of(context, service.image)
+    builder = _builder_of(context, unit)
     if builder is not None:
         text.add("build", "Image", f"{builder.stem}.build")
-        text.note(
-            "build" if builder is unit else "image", "the image is built on this computer and sent to the cluster"
-        )
-        if service.build:
+        text.note("build" if service.build else "image", "the image is built on this computer and sent to the cluster")
+        if service.build and builder is unit:
             _write_build(context, unit, service.build, passwords)
         return
+    if service.build:
+        text.note("build", f"{service.image} is pulled and not built, because {_why_pulled(context, unit)}")
     if service.platform or service.image.endswith((".image", ".build")):
         file = context.add_companion(f"{unit.stem}.image", "Image", text.place)
         file.add("image", "Image", service.image)
@@ -38,13 +40,33 @@ def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
         text.note("pull_policy", f"{service.pull_policy} has no effect: a release fixes its images")
 
 
-def _builder_of(context: Context, image: str) -> Unit | None:
-    """The service that builds an image which another one only names."""
+def _builder_of(context: Context, unit: Unit) -> Unit | None:
+    """The first service that builds the image of a unit: it has the same build, or the name that the unit only uses."""
+    service, image = unit.service, unit.service.image
+    if service.build and _why_pulled(context, unit):
+        return None
     names = (image, image.removesuffix(":latest"), f"{image}:latest")
-    for unit in context.units.values():
-        if unit.service.build and (unit.service.image or f"{context.model.name}-{unit.name}") in names:
-            return unit
+    for other in context.units.values():
+        if service.build:
+            is_same = (other.service.build, other.service.platform) == (service.build, service.platform)
+        else:
+            is_same = (other.service.image or f"{context.model.name}-{other.name}") in names
+        if is_same and other.service.build and not _why_pulled(context, other):
+            return other if service.build else _builder_of(context, other)
     return None
+
+
+def _why_pulled(context: Context, unit: Unit) -> str:
+    """Why a service that has a build runs the image of a registry, as it does with Compose; empty if it does not."""
+    service, build = unit.service, unit.service.build
+    if build is None or not service.image or service.pull_policy in ("build", "never"):
+        return ""
+    if service.pull_policy == "always":
+        return "pull_policy is always"
+    file = posixpath.normpath(posixpath.join(build.context, build.dockerfile or "Dockerfile"))
+    is_local = build.context.startswith("/") and not build.dockerfile_inline
+    is_missing = is_local and context.kind(file, (*unit.text.place, "build")) is Kind.MISSING
+    return f"{context.shown(file)} is missing" if is_missing else ""
 
 
 def _platform(text: str) -> list[str]:
@@ -65,17 +87,20 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
     text.add("pull", "Pull", "always" if build.pull else "")
     for name, value in build.args.items():
         if value and (is_password(name, value) or passwords.spans(value)):
-            text.warn("args", f"{name} looks like a password, which all readers of units can see; use build.secrets")
-        text.add_words("args", "BuildArg", [] if value is None else [f"{name}={value}"])
+            secret = context.add_secret(unit, f"build-{name}", value)
+            text.add_words("args", "BuildArg", [f"{name}={secret_argument(secret)}"])
+            text.warn("args", f"{name} is stored as a secret, but the image's history may show it; use build.secrets")
+        elif value is not None:
+            text.add_words("args", "BuildArg", [f"{name}={value}"])
     for name, value in build.labels.items():
         text.add_words("labels", "Label", [f"{name}={value}"])
     for grant in build.secrets:
-        secret = context.model.secrets.get(grant.source)
-        if secret is None or not secret.file:
+        content = context.model.secrets.get(grant.source)
+        if content is None or not content.file:
             text.refuse("secrets", f"{grant.source}: the secret of a build must come from a file")
         else:
             text.add_words(
-                "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(secret.file)}"]
+                "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(content.file)}"]
             )
     _add_options(context, unit, build, text)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 from ..deploy.rollout import PARALLEL_MAX
+from ..records import RolloutPolicy
 from ..unitfile import syntax
 from .context import COMPLETED, HEALTHY, Context, Unit
 from .model import Health, RestartPolicy
@@ -34,7 +35,7 @@ def translate(context: Context, unit: Unit, hider: Hider, is_awaited: bool) -> N
     if service.stop_grace_period:
         seconds = _seconds(unit, "stop_grace_period", service.stop_grace_period)
         text.add("stop_grace_period", "StopTimeout", str(math.ceil(seconds)))
-    _updates(unit)
+    _updates(unit, is_awaited)
 
 
 def _seconds(unit: Unit, origin: str, span: str) -> float:
@@ -79,6 +80,8 @@ def _health(unit: Unit, hider: Hider) -> None:
         return
     if health.test:
         text.add_list(origin, "HealthCmd", [health.test[0], *hider.command(origin, health.test[1:])])
+    elif health != Health():
+        text.note(origin, "the command is the image's; times that are not set here are the engine's defaults")
     spans = {"Interval": health.interval, "Timeout": health.timeout, "StartPeriod": health.start_period}
     for key, span in spans.items():
         text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))
@@ -91,13 +94,17 @@ def _await_health(unit: Unit) -> None:
     if not _is_checked(health):
         unit.text.refuse(origin, f"is disabled, but another service depends on this one with {HEALTHY}")
         return
-    attempt = sum(_seconds(unit, origin, span) or _HEALTH_S for span in (health.interval, health.timeout))
-    needed = _seconds(unit, origin, health.start_period) + attempt * ((health.retries or _RETRIES) + 1)
     unit.text.add(origin, "Notify", "healthy")
-    least = _START_S if health.test else _START_WITH_IMAGES_CHECK_S
-    unit.text.add(origin, "Service.TimeoutStartSec", _span(math.ceil(max(needed, least))))
+    unit.text.add(origin, "Service.TimeoutStartSec", _span(_patience(unit, health)))
     if not health.test:
         unit.text.note("", "other services wait until it is healthy, so its image must have a health check")
+
+
+def _patience(unit: Unit, health: Health) -> int:
+    """Seconds after which the engine has found a container either healthy or unhealthy."""
+    attempt = sum(_seconds(unit, "healthcheck", span) or _HEALTH_S for span in (health.interval, health.timeout))
+    needed = _seconds(unit, "healthcheck", health.start_period) + attempt * ((health.retries or _RETRIES) + 1)
+    return math.ceil(max(needed, _START_S if health.test else _START_WITH_IMAGES_CHECK_S))
 
 
 def _restart(unit: Unit) -> None:
@@ -125,7 +132,7 @@ def _restart(unit: Unit) -> None:
     text.add(origin, "Unit.StartLimitBurst", policy.max_attempts and policy.max_attempts + 1)
 
 
-def _updates(unit: Unit) -> None:
+def _updates(unit: Unit, is_awaited: bool) -> None:
     config, text, origin = unit.service.deploy.update_config, unit.text, "deploy.update_config"
     if unit.replicas is not None:
         text.add("deploy.replicas", "X-Argosy.Replicas", str(unit.replicas))
@@ -136,6 +143,9 @@ def _updates(unit: Unit) -> None:
         parts.append(f"order {config.order}")
     if config.monitor:
         parts.append(f"monitor {_span(_seconds(unit, origin, config.monitor)) or '0s'}")
+    health = unit.service.healthcheck or (Health() if is_awaited else None)
+    if health and _is_checked(health) and (seconds := _patience(unit, health)) > RolloutPolicy().deadline:
+        parts.append(f"deadline {_span(seconds)}")  # a slow start that the check allows does not fail the release
     if config.failure_action not in ("", "rollback"):
         text.note(origin, f"failure_action {config.failure_action} has no effect: a failed release is rolled back")
     text.add(origin, "X-Argosy.Update", ", ".join(parts))

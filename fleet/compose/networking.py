@@ -11,6 +11,7 @@ from .model import EXTENSION, Port
 
 _DRIVERS = ("", "bridge", "overlay")
 _ENGINES_OWN = ("host", "none", "bridge")
+_PRIVATE = "networks are parts of the cluster's private one"
 _INGRESS_PORTS = ("80", "443")
 
 
@@ -32,6 +33,9 @@ class Networks:
             self._join(unit)
         elif service.network_mode in _ENGINES_OWN:
             text.add("network_mode", "Network", service.network_mode)
+            if service.links or unit.name in self._linked:
+                remedy = "remove it, so that the linked services are in one network"
+                text.refuse("network_mode", f"{service.network_mode} has no names for links; {remedy}")
             if service.network_mode == "host":
                 text.warn(
                     "network_mode", "it uses the ports of whichever machine runs it; other services may be elsewhere"
@@ -72,9 +76,9 @@ class Networks:
             return file
         text.add_switch("internal", "Internal", network.internal)
         if network.driver not in _DRIVERS:
-            text.refuse("driver", f"{network.driver} is not supported: networks are parts of the cluster's private one")
+            text.refuse("driver", f"{network.driver} is not supported: {_PRIVATE}; remove it, and publish ports")
         if not network.enable_ipv4:
-            text.refuse("enable_ipv4", "false is not supported: the private network has only IPv4")
+            text.refuse("enable_ipv4", "false is not supported: the private network has only IPv4; remove it")
         if network.name in _ENGINES_OWN:
             text.refuse("name", f"{network.name} is the engine's own network; use network_mode")
         elif model.has_own_name(key, network):

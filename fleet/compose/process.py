@@ -62,9 +62,7 @@ class Hider:
         return placeholder(self._targets[value])
 
     def _store(self, name: str, value: str) -> str:
-        secret = self._context.secret_names.of((self._unit.name, name, value), f"{self._unit.stem}-{name}")
-        self._context.secrets[secret] = value.encode()
-        return secret
+        return self._context.add_secret(self._unit, name, value)
 
 
 def translate(unit: Unit, hider: Hider) -> None:
@@ -86,7 +84,8 @@ def translate(unit: Unit, hider: Hider) -> None:
     for name, value in service.annotations.items():
         text.add_words("annotations", "Annotation", [f"{name}={value}"])
     text.add("working_dir", "WorkingDir", service.working_dir)
-    text.add("user", "User", service.user.removesuffix(":"))
+    user = service.user.removesuffix(":")  # unset variables leave a part of ${UID}:${GID} empty
+    text.add("user", "User", f"0{user}" if user.startswith(":") else user)
     text.add("group_add", "GroupAdd", *service.group_add)
     text.add_switch("init", "RunInit", service.init)
     text.add_switch("tty", "Tty", service.tty)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -29,6 +29,14 @@ class Kind(Enum):
     SPECIAL = auto()
 
 
+class Access(NamedTuple):
+    """The owner and the permissions of a file or folder."""
+
+    uid: int
+    gid: int
+    mode: int
+
+
 class Disk(Protocol):
     """The author's files, by absolute paths.  Its methods raise ``OSError``."""
 
@@ -37,6 +45,12 @@ class Disk(Protocol):
 
     def read(self, path: str, bytes_max: int) -> bytes:
         """The beginning of a file."""
+
+    def access(self, path: str) -> Access:
+        """Who may use what is at a path."""
+
+    def can_ship(self, path: str) -> bool:
+        """Whether a file or folder is within the limits of ``File=``."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,8 @@ A folder that one of them writes to becomes a volume, which starts with the fold
 from __future__ import annotations
 
 import posixpath
+import re
+from collections import Counter
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -46,16 +48,22 @@ class Storage:
         self._lent = {line.split(":")[0] for unit in context.units.values() for line in unit.service.volumes_from}
         self._resolved: dict[str, list[Mount]] = {}
         self._users: dict[str, set[str]] = {}  # by local path
-        self._written: set[str] = set()
+        self._data: set[str] = set()  # the local paths that become volumes
+        self._writers = Counter[str]()  # by path of the machine
         for name in context.units:
+            self._writers.update({one.source for one in self._mounts(name) if one.type == "bind" and not one.read_only})
             for mount in (mount for mount in self._mounts(name) if mount.type == _LOCAL):
                 self._users.setdefault(mount.source, set()).add(name)
-                if not mount.read_only and not self._is_configuration(name, mount):
-                    self._written.add(mount.source)
+                if self._is_data(name, mount):
+                    self._data.add(mount.source)
 
-    def _is_configuration(self, name: str, mount: Mount) -> bool:
-        kind = self._context.kind(mount.source, ("services", name, _ORIGIN))
-        return kind is Kind.FILE or (kind is Kind.FOLDER and folders.is_only_read(mount.target))
+    def _is_data(self, name: str, mount: Mount) -> bool:
+        place = ("services", name, _ORIGIN)
+        kind = self._context.kind(mount.source, place)
+        if kind is not Kind.FOLDER:
+            return kind is not Kind.FILE and not mount.read_only
+        is_only_read = mount.read_only or folders.is_only_read(mount.target, self._mounts(name))
+        return not is_only_read or not self._context.can_ship(mount.source, place)
 
     def _name(self, unit: Unit, thing: str, wish: str) -> str:
         """The name of a volume.  It depends on nothing else, so no change of the project hands its data to another."""
@@ -79,11 +87,11 @@ class Storage:
         return self._resolved[name]
 
     def _classified(self, name: str, mount: Mount) -> Mount:
-        source = self._context.source
+        source, mount = self._context.source, replace(mount, target=posixpath.normpath(mount.target))
         volume = self._context.model.volumes.get(mount.source) if mount.type == "volume" else None
         if volume is not None and {"bind", "rbind"} & {*volume.driver_opts.get("o", "").split(",")}:
             mount = replace(mount, type="bind", source=volume.driver_opts.get("device", ""))
-        if mount.type == "volume" and not mount.source and name in self._lent:
+        if mount.type == "volume" and not mount.source and self._is_kept(name, mount):
             return replace(mount, source=f"{name}/{mount.target}")
         if mount.type != "bind":
             return mount
@@ -94,9 +102,20 @@ class Storage:
             self._spelling.setdefault(path, spelling)
         return replace(mount, type=_LOCAL if spelling else "bind", source=path)
 
+    def _is_kept(self, name: str, mount: Mount) -> bool:
+        """Whether a volume without a name gets one: Compose hands it to the next container, and a unit does not."""
+        unit = self._context.units.get(name)
+        if name in self._lent or unit is None:
+            return True
+        return (
+            not unit.is_job and (unit.replicas or 1) == 1 and not folders.is_scratch(mount.target, unit.service.volumes)
+        )
+
     def translate(self, unit: Unit) -> None:
         """Add the mounts of a service."""
         text = unit.text
+        if folders.is_database(unit.service.image) and not unit.is_job and not self._may_keep_data(unit):
+            text.warn(_ORIGIN, "it has none for its data, which is therefore lost at each restart; add a named volume")
         for line in unit.service.volumes_from:
             if line.partition(":")[0] in self._context.model.services:
                 text.note("volumes_from", f"it gets the mounts of {line}, but not volumes that only an image declares")
@@ -120,10 +139,14 @@ class Storage:
             else:
                 text.refuse(_ORIGIN, f"the type {mount.type} is not supported: use volume, bind or tmpfs")
 
+    def _may_keep_data(self, unit: Unit) -> bool:
+        mounts = (one for one in self._mounts(unit.name) if not one.read_only)
+        return bool(unit.service.tmpfs) or any(one.type != _LOCAL or one.source in self._data for one in mounts)
+
     def _add_local(self, unit: Unit, mount: Mount) -> None:
         context, text, path = self._context, unit.text, mount.source
         kind, shown = context.kind(path, (*text.place, _ORIGIN)), context.shown(path)
-        is_data = path in self._written
+        is_data = path in self._data
         if kind is Kind.SPECIAL:
             text.refuse(_ORIGIN, f"{shown} is a socket or a device of this computer, which the machines cannot reach")
         elif kind is Kind.MISSING and folders.looks_like_file(path, mount.target):
@@ -133,6 +156,9 @@ class Storage:
         elif is_data:
             self._check_nesting(unit, path)
             self._add_data(unit, mount, kind)
+        elif kind is Kind.FILE and not mount.read_only and folders.is_data_file(mount.target):
+            remedy = "mount a folder that contains it, or add :ro"
+            text.refuse(_ORIGIN, f"{shown} holds data, and a single file can only be shipped read-only; {remedy}")
         else:
             self._check_nesting(unit, path)
             contents.ship(context, unit, _ORIGIN, path, mount.target)
@@ -145,9 +171,9 @@ class Storage:
         """Report data below a folder that is mounted too: as volumes, the two no longer overlap."""
         shown = self._context.shown
         for inner in sorted(self._users):
-            if inner == outer or not is_within(inner, outer) or self._written.isdisjoint((inner, outer)):
+            if inner == outer or not is_within(inner, outer) or self._data.isdisjoint((inner, outer)):
                 continue
-            if inner not in self._written and self._context.kind(inner, unit.text.place) is Kind.FILE:
+            if inner not in self._data and self._context.kind(inner, unit.text.place) is Kind.FILE:
                 continue
             problem = (
                 f"{shown(inner)} is mounted apart from {shown(outer)}, so neither sees what is written to the other"
@@ -162,16 +188,32 @@ class Storage:
         context, path = self._context, mount.source
         name = self._name(unit, context.shown(path), f"{self._spelling[path]}-dir")
         if f"{name}.volume" not in context.companions:
-            context.add_companion(f"{name}.volume", "Volume", unit.text.place).add("", "VolumeName", name)
+            text = context.add_companion(f"{name}.volume", "Volume", unit.text.place)
+            text.add("", "VolumeName", name)
             if kind is Kind.FOLDER:
                 context.imports.append(Import(f"{name}.volume", path))
+            elif kind is Kind.EMPTY_FOLDER:
+                for key, number in zip(("User", "Group"), self._owner(path), strict=True):
+                    text.add(_ORIGIN, key, number)
         self.needs[unit.name].volumes.add(name)
         _add_mount(unit, f"{name}.volume", mount, [])
         became = f"{context.shown(path)} becomes the volume {name}"
-        if kind is Kind.FOLDER:
-            unit.text.warn(_ORIGIN, f"{became}, which gets its content once; with :ro, each release would ship it")
-        else:
+        if kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
+        elif not context.can_ship(path, (*unit.text.place, _ORIGIN)):
+            unit.text.warn(_ORIGIN, f"{became}, which gets its content once: it is too large to ship with each release")
+        else:
+            remedy = "if all services mount it with :ro, each release ships it"
+            unit.text.warn(_ORIGIN, f"{became}, which gets its content once; {remedy}")
+
+    def _owner(self, path: str) -> tuple[int, int]:
+        """The user and group for whom an empty folder was made; 0 leaves the choice to the image."""
+        context = self._context
+        for name in sorted(self._users[path]):
+            if found := re.fullmatch(r"([1-9][0-9]{0,9})(?::([0-9]{1,10})|:.*)?", context.model.services[name].user):
+                return int(found[1]), int(found[2] or 0)
+        own, project = map(context.source.disk.access, (path, context.source.directory))
+        return (0, 0) if own.uid == project.uid else (own.uid, own.gid)
 
     def _add_path(self, unit: Unit, mount: Mount) -> None:
         path, options = mount.source, mount.bind or BindOptions(create_host_path=False)
@@ -179,6 +221,8 @@ class Storage:
         _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" * creates])
         if folders.is_engine_socket(path):
             unit.text.warn(_ORIGIN, f"{path} shows only the containers of one machine, and gives root on it")
+        elif self._writers[path] > 1 and folders.is_meeting_place(path) and not unit.is_global:
+            self.needs[unit.name].paths.add(path)
         elif folders.is_of_every_machine(path) or unit.is_global:
             unit.text.note(_ORIGIN, f"{path} is that of whichever machine runs the service")
         else:
@@ -187,12 +231,14 @@ class Storage:
     def _add_volume(self, unit: Unit, mount: Mount) -> None:
         if not mount.source:
             unit.text.add(_ORIGIN, "Volume", mount.target)
-            unit.text.note(_ORIGIN, f"the volume at {mount.target} has no name, so each new container gets a new one")
+            unit.text.note(_ORIGIN, f"the volume at {mount.target} has no name, so each start gets a new one")
             return
         model, key = self._context.model, mount.source
         volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
         if f"{name}.volume" not in self._context.companions:
             self._write_volume(key, name, volume)
+        if "/" in key:
+            unit.text.note(_ORIGIN, f"the volume at {mount.target} is named {name}, so that it keeps its data")
         if volume.driver in ("", "local") and volume.driver_opts.get("type") not in ("nfs", "nfs4", "cifs"):
             self.needs[unit.name].volumes.add(name)
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())

@@ -5,9 +5,11 @@ The client builds the image and pushes it, so paths are the client's, and no spe
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
 from ..unitfile.syntax import Setting
 from . import companion_keys, values
@@ -28,6 +30,7 @@ _SHARED |= dict.fromkeys(("--platform", "--secret", "--shm-size", "--ssh", "--ta
 _SHARED |= {"--no-cache": False}
 _PULL = {"always": ["--pull"], "newer": ["--pull"], "missing": [], "never": []}
 _URL = re.compile(r"(https?|git|ssh)://|git@")
+_SECRET_ARGUMENT = re.compile(r"(--build-arg=[^=]+=)\{\{secret:([\w.-]+)\}\}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +47,22 @@ class BuildFile:
     def is_remote(self) -> bool:
         """Whether the engine fetches the context; ``file`` is a path in it then."""
         return _URL.match(self.context) is not None
+
+
+def secret_argument(secret: str) -> str:
+    """The value of a ``BuildArg=`` that stands for a secret of the project."""
+    return "{{secret:" + secret + "}}"
+
+
+def with_secrets(build: BuildFile, secrets: Mapping[str, bytes]) -> BuildFile:
+    """A build whose arguments have the values of a project's secrets; raises ``ValueError``."""
+    options = []
+    for option in build.options:
+        found = _SECRET_ARGUMENT.fullmatch(option)
+        if found and found[2] not in secrets:
+            raise ValueError(f"BuildArg= needs the file secrets/{found[2]} in the folder that 'app deploy' is given")
+        options.append(found[1] + os.fsdecode(secrets[found[2]]) if found else option)
+    return replace(build, options=options)
 
 
 def default_tag(name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from cli.apps.compose import read_compose
 from cli.main import cli
 from fleet.apps.project import ProjectError
 from fleet.compose import keys, model
+from fleet.files.archive import ARCHIVE_BYTES_MAX
 
 from .. import docker_compose
 from ..fleet.compose.projects import created, lines, notes
@@ -83,6 +85,25 @@ def test_a_project_means_what_it_means_to_compose(shop: Path) -> None:
 def test_a_file_is_read_without_its_override_and_with_profiles(shop: Path) -> None:
     found = read_compose(shop / "compose.yaml", "blog", ["debug"])
     assert found.name == "blog" and "debug.container" in found.files and "User=7" not in lines(found)
+    assert "compose.override.yaml is not read" in notes(found)
+
+
+def test_further_files_and_files_of_variables(shop: Path) -> None:
+    production, variables = shop.parent / "production.yaml", shop.parent / "production.env"
+    production.write_text("services: {web: {user: '8', x-argosy: {route: 'www.${DOMAIN}'}}}")
+    variables.write_text("TAG=3\nDOMAIN=example.org\nPRICE=6\nPASSWORD=hunter3\nTOKEN=c\n")
+    found = read_compose(shop / "compose.yaml", files=[production], env_files=[variables])
+    assert {"Image=web:3", "User=8", "Route=www.example.org"} <= lines(found) and found.secrets["token"] == b"c"
+    assert read_compose(shop, files=[shop / "compose.yaml", production], env_files=[variables]) == found
+
+
+def test_a_folder_that_is_too_large_to_ship_is_imported(tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web, volumes: ['./music:/music:ro']}}")
+    (song := tmp_path / "music/album/song").parent.mkdir(parents=True)
+    song.touch()
+    assert not read_compose(tmp_path, "radio").imports
+    os.truncate(song, ARCHIVE_BYTES_MAX + 1)
+    assert read_compose(tmp_path, "radio").imports
 
 
 def test_a_converted_folder_is_the_same_project(shop: Path) -> None:

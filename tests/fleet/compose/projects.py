@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from fleet.apps.project import Project, ProjectError
-from fleet.compose.source import Kind, Source
+from fleet.compose.source import Access, Kind, Source
 from fleet.compose.translation import translate
 from fleet.container import companions
+from fleet.files.archive import ARCHIVE_BYTES_MAX
 from fleet.unitfile import dialect, parser
 from fleet.unitfile.spec import UnitSpec
 
@@ -35,6 +36,14 @@ class MemoryDisk:
 
     def read(self, path: str, bytes_max: int) -> bytes:
         return self._files[path][:bytes_max]
+
+    def access(self, path: str) -> Access:
+        """What has ``private`` in its name belongs to another user."""
+        return Access(70, 71, 0o600) if "private" in path else Access(1000, 1000, 0o644)
+
+    def can_ship(self, path: str) -> bool:
+        inside = (content for other, content in self._files.items() if f"{other}/".startswith(f"{path}/"))
+        return sum(map(len, inside)) <= ARCHIVE_BYTES_MAX
 
 
 def project(services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, **sections: Any) -> Project:

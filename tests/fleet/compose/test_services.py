@@ -51,6 +51,7 @@ def test_the_three_conditions_of_depends_on() -> None:
             "Network=back.network:alias=a NetworkAlias=b",
         ),
         ({"network_mode": "host"}, "Network=host"),
+        ({"user": ":100"}, "User=0:100"),
         ({"platform": "linux/arm64"}, "Image=web.image"),
     ],
 )
@@ -106,6 +107,41 @@ def test_an_image_is_built_once_for_all_services_that_name_it() -> None:
     )
 
 
+def test_services_with_the_same_build_share_it() -> None:
+    build = {"context": f"{HOME}/app"}
+    services = {name: {"image": name, "build": build} for name in ("cron", "web")}
+    services |= {"other": {"build": build | {"target": "b"}}, "worker": {"image": "web"}}
+    found = project(services, {"app/Dockerfile": b""})
+    assert {file for file in found.files if file.endswith(".build")} == {"cron.build", "other.build"}
+    assert "Image=cron.build" in lines(found) & lines(found, "worker.container")
+
+
+@pytest.mark.parametrize(
+    ("policy", "files", "why"),
+    [("", {}, "./Dockerfile is missing"), ("always", {"Dockerfile": b""}, "pull_policy is always")],
+)
+def test_an_image_that_compose_would_pull_is_not_built(policy: str, files: dict[str, bytes], why: str) -> None:
+    found = project({"web": {"build": {"context": HOME}, "pull_policy": policy}}, files)
+    assert created(found)["Image"] == "app:1"
+    assert f"app:1 is pulled and not built, because {why}" in notes(found)
+
+
+def test_a_password_reaches_the_build_without_being_in_its_file() -> None:
+    found = project({"web": {"build": {"context": HOME, "args": {"NPM_TOKEN": "a $b%"}}}}, {"Dockerfile": b""})
+    assert "a $b" not in "".join(found.files.values())
+    build = build_file.read("web.build", syntax.read("", found.files["web.build"]).settings, Findings())
+    assert build_file.with_secrets(build, found.secrets).options == ["--build-arg=NPM_TOKEN=a $b%"]
+    with pytest.raises(ValueError, match="needs the file secrets/web-build-npm-token"):
+        build_file.with_secrets(build, {})
+
+
+def test_a_release_waits_for_as_long_as_the_health_check_allows() -> None:
+    slow = {"test": ["CMD", "true"], "start_period": "10m"}
+    services = {"slow": {"healthcheck": slow}, "quick": {"healthcheck": {"test": ["CMD", "true"]}}, "db": {}}
+    found = project({**services, "web": {"depends_on": {"db": {"condition": "service_healthy"}}}})
+    assert [spec(found, name).update.deadline for name in services] == [840, 300, 600]
+
+
 def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
     dockerfile = 'FROM a\nRUN echo "$A" 100%n \\\n  b\n'
     text = project({"web": {"build": {"context": HOME, "dockerfile_inline": dockerfile}}}).files["web.build"]
@@ -127,6 +163,7 @@ def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
         ({"user": "a\n[Service]\nExecStartPre=b"}, "user: 'a\\n[Service]\\nExecStartPre=b' has a control character"),
         ({"restart": "sometimes"}, "restart: 'sometimes' is not one of"),
         ({"entrypoint": []}, "entrypoint: an empty one"),
+        ({"network_mode": "bridge", "links": ["db"]}, "network_mode: bridge has no names for links; remove it"),
     ],
 )
 def test_what_cannot_work_is_refused_by_name(service: dict[str, Any], wanted: str) -> None:

@@ -7,6 +7,7 @@ from itertools import permutations
 import pytest
 
 from fleet.apps.project import Import
+from fleet.files.archive import ARCHIVE_BYTES_MAX
 from fleet.records import VolumeCopy
 from fleet.scheduling.placement import Candidate, Placements, choose
 
@@ -119,6 +120,65 @@ def test_volumes_with_options() -> None:
     assert "External=yes" in lines(found, "old.volume")
     cifs = {"driver_opts": {"type": "cifs", "o": "username=me,password=hunter2", "device": "//nas/a"}}
     assert "o has a password" in refusal({"web": {"volumes": [volume("nas")]}}, volumes={"nas": cifs})
+
+
+def test_a_volume_without_a_name_keeps_its_data() -> None:
+    scratch = [volume("", target) for target in ("/tmp", "/usr/src/node_modules", "/app/target")]
+    services = {"db": {"volumes": [volume("", "/data")]}, "web": {"volumes": [bind("src", "/app"), *scratch]}}
+    found = project({**services, "many": {"volumes": [volume("", "/data")], "scale": 2}})
+    assert [spec(found, name).volumes for name in ("db", "web", "many@1")] == [("db-data",), ("src-dir",), ()]
+
+
+def test_a_database_without_a_volume_gets_a_warning() -> None:
+    init = [bind("a.sql", "/docker-entrypoint-initdb.d/a.sql")]
+    services = {"a": {"image": "postgres:17", "volumes": init}, "b": {"image": "mongo", "volumes": [volume("one")]}}
+    warned = [note.subject for note in project(services, {"a.sql": b""}).notes if "lost at each restart" in note.text]
+    assert warned == ["a"]
+
+
+def test_what_is_too_large_to_ship_is_imported_or_refused() -> None:
+    files = {"music/a.ogg": bytes(ARCHIVE_BYTES_MAX + 1)}
+    found = project({"web": {"volumes": [bind("music", "/music", read_only=True)]}}, files)
+    assert found.imports == [Import("music-dir.volume", f"{HOME}/music")]
+    assert "Volume=music-dir.volume:/music:ro" in lines(found)
+    assert "volumes: ./music/a.ogg is larger than" in refusal({"web": {"volumes": [bind("music/a.ogg", "/a")]}}, files)
+
+
+@pytest.mark.parametrize("name", ["acme.json", "app.db"])
+def test_a_single_file_with_data_is_refused_unless_it_is_only_read(name: str) -> None:
+    assert f"./{name} holds data" in refusal({"web": {"volumes": [bind(name, f"/{name}")]}}, {name: b""})
+    assert project({"web": {"volumes": [bind(name, f"/{name}", read_only=True)]}}, {name: b""})
+
+
+def test_a_private_key_keeps_its_owner_and_mode() -> None:
+    files = {"private.pem": b"-----BEGIN EC PRIVATE KEY-----\n", "private.conf": b""}
+    found = project({"web": {"volumes": [bind(name, f"/{name}") for name in files]}}, files)
+    assert {line for line in lines(found) if line.startswith("File")} == {
+        "File=./private.pem,target=/private.pem,uid=70,gid=71,mode=0600",
+        "File=./private.conf,target=/private.conf",
+    }
+    assert "./private.pem is private, but shipped files are not encrypted" in notes(found)
+
+
+@pytest.mark.parametrize(
+    ("folder", "user", "owner"),
+    [("logs", "50:0", {"User=50"}), ("private", "", {"User=70", "Group=71"}), ("logs", "", set[str]())],
+)
+def test_the_volume_of_an_empty_folder_belongs_to_its_user(folder: str, user: str, owner: set[str]) -> None:
+    found = project({"web": {"user": user, "volumes": [bind(folder, "/d")]}}, {f"{folder}/": b""})
+    assert lines(found, f"{folder}-dir.volume") == {"[Volume]", f"VolumeName={folder}-dir", *owner}
+
+
+def test_the_sites_of_nginx_are_shipped_unless_it_writes_them() -> None:
+    sites, files = bind("sites", "/etc/nginx/conf.d/"), {"sites/a.conf": b"", "templates/a": b""}
+    assert "File=./sites,target=/etc/nginx/conf.d" in lines(project({"web": {"volumes": [sites]}}, files))
+    assert project({"web": {"volumes": [sites, bind("templates", "/etc/nginx/templates")]}}, files).imports
+
+
+def test_services_that_share_a_folder_of_sockets_run_together() -> None:
+    mounts = [bind("/run/mysqld", "/run/mysqld"), bind("/run/dbus", "/run/dbus", read_only=True)]
+    found = project({"db": {"volumes": mounts}, "web": {"volumes": mounts}})
+    assert spec(found).volumes == spec(found, "db").volumes == ("path-run-mysqld",)
 
 
 def test_volumes_from_shares_unnamed_volumes_too() -> None:
