@@ -126,6 +126,7 @@ _ROWS = (
     _define(app_verbs.LIST, LOOK, apps.list_apps),
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
+    _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
     # shipped files and versions of secrets
     _define(file_verbs.OFFER, OPERATE, shipped.offer, is_logged=False),
     _define(file_verbs.PUT, OPERATE, shipped.put, is_logged=False),

@@ -11,7 +11,6 @@ from typing import Any
 import click
 
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs import unit as unit_verbs
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -22,8 +21,8 @@ from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 
 #: Seconds for which a host waits for news, and between attempts to reach one.
 POLL_S, RETRY_S = 2.0, 0.5
-#: Lines of the log of a unit that has failed a release, and the seconds to wait for them.
-LOG_LINES, LOG_S = 10, 10.0
+#: Seconds to wait for the log of a unit that has failed a release.
+LOG_S = 10.0
 SERVICE_COLUMNS: show.Columns = [
     ("SERVICE", "unit"),
     ("STATE", "state"),
@@ -59,7 +58,7 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
             if release["reason"] and not has_failed and not is_quiet:
                 has_failed = True
                 warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
-                _show_log(session, release["culprit"])
+                _show_log(session, name)
             display([row for row in status["services"] if row["unit"] in release["changes"]])
             canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
             is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
@@ -87,13 +86,13 @@ def _status(session: ClientSession, name: str, token: str, within: float, goes_o
         time.sleep(RETRY_S)
 
 
-def _show_log(session: ClientSession, unit: str) -> None:
-    """Print the last lines of a unit, if they can be had."""
+def _show_log(session: ClientSession, name: str) -> None:
+    """Print the last lines of the unit that has failed the release, if they can be had."""
     try:
-        logs = session.try_call(unit_verbs.LOGS(units=[unit], lines=LOG_LINES), LOG_S) if unit else {"streams": []}
+        streams = session.try_call(app_verbs.FAILURE_LOG(name), LOG_S)
     except (RemoteError, ClientTimeout, UnreachableError):
         return
-    for stream in logs["streams"]:
+    for stream in streams:
         for line in stream["lines"]:
             click.echo(f"  {stream['unit']}: {show.cell(line[1])}", err=True)
 

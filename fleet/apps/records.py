@@ -81,6 +81,12 @@ class Release(Record, frozen=True, omit_defaults=True):
     failure: str = ""  # why it was undone
     culprit: str = ""  # the unit that failed
 
+    @property
+    def undone(self) -> set[str]:
+        """If it has failed: the unit at fault, and those that it has created; of a template, the first instance."""
+        created = [name for name, change in self.changes.items() if change is Change.CREATE and self.failure]
+        return {name.replace("@.", "@1.") for name in (*created, self.culprit) if name}
+
 
 class Phase(StrEnum):
     """What a deployment does."""

@@ -25,15 +25,18 @@ from ..fleet_mirror import FleetMirror
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArguments
 from ..verbs.secret import SecretArguments
-from ..verbs.unit import ChangeArguments
+from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volumes
 from .app_records import catch_up, contents, find_app, unit_states
 from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows
+from .logs import LogStream, show_logs
 from .restarts import restart_rolling
 
 #: The longest wait for a change of an application's status, in seconds.
 WAIT_S_MAX = 10.0
+#: Lines of the log of a unit that has failed a release.
+LOG_LINES = 10
 
 
 class AppRow(Struct):
@@ -124,6 +127,15 @@ def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
     return _releases(find_app(call.fleet, args.name))
 
 
+async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
+    """The last lines of the unit that has failed the newest release, since that began; the unit may be destroyed."""
+    newest, states = find_app(call.fleet, args.name).releases[-1], unit_states(call.fleet)
+    unit = newest.culprit
+    if not unit or (unit in states.stored and states.owner(unit) != args.name):
+        return []
+    return (await show_logs(call, LogsArguments([unit], lines=LOG_LINES, since=newest.began, earlier=True))).streams
+
+
 def _releases(record: AppRecord) -> list[ReleaseRow]:
     def state(one: Release) -> str:
         if not one.ended:
@@ -164,7 +176,7 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
         down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
         if deployment is not None and unit in newest.changes:
-            if stage := _stage(unit, deployment, one, part):
+            if stage := _stage(unit, newest.changes[unit], deployment, one, part):
                 state, detail = stage, _about_stage(unit, stage, deployment, one, part)
         found.append(
             ServiceRow(unit, "unknown" if fleet.is_outdated else state, len(units), len(units) - len(down), detail)
@@ -193,7 +205,7 @@ def _has_passed(deployment: Deployment, unit: str) -> bool:
     return unit in deployment.progress and deployment.progress[unit].stage in (Stage.UP, Stage.DONE)
 
 
-def _stage(unit: str, deployment: Deployment, seen: Seen, part: Part) -> str:
+def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: Part) -> str:
     """What a deployment is doing with a part; empty if it is done with it."""
     stage = deployment.progress[unit].stage if unit in deployment.progress else None
     if deployment.phase is Phase.RETURNING:
@@ -204,7 +216,8 @@ def _stage(unit: str, deployment: Deployment, seen: Seen, part: Part) -> str:
         return {RolloutPhase.PAUSED: "paused", RolloutPhase.WAITING: "canary"}.get(seen.active.phase, "updating")
     if stage in (None, Stage.PLACED):
         return "waiting"
-    return "" if stage in (Stage.UP, Stage.DONE) else "updating" if stage is Stage.ROLLING else "starting"
+    is_update = change is Change.UPDATE and not part.is_job
+    return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
 
 
 def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part) -> str:

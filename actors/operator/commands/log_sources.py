@@ -7,6 +7,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from fleet.apps.project import NAME_CHARS_MAX
+from fleet.apps.records import APPS, AppRecord
 from fleet.records import MOVES, Move, key_of, load_moves
 from fleet.unitfile import names
 from fleet.version import is_older
@@ -105,9 +107,16 @@ def _moves(fleet: FleetMirror, unit: str) -> list[Move]:
     return load_moves(item.value) if item is not None else []
 
 
+def _undone(fleet: FleetMirror, text: str) -> set[str]:
+    """The units that a failed release has created and destroyed: their machines still have the logs that say why."""
+    prefixes = (text[:at] for at, char in enumerate(text[: NAME_CHARS_MAX + 1]) if char == "-")
+    records = (fleet.find(AppRecord, APPS, name) for name in prefixes)
+    return {unit for record in records if record is not None for unit in record.releases[-1].undone}
+
+
 def _matching(fleet: FleetMirror, text: str) -> list[str]:
     """The units of a name, of a template (all its instances) or of a pattern."""
-    known = fleet.units().keys() | {unit for unit, _ in fleet.states()}
+    known = fleet.units().keys() | {unit for unit, _ in fleet.states()} | _undone(fleet, text)
     if any(char in text for char in "*?["):
         pattern = text if text.endswith(names.SUFFIXES) else text + ".service"
         units = sorted(unit for unit in known if fnmatch.fnmatchcase(unit, pattern))

@@ -65,6 +65,8 @@ def test_a_failed_job_changes_no_service_and_a_failed_service_takes_the_others_b
 def test_a_first_release_that_fails_leaves_nothing_running(shop: Shop) -> None:
     assert shop.deploy(web="bad")["state"] == "failed"
     assert shop.status()["state"] == "failed" and shop.fleet.do("unit.files") == []
+    assert shop.fleet.do("unit.logs", units=["shop-web@", "shop-db"])["streams"]
+    assert "unknown unit" in shop.refusal("unit.logs", units=["shop-cache"])
     assert shop.deploy(cache="1")["state"] == "current"
     assert shop.deploy()["changes"] == {"shop-cache.service": "destroy"}
     shop.settles_on()
