@@ -91,8 +91,8 @@ CLAIMS_MAX = 4_096
 AGENTS_MAX = 16_384
 #: Longest time to live of an agent's lease.
 LEASE_MS_MAX = 60_000
-#: What a file with Service= must contain, other than the header of the section [Service].
-_SERVICE_KEY = re.compile(rb"Service(?!\])")
+#: What a file must contain whose service is not named after its unit; the header [Service] does not count.
+_SERVICE_KEY = re.compile(rb"Service(?!\])|Application")
 #: Decisions on the reboot lock that a machine may ask for, for itself.
 _LOCK_VERBS = ("acquire", "release", "phase")
 

@@ -1,11 +1,18 @@
-"""What an operator of an application may deploy: confined containers, and the changes that ``rights.py`` allows."""
+"""What an operator of an application may deploy: confined containers, and the changes that ``rights.py`` allows.
+
+It also sets the application's secrets and pushes its images, except for those that a unit beyond its rights uses.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from fleet.apps import confinement
 from fleet.apps.records import APPS, Contents
+from fleet.images import names as image_names
 from fleet.records import key_of
-from fleet.unitfile import names
+from fleet.unitfile import names, parser
+from fleet.unitfile.spec import UnitSpec
 
 from . import rights
 from .access import Forbidden
@@ -23,6 +30,9 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
         stored = known[name].record.content if name in known else ""
         if not stored and (other := _longer_owner(call, application, name)):
             raise Forbidden(f"{name} has a name of the application {other}: an administrator deploys it")
+        template = names.parse(name).template
+        if not stored and template in known and not rights.belongs_to(application, template, known):
+            raise Forbidden(f"{name} is an instance of {template}, which does not belong to {application}")
         if stored != part.content and (problem := confinement.problem(application, name, part.content, stored, own)):
             if not stored:
                 raise Forbidden(f"{name}: {problem}")
@@ -32,6 +42,36 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
                 raise Forbidden(f"{name}: {problem} ({str(refusal).removeprefix(name).lstrip(': ')})") from None
         rights.check_scale(name, part.replicas or 0, known)
         await pace.spend(8 * len(part.content))
+
+
+async def check_secret(call: Call, application: str, name: str) -> None:
+    """Raise :class:`Forbidden` unless an operator may give one of its application's secrets another value."""
+    for unit, spec in await _specs(call, lambda text: "ecret" in text and any(one in text for one in (name, "%", "$"))):
+        if name in parser.used_secrets(spec):
+            is_own = rights.belongs_to(application, unit, call.fleet.stored_units())
+            if not is_own or rights.root_problem(spec):
+                why = "has root's rights on its machine" if is_own else f"does not belong to {application}"
+                raise Forbidden(f"only administrators change the secret {name}: {unit} uses it, and {why}")
+
+
+async def check_tag(call: Call, tag: str) -> None:
+    """Raise :class:`Forbidden` unless an operator may move a tag: an administrator's next deployment follows it."""
+    pinned = image_names.pinned(tag, "")
+    for unit, spec in await _specs(call, lambda text: pinned in text):
+        if rights.root_problem(spec):
+            raise Forbidden(f"only administrators push {tag}: {unit} runs it, and has root's rights on its machine")
+
+
+async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[str, UnitSpec]]:
+    """The stored services and templates whose texts pass a test."""
+    await call.fleet.wait_until_ready()
+    pace, found = Pace(call.actor), []
+    for unit in list(call.fleet.stored_units()):
+        known = call.fleet.stored_units()
+        if unit in known and may_matter(known[unit].record.content) and (spec := known.spec(unit)) is not None:
+            found.append((unit, spec))
+            await pace.spend(known.size(unit))
+    return found
 
 
 def _units(name: str, replicas: int | None) -> list[str]:

@@ -27,7 +27,7 @@ from .commands.edits import UNITS_MAX, instance, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 
-__all__ = ["Forbidden", "check", "check_change", "check_file", "check_scale", "matches"]
+__all__ = ["Forbidden", "belongs_to", "check", "check_change", "check_file", "check_scale", "matches", "root_problem"]
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -78,10 +78,7 @@ def check(
     if not units:
         raise Forbidden(f"{verb}: an operator names the units; yours are {yours}")
     for unit in units:
-        is_own = (
-            unit in access.units if _is_pattern(unit) else matches(access.units, unit) or _is_of(access, unit, known)
-        )
-        if not is_own:
+        if not _is_own(access, unit, known):
             raise Forbidden(f"{unit} is not one of your units, which are {yours}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
@@ -120,10 +117,17 @@ def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     return units
 
 
-def _is_of(access: Access, unit: str, known: StoredUnits) -> bool:
-    """Whether a unit, or its template, belongs to one of the operator's applications."""
-    sets = {set_of(application) for application in access.applications}
-    return any(name in known and known[name].record.set in sets for name in (unit, names.parse(unit).template))
+def _is_own(access: Access, unit: str, known: StoredUnits) -> bool:
+    if _is_pattern(unit):
+        return unit in access.units
+    return matches(access.units, unit) or any(belongs_to(one, unit, known) for one in access.applications)
+
+
+def belongs_to(application: str, unit: str, known: StoredUnits) -> bool:
+    """Whether a unit is an application's.  Of an instance the template decides, because its rollouts replace it."""
+    template = names.parse(unit).template
+    source = template if template in known else unit
+    return source in known and known[source].record.set == set_of(application)
 
 
 def _is_pattern(text: str) -> bool:
@@ -172,7 +176,7 @@ def check_file(file: UnitFile, known: StoredUnits) -> None:
         if text == stored or not unit.endswith(".service"):
             continue
         # only an administrator can have written a stored file that runs as root
-        is_approved = unmarked(text) == stored and _root_problem(parser.load(unit, stored)[0])
+        is_approved = unmarked(text) == stored and root_problem(parser.load(unit, stored)[0])
         if not is_approved:
             for name in _samples(unit, text):
                 if (spec := _spec(name, text)) is not None:
@@ -209,7 +213,7 @@ def _check_specs(unit: str, stored: str, content: str) -> None:
                 f"{unit}: this file would change the unit's {', '.join(changed)}, perhaps because Argosy 0.2.0 read "
                 "it differently: an administrator submits it"
             )
-        if not _root_problem(old):
+        if not root_problem(old):
             _refuse_root(name, new)
 
 
@@ -265,7 +269,7 @@ def _check_session(unit: str, known: StoredUnits, states: Mapping[str, StateReco
 
 
 def _refuse_root(unit: str, spec: UnitSpec) -> None:
-    if problem := _root_problem(spec):
+    if problem := root_problem(spec):
         raise Forbidden(f"{unit} {problem}")
 
 
@@ -273,7 +277,7 @@ def _is_root(user: str) -> bool:
     return user == "root" or not user.strip("0")
 
 
-def _root_problem(spec: UnitSpec) -> str:
+def root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
     if spec.container is not None and (key := way_to_machine(spec.container)):
         return f"has {key}=, by which root in the container is root on the machine: only administrators change it"

@@ -10,9 +10,10 @@ import re
 from collections.abc import Collection, Iterator
 
 from ..container.section import ContainerSpec
+from ..images.names import may_be_id
 from ..scheduling.dependencies import RELATIONS
-from ..unitfile import names, parser, syntax
-from ..unitfile.dialect import unmarked
+from ..unitfile import instances, names, parser, syntax
+from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
 from .project import scoped
@@ -53,11 +54,18 @@ _KEPT = {
     "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
 }
 #: Keys with names that are checked; only the instance may vary in them, so they mean the same on every machine.
-_NAMING = frozenset(
-    (*RELATIONS, *"Unit MachineOf Volume Secret Network VolumeName NetworkName ContainerName WithVolumes".split())
-)
-_VARYING = re.compile(r"%[^i]|[$\\]")
-#: Instances that have nothing in common.
+_NAMING = (*RELATIONS, *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes".split())
+#: What an operator's own lines must not have.  The name of an instance may contain a colon, which would turn
+#: ``Volume=/etc%i/a`` into a path of the machine, and ``Port=a%i`` into a fixed port.
+_VARYING = {
+    **dict.fromkeys(_NAMING, re.compile(r"%[^i]|[$\\]")),
+    "Volume": re.compile(r"%[^i]|[$\\]|^/.*%"),
+    "Image": re.compile(r"[%$\\]"),
+    **dict.fromkeys(("Port", "PublishPort"), re.compile("%")),
+}
+#: Keys that cannot be checked if they have a variable that only the machine knows.
+_NEEDED_EARLY = frozenset(("Volume", "PublishPort"))
+#: Instances that have nothing in common; they stand for all that have no drop-ins of their own.
 _SAMPLES = ("0any0", "1any1")
 
 
@@ -66,24 +74,37 @@ def problem(application: str, unit: str, text: str, stored: str, units: Collecti
 
     ``stored``: the unit's file so far, whose names and ports it may keep.  ``units``: those of the application.
     """
-    approved = {(s.section, s.key, s.value) for s in syntax.read("", unmarked(stored)).settings}
-    settings = syntax.read("", unmarked(text)).settings
+    if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
+        return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
+    is_template, own_texts = names.parse(unit).is_template, instances.own_texts(unmarked(text))
+    if own_texts and (not is_template or not own_texts.keys().isdisjoint(_SAMPLES)):
+        return f"only administrators write [{instances.SECTION}{min(own_texts)}]"
+    own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
+    checked = [unit.replace("@", f"@{one}", 1) for one in (*_SAMPLES, *own_texts)] if is_template else [unit]
+    try:
+        problems = (_of_lines(name, text, stored) or _of_unit(application, name, text, stored, own) for name in checked)
+        return next(filter(None, problems), "")
+    except ValueError as error:
+        return str(error)
+
+
+def _keys_in(text: str, dialect: Dialect) -> list[tuple[str, str]]:
+    return [(setting.section, setting.key) for setting in syntax.read("", unmarked(text), dialect).settings]
+
+
+def _settings(unit: str, text: str) -> list[Setting]:
+    """The assignments that count for a unit: an instance with drop-ins has a whole file in that of its template."""
+    text = instances.own_texts(unmarked(text)).get(names.parse(unit).instance, unmarked(text))
+    return [setting for setting in syntax.read("", text).settings if instances.line_of(setting) is None]
+
+
+def _of_lines(unit: str, text: str, stored: str) -> str:
+    approved, settings = {(s.section, s.key, s.value) for s in _settings(unit, stored)}, _settings(unit, text)
     if not unit.endswith(".timer") and not any(setting.section == "Container" for setting in settings):
         return "it runs on the machine itself, not in a container: an administrator deploys it"
     for setting in settings:
         if not _is_allowed(setting, (setting.section, setting.key, setting.value) in approved):
             return f"only administrators write {setting.key}={setting.value[:80]} in [{setting.section}]"
-    is_template = names.parse(unit).is_template
-    for name in [unit.replace("@", f"@{sample}") for sample in _SAMPLES] if is_template else [unit]:
-        try:
-            if not unit.endswith(".timer") and (power := _power(parser.load_shared(name, text).container)):
-                return f"only administrators give a container {power} of its machine"
-            kept = set(_foreign(application, name, stored, ())) if stored else set()
-            found = [one for one in _foreign(application, name, text, units) if one not in kept]
-        except ValueError as error:
-            return str(error)
-        if found:
-            return f"{found[0]} does not belong to {application}: an administrator deploys it"
     return ""
 
 
@@ -93,39 +114,62 @@ def _is_allowed(setting: Setting, is_approved: bool) -> bool:
         return True  # the client builds
     if key in _KEPT.get(section, ()):
         return is_approved
-    if key == "Image":
-        return section == "Container" and (is_approved or not re.search(r"[%$\\]", setting.value))
-    return key in _OPEN.get(section, ()) and (is_approved or key not in _NAMING or not _VARYING.search(setting.value))
+    is_fixed = key not in _VARYING or not _VARYING[key].search(setting.value)
+    return key in _OPEN.get(section, ()) and (is_approved or is_fixed)
 
 
-def _foreign(application: str, unit: str, text: str, units: Collection[str]) -> Iterator[str]:
-    """What a unit uses that is not its application's."""
+def _of_unit(application: str, unit: str, text: str, stored: str, units: Collection[str]) -> str:
     if unit.endswith(".timer"):
         started = parser.load_timer(unit, text).unit
-        yield from [f"the unit {started}"] if started not in units else []
-        return
-    spec, prefix = parser.load_shared(unit, text), scoped(application, "")
-    others = (*(other for others in spec.related.values() for other in others), *spec.machine_of)
-    yield from (f"the unit {other}" for other in others if other not in units)
+        found = [f"the unit {started}"] if started not in units else []
+    else:
+        spec = parser.load_shared(unit, text)
+        if spec.application != application:
+            return f"{unit} needs Application={application}"
+        if power := _power(spec.container or ContainerSpec()):
+            return f"only administrators give a container {power} of its machine"
+        kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
+        found = [one for one in _foreign(application, spec, units) if one not in kept]
+    return f"{found[0]} does not belong to {application}: an administrator deploys it" if found else ""
+
+
+def _foreign(application: str, spec: UnitSpec, units: Collection[str]) -> Iterator[str]:
+    """What a unit uses that is not its application's, and how: one use does not entitle an operator to another."""
+    inner, prefix = spec.container or ContainerSpec(), scoped(application, "")
+    for key, others in (*spec.related.items(), ("MachineOf", spec.machine_of)):
+        yield from (f"the unit {other} in {key}=" for other in others if other not in units)
     yield from (f"the port {number}" for _, number in spec.ports if number)
-    inner = spec.container or ContainerSpec()
-    yield from (f"the port {port.host}" for port in inner.publish if port.host.isdigit())
-    yield from (f"{kind} {name}" for kind, name in _named(spec, inner) if not name.startswith(prefix))
+    for port in (port for port in inner.publish if port.host.isdigit()):
+        yield f"the port {port.host}/{port.protocol} on {port.address or 'all addresses'}"
+    yield from (kind.format(name) for kind, name in _named(spec, inner) if not name.startswith(prefix))
+    if may_be_id(inner.image):
+        yield f"an image whose id begins with {inner.image} (a name needs its tag, as in web:latest)"
+    if spec.container is not None and ("bridge" in inner.networks or not (inner.networks or inner.private_networks)):
+        yield "the engine's default network"
 
 
 def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
-    sources = [bind.partition(":")[0] for bind in inner.binds] + [mount.get("Source", "") for mount in inner.mounts]
-    yield from (("the volume", name) for name in (*sources, *spec.with_volumes))
-    yield from (("the secret", secret.name) for secret in inner.secrets)
+    binds = [(*bind.split(":", 2), "") for bind in inner.binds]
+    mounts = [(source, target, "ro" in options.split(",")) for source, target, options, *_ in binds]
+    mounts += [(mount.get("Source", ""), mount["Target"], mount["ReadOnly"]) for mount in inner.mounts]
+    for source, target, is_read_only in mounts:
+        yield "the volume {}", source
+        if not is_read_only or target in inner.chowned:
+            yield "the volume {}, which it would change,", source
+    yield from (("the volume {} in WithVolumes=", name) for name in spec.with_volumes)
+    yield from (("the secret {}", secret.name) for secret in inner.secrets)
     for network in inner.private_networks:
-        yield "the network", network.name
-        yield from ((f"the alias {alias} in the network", network.name) for alias in network.aliases)
-    yield from [("the container's name", inner.name)] if inner.name else []
+        yield "the network {}", network.name
+        yield from ((f"the alias {alias} in the network {{}}", network.name) for alias in network.aliases)
+    yield from [("the container's name {}", inner.name)] if inner.name else []
 
 
-def _power(container: ContainerSpec | None) -> str:
+def _power(inner: ContainerSpec) -> str:
     """What a container has of its machine."""
-    inner = container or ContainerSpec()
     paths = [mount["Source"] for mount in inner.volumes] + [b.partition(":")[0] for b in inner.binds if b[0] == "/"]
-    networks = [network for network in inner.networks if network not in ("none", "bridge")]
-    return f"the path {paths[0]}" if paths else f"the network {networks[0]}" if networks else ""
+    found = [
+        *(f"the path {path}" for path in paths),
+        *(f"the network {network}" for network in inner.networks if network not in ("none", "bridge")),
+        *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),
+    ]
+    return found[0] if found else ""

@@ -101,7 +101,10 @@ class Namespace:
         own = {(s.section.partition(" ")[0], s.key): s.value for s in settings if companions.file_of(s.section) == file}
         name = own.get((kind, f"{kind}Name"), "").strip('"') or (f"{stem[:-1]}-%i" if stem.endswith("@") else stem)
         is_external = own.get(("X-Argosy", "External"), "no").lower() not in syntax.FALSE
-        return f"[{kind} {file}]\n{kind}Name={name if is_external else scoped(self._application, name)}\n"
+        # the engine remembers a volume's device, so operators must not be able to name such a volume
+        has_device = own.get(("Volume", "Device")) or own.get(("Volume", "Driver"), "") not in ("", "local")
+        owner = f"{self._application}_device" if has_device else self._application
+        return f"[{kind} {file}]\n{kind}Name={name if is_external else scoped(owner, name)}\n"
 
     def volume(self, source: str) -> str:
         """The name of a volume; paths and the names of files stay as they are."""

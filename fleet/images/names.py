@@ -68,6 +68,11 @@ def is_reserved(image: str) -> bool:
     return image.lower().startswith(f"{CLUSTER}/")
 
 
+def may_be_id(image: str) -> bool:
+    """Whether an engine may take a name for the beginning of an id, and so run any image that it has."""
+    return re.fullmatch(r"(sha256:)?[0-9a-f]+", image) is not None
+
+
 def pushed_digest(image: str) -> str:
     """The digest in the name that a pushed image has in a unit; empty for any other name."""
     match = _PINNED.fullmatch(image)

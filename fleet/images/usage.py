@@ -17,7 +17,7 @@ def images_in(text: str) -> list[str]:
     found = []
     for own in (text, *instances.own_texts(text).values()):
         last = {s.section: s.value for s in syntax.read("", own).settings if s.key == "Image"}
-        found += [value.strip('"') for value in last.values()]
+        found += [value.strip('"') for section, value in last.items() if re.fullmatch("Container|Image .*", section)]
     return found
 
 

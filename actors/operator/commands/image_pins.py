@@ -67,6 +67,8 @@ async def _pin(call: Call, named: Named, warnings: list[str]) -> str:
         raise BadRequest(f"{named.unit}: Image={named.written}: name a pushed image by the tag that it was pushed with")
     found = await call.read(lambda store: find_pushed(store, image), linearizable=False) if named.image else None
     if found is None:
+        if call.keeps_rights and _may_be_id(named) and named.written not in _stored_images(call, named.unit):
+            raise Forbidden(f"{named.unit}: Image={named.written} may be the id of any image; write NAME:TAG")
         if names.is_reserved(image) and not _is_pushed_by_client(named):
             warnings.append(f"{named.unit}: the image {names.shortened(image)} is not in the cluster; push it again")
         return ""
@@ -82,12 +84,21 @@ def _is_pushed_by_client(named: Named) -> bool:
     return any(setting.section.startswith("Build ") for setting in named.settings) or names.is_borrowed(named.image)
 
 
+def _may_be_id(named: Named) -> bool:
+    if named.image:
+        return names.may_be_id(named.image)
+    repository = named.written.partition(":")[0]
+    return "/" not in repository and (repository == "sha256" or "%" in repository or "$" in repository)
+
+
 async def _check_operator(call: Call, named: Named, image: ImageRecord, before: list[str]) -> None:
     """An operator may name the images of all, of the unit's application, and of one that an administrator chose."""
     if machine_commands(named.spec) or way_to_machine(named.container):  # even if only the tag has moved
         raise Forbidden(f"{named.unit} has root's rights on its machine: only administrators change its image")
-    own = [s.value for s in named.settings if (s.section, s.key) == ("X-Argosy", "Application")][-1:]
-    chosen = await call.read(lambda store: [find_pushed(store, one) for one in before], linearizable=False)
+    stored = call.fleet.stored_units().spec(named.unit)
+    own = {named.spec.application} & {*call.applications, stored.application if stored is not None else ""}
+    fixed = [one for one in before if names.is_reserved(one)]  # a tag may have been written before it was pushed
+    chosen = await call.read(lambda store: [find_pushed(store, one) for one in fixed], linearizable=False)
     allowed = {"", *own, *(application for found in chosen if found for application in found[1].applications)}
     if allowed.isdisjoint(image.applications):
         raise Forbidden(f"{named.unit}: Image={named.written} belongs to another application")

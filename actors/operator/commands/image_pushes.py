@@ -26,6 +26,7 @@ from transport.errors import LinkLostError
 
 from ...blobs.kinds import LAYER
 from ...images import stored
+from ..app_rights import check_tag
 from ..call import Call
 from ..command import Command
 from ..verbs import blob
@@ -140,6 +141,8 @@ def _no_space(call: Call, name: str, blobs: dict[str, int], surveys: dict[str, S
 async def begin(call: Call, args: BeginArguments) -> Begun:
     """Choose the machines for an image, reserve room on them, and find the blobs that no machine has."""
     name, blobs, warnings = _tag(args.name), _blobs(args), _check_machines(call, args)
+    if call.keeps_rights:
+        await check_tag(call, name)
     await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest)))
     able, voters = await keepers(call), (await call.status()).voters
     surveys, count = await _survey(call, able, blobs), min(copies.COPIES, len(able))
@@ -181,6 +184,8 @@ async def push(call: Call, args: PushArguments) -> Pushed:
     name, blobs = _tag(args.name), _blobs(args)
     tag = TagRecord(manifest.digest_of(args.manifest), args.source, by_operator=call.keeps_rights)
     _check_machines(call, args)
+    if call.keeps_rights:
+        await check_tag(call, name)
     if not await copy(call, args):
         raise Failed(f"{args.name} is still being copied")
     key = key_of(IMAGES, tag.digest)

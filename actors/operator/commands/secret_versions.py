@@ -21,6 +21,7 @@ from kernel.errors import BadRequest, Failed, Missing, code_of
 
 from ...secret_keys import Decrypt, Encrypt, Fingerprint
 from ..access import Forbidden
+from ..app_rights import check_secret
 from ..call import Call
 from ..verbs.file import PinArguments
 from .secrets import KEYS_S, check_value, keys_actor
@@ -107,6 +108,8 @@ async def _choose(call: Call, args: PinArguments, stored: _Stored) -> _Choice:
     name, value = args.name, args.value
     if value is not None:
         is_current = await _has_value(call, name, stored.current, value)
+        if call.keeps_rights and not is_current:
+            await check_secret(call, args.application, name)
     elif stored.current is not None:
         value, is_current = await _decrypt(call, name, stored.current), True
     else:

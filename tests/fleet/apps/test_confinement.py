@@ -1,0 +1,109 @@
+"""Files with which the operator of an application tries to get what is not the application's."""
+
+from __future__ import annotations
+
+import pytest
+
+from cli.apps.folder import units_of
+from fleet.apps import confinement
+from fleet.apps.project import Project
+from fleet.unitfile import instances, parser, readings
+
+UNIT = "shop-web@.service"
+UNITS = ("shop-db.service", "shop-web@1.service", "shop-0any0.service", "shop-1any1.service")
+NETWORK = "[Network own.network]\nNetworkName=shop.own\n[Container]\nNetwork=own.network\n"
+EDGE = "Network=edge.network\n[Network edge.network]\nNetworkName=edge\n[Container]\n"
+
+
+def file(lines: str = "", network: str = NETWORK) -> str:
+    return f"[X-Argosy]\nApplication=shop\n{network}[Container]\nImage=web:1\n{lines}\n"
+
+
+def problem(text: str, before: str = "", unit: str = UNIT) -> str:
+    parser.check(unit, text)
+    new, old = (readings.to_store(unit, one)[0] if one else "" for one in (text, before))
+    return confinement.problem("shop", unit, new, old, UNITS)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "",
+        "Volume=shop.data-%i:/data\nVolume=/cache\nSecret=shop.key-%i",
+        "PublishPort=${PORT}:80\n[X-Argosy]\nPort=http",
+        "Exec=serve \\\n  --fast\n[Unit]\nAfter=shop-db.service",
+        instances.section("1", file("Environment=ROLE=primary")),
+    ],
+)
+def test_what_belongs_to_the_application_is_confined(lines: str) -> None:
+    assert problem(file(lines)) == ""
+
+
+@pytest.mark.parametrize(
+    ("lines", "named"),
+    [
+        ("Volume=/etc%i/host", "Volume="),  # as shop-web@:.service
+        ("[X-Argosy]\nPort=a%i", "Port="),  # as shop-web@:443.service
+        ("PublishPort=443${ARGOSY_NOTHING}:80", "PublishPort= with a variable"),
+        ("Image=5d41", "whose id begins with 5d41"),
+        ("[Unit]\nConflicts=shop-%i.service", "unit shop-0any0.service"),  # as shop-web@admin-db.service
+        (instances.section("1", file("Volume=/etc:/host")), "path /etc"),
+        (instances.section("1", file("[X-Argosy]\nApplication=blog")), "Application=shop"),
+        (instances.section("1", "[Service]\nExecStart=/bin/sh\n"), "not in a container"),
+        ("Secret=blog.key" + "".join(instances.section(one, file()) for one in ("0any0", "1any1")), "X-Instance"),
+    ],
+)
+def test_the_name_of_an_instance_and_its_drop_ins_give_it_nothing(lines: str, named: str) -> None:
+    assert named in problem(file(lines))
+
+
+@pytest.mark.parametrize("unit", [UNIT, "shop-web@1.service"])
+def test_a_file_of_an_instance_cannot_hide_in_continued_lines(unit: str) -> None:
+    """Quadlet continues a line after two backslashes; the reader that finds the files of instances does not."""
+    lines = instances.section("1", "[Service]\nExecStart=/bin/sh\n[X-Argosy]\nApplication=shop\n").split("\n")
+    text = file("[Unit]\n" + "".join(f"Description=a\\\\\n{line}\n" for line in lines if line))
+    assert parser.load_shared("shop-web@1.service", readings.to_store(unit, text)[0]).container is None
+    assert "can be read in two ways" in problem(text, unit=unit)
+
+
+@pytest.mark.parametrize("network", ["", "[Container]\nNetwork=bridge\n", "[Container]\nNetwork=pasta\n"])
+def test_the_default_network_of_the_engine_is_the_clusters(network: str) -> None:
+    assert "default network" in problem(file(network=network))
+    assert problem(file("Exec=new", network), before=file(network=network)) == ""
+    assert problem(file(network="[Container]\nNetwork=none\n")) == ""
+
+
+@pytest.mark.parametrize(
+    ("given", "taken", "named"),
+    [
+        ("Volume=blog.data:/data:ro", "Volume=blog.data:/data", "which it would change"),
+        ("Volume=blog.data:/data:ro", "Volume=blog.data:/data:ro,U", "which it would change"),
+        ("[X-Argosy]\nWithVolumes=blog.data", "Volume=blog.data:/data:ro", "volume blog.data"),
+        ("[Unit]\nAfter=blog-db.service", "[Unit]\nConflicts=blog-db.service", "Conflicts="),
+        ("PublishPort=127.0.0.1:53:53", "PublishPort=53:53", "all addresses"),
+        ("PublishPort=53:53", "PublishPort=53:53/udp", "53/udp"),
+        (EDGE, f"{EDGE}NetworkAlias=db", "alias db in the network edge"),
+    ],
+)
+def test_what_an_administrator_gave_is_kept_but_not_extended(given: str, taken: str, named: str) -> None:
+    assert problem(file(f"Exec=new\n{given}"), before=file(given)) == ""
+    assert named in problem(file(taken), before=file(given))
+
+
+def test_only_administrators_choose_when_a_foreign_unit_starts() -> None:
+    timer = "[Timer]\nUnit={}.service\nOnCalendar={}\n"
+    assert problem(timer.format("shop-db", "hourly"), unit="shop-a.timer") == ""
+    assert "unit backup" in problem(timer.format("backup", "hourly"), timer.format("backup", "daily"), "shop-a.timer")
+
+
+@pytest.mark.parametrize("settings", ["Device=/\nType=bind", "Driver=nfs"])
+def test_a_volume_with_a_device_has_a_name_that_no_operator_can_mount(settings: str) -> None:
+    """The engine remembers the device, also when no unit has the volume any more."""
+    files = {
+        "a.container": "[Container]\nImage=a\nVolume=root.volume:/a:ro\n",
+        "root.volume": f"[Volume]\n{settings}\n",
+    }
+    [unit] = units_of(Project("shop", "/srv/shop", files)).files
+    container = parser.load_shared(unit.name, readings.to_store(unit.name, unit.merged()[0])[0]).container
+    assert container is not None
+    assert "does not belong to shop" in problem(file(f"Volume={container.mounts[0]['Source']}:/host"))

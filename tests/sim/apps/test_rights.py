@@ -1,0 +1,108 @@
+"""What an operator must not get from an application that it shares a cluster with, or from a unit of root."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from fleet.images import names
+from kernel.errors import ArgosyError
+from kernel.sim import Faults, World
+from transport.errors import RemoteError
+
+from ...image_archives import noise
+from ..files.site import stored, until
+from ..images.yard import Yard
+
+PROCESS = "[Service]\nExecStart=/bin/serve\nUser=app\n[X-Argosy]\nUpdate=monitor 0s\n"
+CONTAINER = "[X-Argosy]\nUpdate=monitor 0s\n[Container]\nNetwork=none\nImage={}\n"
+
+
+@pytest.fixture
+def yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Yard]:
+    with World(1, Faults()) as world:
+        made = Yard(world, tmp_path, 1, agents=1)
+
+        def try_ask(_: object, verb: str, timeout: float | None = None, **args: object) -> object:
+            world.run(0.05)
+            try:
+                return made.relay(verb, args)
+            except ArgosyError as error:
+                raise RemoteError(error.code, str(error)) from None
+
+        monkeypatch.setattr("cli.session.ClientSession.try_ask", try_ask)
+        yield made
+
+
+def deploy(yard: Yard, application: str, files: dict[str, str], *words: str) -> str:
+    """Deploy a folder with exactly these files; returns the refusal, if there is one."""
+    folder = yard.folder / f"{application}-{yard.world.now}"
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    done = yard.run("app", "deploy", folder, "--name", application, *words)
+    return done.output if done.exit_code else ""
+
+
+@pytest.mark.thorough
+def test_an_operator_gets_no_instance_of_a_template_that_is_not_its_own(yard: Yard) -> None:
+    """The next rollout of the template would give that instance the template's file, and so its secrets."""
+    assert not deploy(yard, "shop", {"admin-web@.service": PROCESS + "Replicas=1\n"})
+    yard.act_as(role="operator", applications=["shop-admin"])
+    assert "is an instance of shop-admin-web@" in deploy(
+        yard, "shop-admin", {"web@7.container": CONTAINER.format("x:1")}
+    )
+
+    assert not deploy(yard, "shop-admin", {"later@7.container": CONTAINER.format("x:1")})
+    yard.ask("unit.submit", {"files": [{"name": "shop-admin-later@.service", "content": PROCESS}]})
+    assert "not one of your units" in yard.run("unit", "logs", "shop-admin-later@7").output
+
+
+def test_an_operator_changes_no_secret_that_root_or_another_unit_reads(yard: Yard) -> None:
+    secrets = {f"secrets/{name}": "one" for name in ("own", "root", "lent")}
+    files = secrets | {
+        "web.service": PROCESS + "Secret=own\n",
+        "root.service": PROCESS.replace("User=app\n", "") + "Secret=root,type=env,target=LD_PRELOAD\n",
+    }
+    assert not deploy(yard, "shop", files)
+    yard.ask("unit.submit", {"files": [{"name": "shop.lent.service", "content": PROCESS + "Secret=%N\n"}]})
+    yard.act_as(role="operator", applications=["shop"])
+    before = stored(yard, b"/_argosy/secrets/")
+    assert "shop-root.service uses it, and has root's" in deploy(yard, "shop", files | {"secrets/root": "two"})
+    assert "shop.lent.service uses it, and does not belong" in deploy(yard, "shop", files | {"secrets/lent": "two"})
+    assert stored(yard, b"/_argosy/secrets/") == before
+    assert not deploy(yard, "shop", files | {"secrets/own": "two"})
+
+
+@pytest.mark.thorough
+def test_an_operator_moves_no_tag_of_a_privileged_container(yard: Yard) -> None:
+    yard.push("localhost/shop/probe", noise(1, 100))
+    assert not deploy(yard, "shop", {"probe.container": CONTAINER.format("localhost/shop/probe") + "Privileged=yes\n"})
+    yard.act_as(role="operator", applications=["shop"])
+    assert "only administrators push" in yard.try_push("localhost/shop/probe", noise(2, 100)).output
+    yard.push("localhost/shop/web", noise(2, 100))
+
+
+@pytest.mark.thorough
+def test_no_line_of_an_operator_entitles_it_to_the_images_of_another_application(yard: Yard) -> None:
+    digest = yard.push("localhost/blog/web", noise(1, 100))["digest"]
+    yard.store_unit("web", "web:1")
+    yard.act_as(role="operator", applications=["shop"], units=["web.service"])
+    for decoy in ("localhost/blog/web", names.pinned("web", digest)):
+        text = CONTAINER.format("x:1") + f"[Build unused.build]\nImage={decoy}\n"
+        assert not deploy(yard, "shop", {"web.container": text})
+        taking = "[X-Argosy]\nApplication=shop\n" + CONTAINER.format(f"localhost/blog/web@{digest}")
+        with pytest.raises(ArgosyError, match="belongs to another application"):
+            yard.relay("app.plan", {"name": "shop", "files": [{"name": "shop-web.container", "content": taking}]})
+
+    pretending = "localhost/blog/web\n[X-Argosy]\nApplication=blog"
+    assert "belongs to another application" in yard.store_unit("web", pretending, "plan").output
+    for image in ("5d41", "sha256:5d41", "5%U"):
+        assert "may be the id of any image" in yard.store_unit("web", image, "update").output
+
+
+def test_an_agent_publishes_the_endpoints_of_an_application(yard: Yard) -> None:
+    assert not deploy(yard, "shop", {"web.service": PROCESS + "Port=http\n[X-Fleet]\nMachineID=a1\n"})
+    until(yard, lambda: list(stored(yard, b"/_argosy/endpoints/web.shop/a1/")), seconds=5)
