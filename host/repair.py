@@ -36,6 +36,7 @@ from fleet.records import (
     name_in,
 )
 from fleet.unitfile import parser
+from fleet.unitfile.secrets import secret_of
 from transport import tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
@@ -240,9 +241,10 @@ def _forget_machines(store: Store, kept: str) -> None:
 
 
 def _locked(store: Store, keyring: Keyring) -> dict[str, list[str]]:
-    """Secrets whose keys are missing, and the units that need each of them."""
+    """Secrets whose keys are missing, also for one of their versions, and the units that need each of them."""
     stored = store.range(SECRETS, prefix_end(SECRETS))
-    out: dict[str, list[str]] = {name_in(SECRETS, key): [] for key, item in stored if keyring.lacks(item.value)}
+    locked = {name_in(SECRETS, key) for key, item in stored if keyring.lacks(item.value)}
+    out: dict[str, list[str]] = {secret_of(name): [] for name in sorted(locked)}
     for key, item in store.range(UNITS, prefix_end(UNITS)) if out else ():
         unit = name_in(UNITS, key)
         try:
@@ -250,6 +252,6 @@ def _locked(store: Store, keyring: Keyring) -> dict[str, list[str]]:
         except ValueError:
             continue  # a timer, or nothing that could be started
         for name in needed:
-            if name in out:
-                out[name].append(unit)
+            if name in locked:
+                out[secret_of(name)].append(unit)
     return out

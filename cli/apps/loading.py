@@ -12,7 +12,7 @@ from fleet.unitfile.syntax import UnitFileError
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
-from ..files.shipping import ship_files
+from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..session import USAGE, ClientSession, die
 from .compose import compose_file, read_compose
@@ -47,14 +47,16 @@ def prepare(
 ) -> tuple[DeployArguments, list[str]]:
     """The release with the versions of its shipped files, images and secrets, and notes about imports for its plan.
 
-    Files and images are stored at once: nothing uses them, and the cluster collects them if no release follows.
-    Folders are imported, and then secrets set, only when the release has passed all checks.  A dry run stores nothing.
+    Folders are imported, and secrets set, only when the release has passed all checks.  Files and secrets are sent
+    last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
     """
-    files = ship_files(session, units.files, project.name, dry_run)
-    files = fix_images(session, files, project.name, dry_run, refresh=pull, secrets=project.secrets)
+    shipment = Shipment(project.name)
+    files = fix_images(session, shipment.read(units.files), project.name, dry_run, refresh=pull, secrets=project.secrets)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
 
     def release(is_plan: bool) -> DeployArguments:
+        if not is_plan:
+            shipment.send(session)
         pinned = pin_secrets(session, files, project.name, is_plan, values)
         return DeployArguments(pinned, project.name, units.replicas, is_named)
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from actors.blobs.kinds import VOLUME
 from actors.operator.arguments import UnitFile
@@ -26,7 +26,10 @@ from transport.errors import RemoteError
 from ..output import volume_progress
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 
-#: Seconds between two questions while the target is checked.
+if TYPE_CHECKING:
+    from actors.operator.commands.volume_operations import OperationRow
+
+#: Seconds between two questions about an import.
 POLL_S = 0.1
 
 
@@ -87,27 +90,42 @@ def _measure(folder: Path, volume: str) -> int | None:
 
 
 def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int) -> None:
+    failure = f"{folder} was not imported into the volume {volume}"
     try:
         row = volume_progress.read(session.try_call(volume_verbs.IMPORT(files, volume, size)))
+        row = volume_progress.follow(session, _fill(session, row, folder, size))
     except RemoteError as error:
-        die(f"{folder} cannot be imported into the volume {volume}: {error}", outcome_of(error).exit)
+        cause = "its machine has restarted; repeat the command" if error.code == "not_now" else error
+        die(f"{failure}: {cause}", outcome_of(error).exit)
     except (ClientTimeout, UnreachableError) as error:
-        die(f"{folder} was not imported into the volume {volume}: {error}", TIMED_OUT)
-    try:
-        deadline = time.monotonic() + session.timeout
-        while row.phase == "checking" and time.monotonic() < deadline:
-            time.sleep(POLL_S)
-            row = volume_progress.read(session.call(volume_verbs.OPERATION(row.id)))
-        if row.phase != "failed":
-            warn(f"importing {folder} ({format_size(size)}) into the volume {volume} on {row.machine}")
-            _send(session, row.id, folder)
-    except BaseException:
-        with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
-            session.try_call(volume_verbs.CANCEL(volume), volume_progress.ANSWER_S)
-        raise
-    row = volume_progress.follow(session, row)
+        die(f"{failure}: {error}; repeat the command", TIMED_OUT)
     if row.phase != "done":
-        die(f"{folder} was not imported into the volume {volume}: {row.summary}", FAILED)
+        die(f"{failure}: {row.summary}", FAILED)
+
+
+def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int) -> OperationRow:
+    """Send the data once the machine is checked; whatever interrupts that cancels the import."""
+    try:
+        row = _wait(session, row, lambda now: now.phase != "checking")
+        if row.phase != "failed":
+            warn(f"importing {folder} ({format_size(size)}) into the volume {row.volume} on {row.machine}")
+            _send(session, row.id, folder)
+    except BaseException as error:
+        with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
+            session.try_call(volume_verbs.CANCEL(row.volume), volume_progress.ANSWER_S)
+            if not isinstance(error, KeyboardInterrupt):  # so that the command can be repeated at once
+                _wait(session, row, lambda now: now.phase in ("failed", "done") and not now.cleaning)
+        raise
+    return row
+
+
+def _wait(session: ClientSession, row: OperationRow, is_reached: Callable[[OperationRow], bool]) -> OperationRow:
+    """The operation once a condition holds, or after the session's timeout."""
+    deadline = time.monotonic() + session.timeout
+    while not is_reached(row) and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+        row = volume_progress.read(session.try_call(volume_verbs.OPERATION(row.id)))
+    return row
 
 
 def _send(session: ClientSession, operation: str, folder: Path) -> None:
@@ -122,10 +140,10 @@ def _send(session: ClientSession, operation: str, folder: Path) -> None:
         with tar:
             assert tar.stdout is not None
             while data := tar.stdout.read(VOLUME.piece_bytes_max):
-                ticket = session.call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
+                ticket = session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
                 offset += len(data)
         if tar.returncode:
             errors.seek(0)
             said = errors.read(500).decode(errors="replace").strip()
             die(f"{folder} was not imported: {said}; stop what writes to it, and try again", FAILED)
-    session.call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, b""), seconds)
+    session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, b""), seconds)

@@ -31,12 +31,7 @@ def ship_files(
     Nothing is sent before all sources have been read, and nothing at all in a dry run.
     """
     shipment = Shipment(application)
-    try:
-        pinned = [shipment.add(file) for file in files]
-    except UnitFileError as error:
-        die(str(error), USAGE)
-    for note in shipment.notes:
-        warn(note)
+    pinned = shipment.read(files)
     if not dry_run:
         shipment.send(session)
     return pinned
@@ -51,6 +46,16 @@ class Shipment:
         self._digests: dict[Path, str] = {}
         self._archives: dict[str, bytes] = {}  # by digest
         self._wanted: dict[tuple[str, str], None] = {}  # owners and digests
+
+    def read(self, files: list[UnitFile]) -> list[UnitFile]:
+        """Add all files, and print the warnings; exits if a source cannot be read."""
+        try:
+            pinned = [self.add(file) for file in files]
+        except UnitFileError as error:
+            die(str(error), USAGE)
+        for note in self.notes:
+            warn(note)
+        return pinned
 
     def add(self, file: UnitFile) -> UnitFile:
         """Read the sources of a file, and return it with their versions; raises :class:`UnitFileError`."""

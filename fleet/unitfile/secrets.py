@@ -68,6 +68,11 @@ def is_version(name: str) -> bool:
     return "@" in name
 
 
+def secret_of(name: str) -> str:
+    """The secret that a stored one is, or is a version of."""
+    return name.partition("@")[0]
+
+
 def login_of(registry: str) -> str:
     """The name under which the login of a registry is stored; no other secret can have it."""
     if not _REGISTRY.match(registry):

@@ -20,7 +20,9 @@ from ...volume_worker import Workers
 from ..call import Call
 from ..verbs.volume import ImportArguments, ImportPieceArguments
 from .edits import check_files
+from .shipped import refuse_older_machines
 from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation
+from .volumes import refuse_busy, running_on
 
 
 async def begin(call: Call, args: ImportArguments) -> OperationRow:
@@ -29,6 +31,8 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
         usage.check_name(args.volume)
     except ValueError as error:
         raise BadRequest(str(error)) from None
+    await refuse_older_machines(call, "an import")
+    refuse_busy(running_on(call.fleet, args.volume))
     checked = await check_files(call, args, is_plan=True)
     specs = [
         parser.load_shared(unit.replace("@", "@1", 1), checked.texts[unit]) if names.parse(unit).is_template else spec

@@ -13,21 +13,30 @@ from actors.operator.command import Command
 from brain.store import prefix_end
 from fleet.files.records import GRACE_S
 
+from ..fleet import FleetMachine
 from ..shell import Shell, open_shell
 
 ON_AGENT = "[X-Fleet]\nMachineID=a1\n"
 
 
 @contextmanager
-def open_site(agents: int = 1) -> Iterator[Shell]:
+def open_site(agents: int = 1, size: int = 1) -> Iterator[Shell]:
     """The collector searches every few seconds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("actors.leader.file_collector.COLLECT_S", 2.0)
         patch.setattr("cli.files.imports.POLL_S", 0)
         patch.setattr("cli.output.volume_progress.POLL_S", 0)
-        with open_shell(agents=agents) as shell:
-            until(shell, lambda: [row["state"] for row in shell.ask("machine.list", {})] == ["ready"] * (1 + agents))
+        with open_shell(size, agents) as shell:
+            ready = ["ready"] * (size + agents)
+            until(shell, lambda: [row["state"] for row in shell.ask("machine.list", {})] == ready)
             yield shell
+
+
+def give_engine(shell: Shell, agent: FleetMachine) -> None:
+    shell.fleet.has_engines = True
+    agent.crash(power=True)
+    agent.start()
+    shell.world.run(10.0)
 
 
 def until(shell: Shell, condition: Callable[[], object], seconds: float = 30.0) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -11,7 +12,7 @@ from actors.unit.secrets import UnitSecrets
 from fleet.files.records import ARCHIVES, SECRET_VERSIONS
 
 from ..shell import Shell
-from .site import ON_AGENT, act_as, let_offers_expire, open_site, stored, until
+from .site import ON_AGENT, act_as, give_engine, let_offers_expire, open_site, stored, until
 
 SERVICE = "[Service]\nExecStart=/bin/serve\nUser=app\n[X-Argosy]\nUpdate=monitor 1s\n"
 WEB = f"{SERVICE}File=app.conf\nSecret=pw\n{ON_AGENT}"
@@ -66,11 +67,7 @@ def test_a_missing_secret_is_named_before_anything_runs(shell: Shell) -> None:
 
 
 def test_a_folder_is_imported_unless_the_release_is_refused(shell: Shell) -> None:
-    shell.fleet.has_engines = True
-    agent = shell.fleet.machines[1]
-    agent.crash(power=True)
-    agent.start()
-    shell.world.run(10.0)
+    give_engine(shell, shell.fleet.machines[1])
     Path("volumes/data").mkdir(parents=True)
     Path("volumes/data/rows").write_text("from the laptop")
     Path("data.volume").write_text("[Volume]\nVolumeName=rows\n")
@@ -78,8 +75,16 @@ def test_a_folder_is_imported_unless_the_release_is_refused(shell: Shell) -> Non
     assert "is imported into the new volume shop.rows" in shell.run("app", "plan", ".").stdout
 
     shell.ask("unit.submit", {"files": [{"name": "shop-other.service", "content": SERVICE}]})
-    assert "does not belong to shop" in shell.run("app", "deploy", ".").output and not shell.fleet.data["a1"]
+    assert "does not belong to shop" in shell.run("app", "deploy", ".").output
+    assert not shell.fleet.data["a1"] and not shell.ask("secret.list", {})
     shell.ok("unit", "destroy", "shop-other")
+
+    def after_a_long_time(verb: str, args: dict[str, Any]) -> Any:
+        if verb == "volume.import":
+            let_offers_expire(shell)
+        return shell.ask(verb, args)
+
+    shell.relay = after_a_long_time
     shell.ok("app", "deploy", ".")
     assert b"from the laptop" in shell.fleet.data["a1"]["shop.rows"]
     assert "is not imported: the volume shop.rows exists on a1" in shell.ok("app", "deploy", ".")

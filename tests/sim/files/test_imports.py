@@ -66,6 +66,8 @@ def test_an_import_whose_client_is_lost_leaves_nothing(shell: Shell, tmp_path: P
     operation = session.call(volume.IMPORT([DB, PEER], VOLUME, 100))["id"]
     until(shell, lambda: session.call(volume.OPERATION(operation))["phase"] == "copying")
     session.call(volume.IMPORT_PIECE(operation, "", 0, b"half"))
+    with pytest.raises(Exception, match="'argosy volume cancel /var/lib/db' ends it"):
+        session.try_call(volume.IMPORT([DB, PEER], VOLUME, 100))
     session.call(unit.SUBMIT(files=[DB]))
     session.call(unit.START(units=["db"], no_block=True))
     until(shell, lambda: "is being imported on a1" in str(shell.ask("unit.why", {"unit": "db"})))
