@@ -51,7 +51,9 @@ def prepare(
     last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
     """
     shipment = Shipment(project.name)
-    files = fix_images(session, shipment.read(units.files), project.name, dry_run, refresh=pull, secrets=project.secrets)
+    files = fix_images(
+        session, shipment.read(units.files), project.name, dry_run, refresh=pull, secrets=project.secrets
+    )
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
 
     def release(is_plan: bool) -> DeployArguments:

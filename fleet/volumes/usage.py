@@ -183,8 +183,11 @@ def is_awaited(operation: VolumeOperation) -> bool:
 
 
 def _is_of_instances(spec: UnitSpec, volume: str, copies: dict[str, VolumeCopy]) -> bool:
-    """Whether the first user of a volume was an instance of the unit's template, which does not ask to join it."""
-    if volume in spec.with_volumes:
+    """Whether the first user of a volume was an instance of the unit's template, which does not ask to join it.
+
+    Only applications ask: 0.2.0 let such instances have their own copies, whatever ``WithVolumes=`` said.
+    """
+    if spec.application and volume in spec.with_volumes:
         return False
     first = next(iter(copies.values())).units
     return bool(spec.name.template and first) and names.parse(first[0]).template == spec.name.template

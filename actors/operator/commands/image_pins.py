@@ -67,7 +67,7 @@ async def _pin(call: Call, named: Named, warnings: list[str]) -> str:
         raise BadRequest(f"{named.unit}: Image={named.written}: name a pushed image by the tag that it was pushed with")
     found = await call.read(lambda store: find_pushed(store, image), linearizable=False) if named.image else None
     if found is None:
-        if call.keeps_rights and _may_be_id(named) and named.written not in _stored_images(call, named.unit):
+        if call.keeps_rights and _may_be_id(named) and named.written not in stored_images(call, named.unit):
             raise Forbidden(f"{named.unit}: Image={named.written} may be the id of any image; write NAME:TAG")
         if names.is_reserved(image) and not _is_pushed_by_client(named):
             warnings.append(f"{named.unit}: the image {names.shortened(image)} is not in the cluster; push it again")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import permutations
 
 import pytest
+from msgspec import structs
 
 from fleet.apps.project import Import
 from fleet.files.archive import ARCHIVE_BYTES_MAX
@@ -82,7 +83,8 @@ def test_services_that_share_storage_meet_in_whatever_order_they_start() -> None
             "d": {"volumes": [bind("/srv/media/tv", "/m")]},
         }
     )
-    for order in permutations([spec(found, unit) for unit in ("a", "c@1", "c@2", "d")]):
+    deployed = [structs.replace(spec(found, unit), application="shop") for unit in ("a", "c@1", "c@2", "d")]
+    for order in permutations(deployed):
         state = Placements({name: Candidate(name, name) for name in ("m1", "m2", "m3")})
         chosen = set()
         for unit in order:

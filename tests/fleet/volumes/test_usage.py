@@ -71,11 +71,12 @@ def test_instances_of_a_template_have_a_copy_on_each_machine() -> None:
     assert choose(dump, state)[0] == "m3"
 
 
-def test_instances_share_one_copy_of_a_volume_that_they_are_to_run_with() -> None:
-    spec = load("db@2.service", SERVICE + "[X-Argosy]\nWithVolumes=/var/lib/shop\n")
+@pytest.mark.parametrize("application", ["", "Application=shop"])
+def test_only_the_instances_of_an_application_share_the_copy_that_they_are_to_run_with(application: str) -> None:
+    spec = load("db@2.service", SERVICE + f"[X-Argosy]\nWithVolumes=/var/lib/shop\n{application}\n")
     state = cluster(spec)
     state.volumes.set("/var/lib/shop", "m3", VolumeCopy("m3", ("db@1.service",)))
-    assert choose(spec, state)[0] == "m3"
+    assert (choose(spec, state)[0] == "m3") == bool(application)
 
 
 def test_nothing_runs_with_a_volume_that_is_being_moved() -> None:
