@@ -82,16 +82,15 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
     context = wanted.context if wanted.is_remote else str(folder / wanted.context)
     options = [*wanted.options, *(f"--tag={tag}" for tag in tags), *([f"--file={file}"] if file else [])]
     with tempfile.TemporaryDirectory(prefix="argosy-build-") as scratch:
-        written = Path(scratch) / "id"
         if wanted.inline:
             (Path(scratch) / "Dockerfile").write_text(wanted.inline, encoding="utf-8")
             options.append(f"--file={scratch}/Dockerfile")
-        arguments = ("build", "--force-rm", f"--iidfile={written}", *options, "--", context)
+        arguments = ("build", "--force-rm", *options, "--", context)
         done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty())
         if done.returncode:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
             raise ImageError(f"{folder / name}: the build failed{':' * bool(tail)}{tail}")
-        return image_id(written.read_text().strip())
+    return image_id(tags[0])  # with BuildKit and the containerd store, --iidfile has a digest that is no id
 
 
 def _local_file(name: str, wanted: BuildFile, folder: Path) -> str:
