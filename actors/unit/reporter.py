@@ -81,10 +81,12 @@ class Reporter:
         if service is None:
             return state
         is_withdrawn = service.is_up and withdrawal != 0
-        is_listed = is_withdrawn or (service.is_up and not is_failing)
+        is_healthy = service.is_up and not is_failing
+        is_running = service.is_up or (service.active == "activating" and bool(workload.main_pid))
+        is_listed = is_withdrawn or is_healthy or (is_running and service.spec.reachable == "running")
         endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
         key = service.spec.announcement
-        is_announced = key and not is_withdrawn
+        is_announced = key and is_healthy and not is_withdrawn
         return replace(
             state,
             load_state="loaded",

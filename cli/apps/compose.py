@@ -204,8 +204,10 @@ class _Program:
             raise ProjectError(f"{self._file}: Docker Compose did not read it: {error}") from None
         lines = dict.fromkeys(map(_message, done.stderr.decode(errors="replace").splitlines()))
         said = [line for line in lines if line and not _HARMLESS.search(line)]
+        if done.returncode < 0:
+            raise ProjectError(f"{self._file}: Docker Compose was killed by signal {-done.returncode}; try again")
         if done.returncode:
-            reason = "\n".join(said) or "it gives no reason"
+            reason = "\n".join(said) or f"it exits with {done.returncode}, and gives no reason"
             remedy = "; choose one with --name" if "project name" in reason else ""
             raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
         return done.stdout, sorted(said)

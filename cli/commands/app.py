@@ -53,13 +53,19 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
     command = click.option("--name", default="", help="The application's name; default: that of the project.")(command)
     command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
+    for names, text in (
+        (("--env-file", "env_files"), "Variables for the Compose file, instead of its .env."),
+        (("--file", "-f", "files"), "A Compose file to merge into PATH, or to read instead of those in that folder."),
+    ):
+        file = click.Path(exists=True, dir_okay=False, path_type=Path)
+        command = click.option(*names, multiple=True, type=file, help=text)(command)
     return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
 
 
 @app.command("convert")
 @project_options
 @click.option("--out", required=True, type=click.Path(path_type=Path), metavar="DIR", help="A new or empty folder.")
-def app_convert(path: Path, name: str, profiles: tuple[str, ...], out: Path) -> None:
+def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
     """Write the unit files of a Compose file, and explain each choice.
 
     It needs no cluster.  Deploying the folder means the same as deploying the Compose file.
@@ -70,7 +76,7 @@ def app_convert(path: Path, name: str, profiles: tuple[str, ...], out: Path) -> 
 
     try:
         conversion.check_target(out)
-        project = compose.read_compose(path, name, profiles, origin=out)
+        project = compose.read_compose(path, name, origin=out, **choices)
         conversion.write_folder(project, out)
     except ProjectError as error:
         die(str(error), USAGE)
@@ -83,9 +89,7 @@ def app_convert(path: Path, name: str, profiles: tuple[str, ...], out: Path) -> 
 @pull_option
 @as_json_option
 @pass_session
-def app_plan(
-    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, as_json: bool
-) -> None:
+def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_json: bool, **choices: Any) -> None:
     """Show what `deploy` would change, and why.
 
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
@@ -93,7 +97,7 @@ def app_plan(
     from ..apps import loading
 
     try:
-        project, units = loading.load(path, name, profiles)
+        project, units = loading.load(path, name, **choices)
         release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull)
         plan = session.call(app_verbs.PLAN.of(release))
     except SystemExit as ended:
@@ -111,7 +115,7 @@ def app_plan(
 @as_json_option
 @pass_session
 def app_deploy(
-    session: ClientSession, path: Path, name: str, profiles: tuple[str, ...], pull: bool, no_block: bool, as_json: bool
+    session: ClientSession, /, path: Path, name: str, pull: bool, no_block: bool, as_json: bool, **choices: Any
 ) -> None:
     """Make a project the next release of its application.
 
@@ -120,7 +124,7 @@ def app_deploy(
     """
     from ..apps import loading
 
-    project, units = loading.load(path, name, profiles)
+    project, units = loading.load(path, name, **choices)
     release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull)
     plan = session.call(app_verbs.DEPLOY.of(release))
     plan["notes"] = loading.notes(project) + imported

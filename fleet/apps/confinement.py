@@ -44,7 +44,7 @@ _OPEN = {
         "X-Argosy": """
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
             OnPartition LostAfter Reschedule WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
-            HealthRetries HealthStartPeriod""",
+            HealthRetries HealthStartPeriod Reachable""",
     }.items()
 }
 #: The keys whose lines may stay as an administrator wrote them; they give a container no power over its machine.

@@ -54,6 +54,8 @@ class Networks:
         _ports(unit)
         routes = service.extension.route
         text.add(f"{EXTENSION}.route", "X-Argosy.Route", *([routes] if isinstance(routes, str) else routes))
+        if not routes and unit.replicas is None and not unit.is_global and not unit.is_job:
+            text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 
     def _join(self, unit: Unit) -> None:
         service, text = unit.service, unit.text

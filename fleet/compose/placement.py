@@ -11,6 +11,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping
 
+from ..container.mounts import PATH_VOLUME
 from .context import Context, Unit, slug
 from .storage import Needs
 
@@ -63,7 +64,7 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
     machines = [value for key, value in rules if key == "MachineID"]
     paths = {path for unit in group for path in needs[unit.name].paths}
     volumes = {volume for unit in group for volume in needs[unit.name].volumes - needs[unit.name].external}
-    volumes |= {f"path-{slug(path)}" for path in paths if not machines}
+    volumes |= {f"{PATH_VOLUME}{slug(path)}" for path in paths if not machines}
     for unit in group:
         own, others = needs[unit.name], ", ".join(other.name for other in group if other is not unit)
         if len(machines) > 1:

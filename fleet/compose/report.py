@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from ..apps.project import Note, ProjectError
 from ..unitfile.syntax import PROBLEMS_MAX
 
@@ -12,9 +14,11 @@ Place = tuple[str, ...]
 class Report:
     """The notes and refusals of one Compose file; each is said once."""
 
-    def __init__(self, file: str) -> None:
+    def __init__(self, file: str, warnings: Sequence[str]) -> None:
+        """``warnings``: those of Compose.  They follow refusals too, whose cause is often an unset variable."""
         self._file = file
-        self._notes: dict[Note, None] = {}
+        self._warnings = warnings
+        self._notes = {Note("", warning, is_warning=True): None for warning in warnings}
         self._refusals: dict[str, None] = {}
 
     def note(self, place: Place, text: str, is_warning: bool = False) -> None:
@@ -40,4 +44,4 @@ class Report:
         if len(lines) > PROBLEMS_MAX:
             lines[PROBLEMS_MAX:] = [f"and {len(lines) - PROBLEMS_MAX} more"]
         if lines:
-            raise ProjectError("\n".join(lines))
+            raise ProjectError("\n".join([*lines, *(f"warning: {text}" for text in self._warnings[:PROBLEMS_MAX])]))

@@ -23,12 +23,10 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     ``name``: of the application, by default that of the Compose project.  ``origin``: the absolute path of the folder
     that the files are meant for, by default that of the Compose file.
     """
-    report = Report(given.file)
+    report = Report(given.file, given.warnings)
     model = source.read(given, report)
     application = check_name(name) if name else name_from(model.name)
     context = Context(given, model, report, application, origin or given.directory)
-    for warning in given.warnings:
-        report.warn((), warning)
     if given.inactive_profiles:
         report.note(("profiles",), f"left out unless --profile names them: {', '.join(given.inactive_profiles)}")
     _add_units(context)

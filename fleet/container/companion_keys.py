@@ -89,6 +89,8 @@ def own_words(name: str, settings: list[Setting], findings: Findings) -> list[Wo
     own = []
     for setting in settings:
         section = setting.section.partition(" ")[0]
+        if (section, setting.key) == ("X-Argosy", "External") and kind in ("Volume", "Network"):
+            continue  # ``app deploy`` reads it
         if section in _OF_SERVICE or section.startswith("X-"):
             say = findings.warn if section == "Service" else findings.note
             say(setting, f"accepted, and without effect: {_NO_SERVICE}")

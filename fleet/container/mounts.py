@@ -11,6 +11,8 @@ from . import values
 from .section import ContainerSpec, VolumeSpec
 from .values import absolute
 
+#: What a name in WithVolumes= starts with if it stands for a path of the machine, and keeps units with that.
+PATH_VOLUME = "path-"
 PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
 _OPTIONS = ("ro", "rw", "z", "Z", "U", "nocopy", "create", *PROPAGATION)
 #: Options that say what the engine does anyway.

@@ -327,6 +327,8 @@ class _Reader:
         setting = self._assignments.get("Volume") or self._assignments.get("Mount")
         if setting is None or spec.is_global or spec.machine_id:
             return
+        if any(volume.rpartition(".")[2].startswith(mounts.PATH_VOLUME) for volume in spec.with_volumes):
+            return
         managed = tuple(f"{path}/" for path in (*spec.with_volumes, *(path for path, _ in inner.directories)))
         paths = mounts.writable_paths(inner) + self._late_writable_paths()
         left = [

@@ -46,7 +46,7 @@ _SERVICE_KEYS = {
         TTYPath TTYReset TTYRows TTYVHangup TTYVTDisallocate TimeoutCleanSec USBFunctionDescriptors USBFunctionStrings
         UtmpIdentifier UtmpMode
     """.split(),
-    "X-Argosy": ["Application", "File", "FileVersion", "Route", "SecretVersion", "Service", "WithdrawDelay"],
+    "X-Argosy": "Application File FileVersion Reachable Route SecretVersion Service WithdrawDelay".split(),
 }
 #: The only keys that it knows in these sections of a timer.
 _TIMER_KEYS = {

@@ -490,6 +490,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
+        "Reachable": _choice("reachable", ("healthy", "running")),
         "HealthCheck": _health_check,
         "HealthInterval": _health_setting("interval", syntax.duration),
         "HealthTimeout": _health_setting("timeout", syntax.duration),

@@ -155,6 +155,8 @@ def _placement_problems(spec: UnitSpec) -> Problems:
         problems.append(("Replicas", "is for templates (NAME@.service): a unit by itself runs once"))
     if is_single and spec.update.order == "start-first":
         problems.append(("Update", "order start-first is for templates: there is one copy of a unit at a time"))
+    if spec.reachable == "running" and spec.routes:
+        problems.append(("Reachable", "running excludes Route=: the ingress serves only healthy instances"))
     if spec.reschedule and spec.is_global:
         problems.append(("Reschedule", "is not for Global units: they run on every machine that qualifies"))
     if is_single and spec.max_per_machine:

@@ -229,6 +229,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     routes: tuple[Route, ...] = ()
     #: the value of WithdrawDelay=; None: the default of ``fleet/withdrawal.py``
     withdraw_delay: float | None = None
+    #: when the name of its service leads to it: while it is ``healthy``, or ``running`` whatever its health
+    reachable: str = "healthy"
     health: HealthCheck | None = None
     #: what to do while its machine holds no lease, ``stop`` or ``keep``; empty: see :meth:`keeps_running`
     on_partition: str = ""

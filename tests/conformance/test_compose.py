@@ -95,6 +95,9 @@ def test_further_files_and_files_of_variables(shop: Path) -> None:
     found = read_compose(shop / "compose.yaml", files=[production], env_files=[variables])
     assert {"Image=web:3", "User=8", "Route=www.example.org"} <= lines(found) and found.secrets["token"] == b"c"
     assert read_compose(shop, files=[shop / "compose.yaml", production], env_files=[variables]) == found
+    options = ["-f", production, "--env-file", variables, "--out", shop.parent / "units"]
+    assert CliRunner().invoke(cli, ["app", "convert", *map(str, (shop / "compose.yaml", *options))]).exit_code == 0
+    assert {"Image=web:3", "User=8"} <= {*(shop.parent / "units/web.container").read_text().splitlines()}
 
 
 def test_a_folder_that_is_too_large_to_ship_is_imported(tmp_path: Path) -> None:
@@ -119,8 +122,11 @@ def test_a_converted_folder_is_the_same_project(shop: Path) -> None:
 
 
 def test_errors_name_the_cause(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {route: '${SITE}'}}}")
+    with pytest.raises(ProjectError, match=r'(?s)services.web.x-argosy: .*"SITE" variable is not set'):
+        read_compose(shop)
     (shop / "web.env").unlink()
-    with pytest.raises(ProjectError, match=r"Docker Compose refuses it: .*web\.env"):
+    with pytest.raises(ProjectError, match=r"(?s)Docker Compose refuses it: .*web\.env"):
         read_compose(shop)
     monkeypatch.delenv("ARGOSY_COMPOSE")
     monkeypatch.setenv("PATH", str(shop))

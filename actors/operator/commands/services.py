@@ -24,7 +24,7 @@ class EndpointRow(Struct):
     unit: str
     machine: str
     address: str | None  # with its first port, if it has one; None while it has no endpoint
-    healthy: bool  # it gets new connections
+    healthy: bool  # it gets new connections; with Reachable=running, others do too
     state: str  # healthy, withdrawn, unhealthy, unknown, or the unit's state
 
 
@@ -67,8 +67,10 @@ def _row(fleet: FleetMirror, machine: str, state: StateRecord, containers: IPv4N
     endpoint = state.endpoint
     if fleet.is_outdated:
         shown = "unknown"
-    elif endpoint is not None:
-        shown = "withdrawn" if endpoint.withdrawal else "healthy"
+    elif endpoint is not None and endpoint.withdrawal:
+        shown = "withdrawn"
+    elif endpoint is not None and state.active != "activating" and state.health != "failing":
+        shown = "healthy"
     else:
         shown = "unhealthy" if state.active == "active" else state.active
     address = _address(endpoint, containers) if endpoint is not None else None

@@ -93,6 +93,11 @@ def test_services_keep_their_names_in_the_network() -> None:
     assert {"NetworkAlias=My_DB", "NetworkAlias=sql"} <= lines(found, "my-db-2.container")
 
 
+def test_a_single_container_is_reached_before_it_is_healthy_unless_it_has_a_route() -> None:
+    found = project({"peer": {}, "many": {"scale": 2}, "web": {"x-argosy": {"route": "a.example.com,port=80"}}})
+    assert [spec(found, name).reachable for name in ("peer", "many@1", "web")] == ["running", "healthy", "healthy"]
+
+
 def test_an_update_that_starts_first_needs_a_template() -> None:
     found = project({"web": {"deploy": {"update_config": {"order": "start-first", "monitor": "2s"}}}})
     assert {"Replicas=1", "Update=order start-first, monitor 2s"} <= lines(found, "web@.container")

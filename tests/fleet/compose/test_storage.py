@@ -8,9 +8,11 @@ import pytest
 from msgspec import structs
 
 from fleet.apps.project import Import
+from fleet.container import companions
 from fleet.files.archive import ARCHIVE_BYTES_MAX
 from fleet.records import VolumeCopy
 from fleet.scheduling.placement import Candidate, Placements, choose
+from fleet.unitfile import parser
 
 from .projects import HOME, bind, created, lines, notes, project, refusal, spec, volume
 
@@ -111,6 +113,13 @@ def test_only_paths_with_data_tie_a_service_to_its_machine() -> None:
     assert (spec(found).volumes, spec(found, "db").volumes) == ((), ("path-srv-db",))
     assert created(found, "db")["HostConfig"]["Binds"] == ["/srv/db:/d"]
     assert "warning: web: volumes: /var/run/docker.sock shows only the containers of one machine" in notes(found)
+
+
+def test_the_check_of_a_unit_does_not_contradict_the_plan() -> None:
+    found = project({"web": {"volumes": [bind("/srv/db", "/d"), volume("old")]}}, volumes={"old": {"external": True}})
+    text = found.files["web.container"]
+    text += "".join(companions.embedded(name, found.files[name]) for name in ("old.volume", "default.network"))
+    assert parser.check("web.service", text) == []
 
 
 def test_volumes_with_options() -> None:

@@ -117,6 +117,18 @@ def test_an_address_outlives_instances_and_leaders(world: World) -> None:
     assert site.machine("m1").host.raft.view.store.revision == revision, "an idle cluster writes nothing"
 
 
+def test_a_unit_may_be_reached_before_it_is_healthy(world: World) -> None:
+    site, early = Site(world), "Reachable=running\nAnnounce=/services/peer\n"
+    site.put(peer=on("a1", early + "[Service]\nType=notify\nTimeoutStartSec=1h\n"))
+    site.do("unit.start", "peer", no_block=True)
+    site.resolve("m1", "peer.internal")
+    site.wait(lambda: site.serving("m1", "peer"))
+    (row,) = msgspec.to_builtins(site.fleet.do("service.list"))[0]["endpoints"]
+    assert (row["state"], row["healthy"]) == ("activating", False) and not site.keys(b"/services/")
+    site.do("unit.stop", "peer")
+    site.wait(lambda: not site.serving("m1", "peer"))
+
+
 def test_an_alias_leads_to_a_service_or_to_one_instance(world: World) -> None:
     site = Site(world)
     text = "[Container]\nImage=db\nNetwork=shop.network\nNetworkAlias=db\nNetworkAlias=node-%i\n"
