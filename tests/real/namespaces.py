@@ -2,87 +2,19 @@
 
 from __future__ import annotations
 
-import os
-import secrets
-import shutil
-import subprocess
 from pathlib import Path
 
+from cli.demo.lab import network as lab
+from cli.demo.lab.network import HUB, missing
 from kernel.host_port import join_host_port
 
 from .hosts import Hosts
 
-#: The name of the namespace that has the bridge.
-HUB = "hub"
+__all__ = ["HUB", "Apart", "Network", "missing"]
 
 
-def missing() -> str:
-    """What is missing here for such a network; empty for nothing."""
-    if os.geteuid() != 0:
-        return "network namespaces need root"
-    if not shutil.which("ip") or not shutil.which("iptables"):
-        return "the packages iproute2 and iptables are missing"
-    name = f"argosy-{secrets.token_hex(3)}"
-    if subprocess.run(["ip", "netns", "add", name], capture_output=True, check=False).returncode:
-        return "network namespaces may not be made here"
-    try:
-        allowed = (
-            subprocess.run(["ip", "netns", "exec", name, "iptables", "-L"], capture_output=True, check=False).returncode
-            == 0
-        )
-    finally:
-        subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
-    return "" if allowed else "iptables does not work in a network namespace here"
-
-
-class Network:
-    """``names``, each with the address SUBNET.N, N from 1 on, and all of them linked.
-
-    With a subnet of IPv6, like ``fd77::``, N follows its colons, and no machine has an IPv4 address, not even on loopback.
-    """
-
-    def __init__(self, names: list[str], subnet: str = "10.77.0") -> None:
-        self._tag = secrets.token_hex(2)
-        self._hub = self.space(HUB)
-        self.is_ipv6 = ":" in subnet
-        prefix = subnet if self.is_ipv6 else f"{subnet}."
-        self.addresses = {name: f"{prefix}{number}" for number, name in enumerate(names, 1)}
-
-    def space(self, name: str) -> str:
-        """The namespace of a machine."""
-        return f"argosy-{self._tag}-{name}"
-
-    def open(self) -> None:
-        """Create the namespaces."""
-        _run("ip", "netns", "add", self._hub)
-        self._inside(self._hub, "ip", "link", "add", "bridge", "type", "bridge")
-        self._inside(self._hub, "ip", "link", "set", "bridge", "up")
-        for name in self.addresses:
-            self.add(name)
-
-    def add(self, name: str) -> None:
-        """Create the namespace of a machine, which has the same hardware address each time."""
-        space, far, address = self.space(name), self._port(name), self.addresses[name]
-        hardware = f"02:77:00:00:00:{list(self.addresses).index(name) + 1:02x}"
-        near = ("name", "eth0", "address", hardware, "netns", space)
-        _run("ip", "netns", "add", space)
-        self._inside(self._hub, "ip", "link", "add", far, "type", "veth", "peer", *near)
-        self._inside(self._hub, "ip", "link", "set", far, "master", "bridge", "up")
-        own = (f"{address}/64", "nodad") if self.is_ipv6 else (f"{address}/24",)
-        self._inside(space, "ip", "address", "add", *own, "dev", "eth0")
-        self._inside(space, "ip", "link", "set", "eth0", "up")
-        self._inside(space, "ip", "link", "set", "lo", "up")
-        if self.is_ipv6:
-            self._inside(space, "ip", "-4", "address", "flush", "dev", "lo")
-
-    def unplug(self, name: str) -> None:
-        """Take a machine off the bridge; it does not notice."""
-        self._inside(self._hub, "ip", "link", "set", self._port(name), "nomaster")
-
-    def remove(self, name: str) -> None:
-        """Remove the namespace of a machine, and its link."""
-        self._inside(self._hub, "ip", "link", "delete", self._port(name))
-        _run("ip", "netns", "del", self.space(name))
+class Network(lab.Network):
+    """The demo's network, with faults."""
 
     def narrow(self, name: str, mtu: int = 1500) -> None:
         """Silently drop larger packets to and from a machine, whose own interface does not show it."""
@@ -90,15 +22,6 @@ class Network:
         # The kernel passes on packets of any size if it has yet to segment them.
         for other in self.addresses:
             self._inside(self.space(other), "ip", "link", "set", "eth0", "gso_max_segs", "1")
-
-    def _port(self, name: str) -> str:
-        """The machine's port of the bridge."""
-        return f"v{self._tag}{name}"
-
-    def close(self) -> None:
-        """Remove the namespaces."""
-        for space in [*map(self.space, self.addresses), self._hub]:
-            subprocess.run(["ip", "netns", "del", space], capture_output=True, check=False)
 
     def cut(self, name: str, *chains: str) -> None:
         """Drop what comes (INPUT) or leaves (OUTPUT), or both, but for what stays inside the machine."""
@@ -110,18 +33,6 @@ class Network:
         """Undo :meth:`cut`."""
         for chain in ("INPUT", "OUTPUT"):
             self._inside(self.space(name), "iptables", "-F", chain)
-
-    def command(self, name: str, *words: str) -> list[str]:
-        """A command as it is run on a machine."""
-        return ["ip", "netns", "exec", self.space(name), *words]
-
-    def _inside(self, space: str, *words: str) -> None:
-        _run("ip", "netns", "exec", space, *words)
-
-
-def _run(*words: str) -> None:
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, f"{' '.join(words)}: {done.stderr}"
 
 
 class Apart(Hosts):

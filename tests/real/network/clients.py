@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import ctypes
-import os
 import socket
 import ssl
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable
+from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
@@ -19,30 +17,14 @@ import dns.exception
 import dns.message
 import dns.query
 
+from cli.demo.lab.network import in_network
+
 from ...waiting import PATIENCE_S, wait_until
 
-_CLONE_NEWNET = 0x40000000
-_LIBC = ctypes.CDLL(None, use_errno=True)
 #: How a request fails.
 FAILURES = (OSError, HTTPException)
 #: Requests of :class:`Steady` on one connection.
 REQUESTS_PER_CONNECTION = 10
-
-
-@contextmanager
-def in_network(process: Path) -> Iterator[None]:
-    """Make this thread's new sockets in the network namespace of a process, given by its directory in ``/proc``."""
-
-    def enter(namespace: int) -> None:
-        if _LIBC.setns(namespace, _CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-
-    with open("/proc/thread-self/ns/net", "rb") as own, open(process / "ns" / "net", "rb") as other:
-        enter(other.fileno())
-        try:
-            yield
-        finally:
-            enter(own.fileno())
 
 
 def resolve(process: Path, name: str, seconds: float = PATIENCE_S, server: str = "") -> list[str]:

@@ -1,0 +1,1 @@
+"""Machines that are made of namespaces, for demos, tests and benchmarks."""
