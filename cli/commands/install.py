@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from fleet.cluster.user_data import Invitation
 from kernel.host_port import is_loopback
@@ -39,6 +40,8 @@ TOKEN_S = 600
 @click.option(
     "--bootstrap", is_flag=True, help="Create a cluster on the first machine, and save its context file here."
 )
+@click.option("--docker", is_flag=True, help="Install the distribution's Docker on machines that have none.")
+@click.option("--ingress", is_flag=True, help="Then run 'argosy ingress enable', which opens ports 80 and 443.")
 @wireguard_option
 @answers
 @pass_session
@@ -49,6 +52,8 @@ def machine_add(
     metadata: tuple[str, ...],
     package: Path | None,
     bootstrap: bool,
+    docker: bool,
+    ingress: bool,
     wireguard: Path | None,
 ) -> Answer:
     """Install hosts on Debian or Ubuntu machines, and let them join.
@@ -59,14 +64,21 @@ def machine_add(
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
     wanted = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
     try:
-        names = [_add(session, to, wanted, package, bootstrap and to == destinations[0]) for to in destinations]
+        names = [_add(session, to, wanted, package, docker, bootstrap and to == destinations[0]) for to in destinations]
     except ssh_install.AddError as error:
         die(str(error), FAILED)
     rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in names]
-    return Answer(rows, Table(rows, show.MACHINE_COLUMNS))
+    proxies = session.call(ingress_verbs.ENABLE(within=session.timeout), session.timeout + 5) if ingress else []
+    problems = [
+        f"the ingress does not start on {row['machine']}: {row['problem']}" for row in proxies if row["problem"]
+    ]
+    table = Table(rows, show.MACHINE_COLUMNS)
+    return Answer(rows, table, warnings=problems[: show.PROBLEMS_SHOWN], status=FAILED if problems else 0)
 
 
-def _add(session: ClientSession, destination: str, wanted: Invitation, package: Path | None, is_first: bool) -> str:
+def _add(
+    session: ClientSession, destination: str, wanted: Invitation, package: Path | None, docker: bool, is_first: bool
+) -> str:
     """Add one machine, or create the cluster on it; returns its name."""
 
     def report(text: str) -> None:
@@ -91,6 +103,8 @@ def _add(session: ClientSession, destination: str, wanted: Invitation, package: 
             )
         if not is_member and not is_first and facts.name in states():
             raise ssh_install.AddError(f"{destination}: the cluster has another machine named {facts.name}")
+        if docker:  # first: a new cluster gets its private network only if the founder has an engine
+            ssh_install.install_engine(remote, facts, report)
         if package is not None:
             ssh_install.install(remote, package, report)
         if is_member:

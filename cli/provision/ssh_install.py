@@ -37,6 +37,8 @@ _CONTEXT = "/var/lib/argosy/context.toml"
 _CONNECT_S = 3.0
 #: Lines of the host's log that an error shows.
 _LOG_LINES = 5
+#: Where the kernel has AppArmor, Docker starts no container without its parser, which it only recommends.
+_ENGINE_PACKAGES = ("docker.io", "apparmor", "ca-certificates")
 #: Fixed text for the machine's shell, which prints a line for its name, its address, and each thing that it has.
 _FACTS = """
 say() { echo "argosy: $1"; }
@@ -45,6 +47,7 @@ say "$(echo "$SSH_CONNECTION" | cut -d" " -f3)"
 test "$(id -u)" = 0 && say root
 sudo -n true 2>/dev/null && say sudo
 command -v apt-get >/dev/null && say apt
+{ command -v dockerd >/dev/null || test -x /usr/sbin/dockerd || test -S /run/docker.sock; } && say docker
 test -d /run/systemd/system && say systemd
 test -x /opt/argosy/bin/argosy && say installed
 { test -e /var/lib/argosy/host.json || sudo -n test -e /var/lib/argosy/host.json; } 2>/dev/null && say joined
@@ -139,6 +142,13 @@ def install(remote: Remote, package: Path, report: Callable[[str], None]) -> Non
         )
     _apt(remote, install_command(_PACKAGE))
     remote.call(("rm", _PACKAGE))
+
+
+def install_engine(remote: Remote, facts: RemoteFacts, report: Callable[[str], None]) -> None:
+    """Install the distribution's Docker, unless the machine has one: apt would remove that of another source."""
+    if "docker" not in facts.found:
+        report("installing Docker")
+        _apt(remote, install_command("--no-upgrade", *_ENGINE_PACKAGES))
 
 
 def _apt(remote: Remote, command: Command) -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cli.provision.ssh_install import RemoteFacts
+import pytest
+
+from cli.provision.ssh_install import Remote, RemoteFacts, install_engine
 
 ALL = frozenset({"root", "apt", "systemd", "installed"})
 
@@ -18,3 +20,15 @@ def test_each_thing_that_is_missing_is_named() -> None:
     for thing, part in words.items():
         (phrase,) = RemoteFacts("m", ALL - {thing}).missing(None)
         assert part in phrase
+
+
+def test_docker_is_installed_only_where_there_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Debian's package would replace that of Docker's own repository."""
+    commands: list[tuple[str, ...]] = []
+    monkeypatch.setattr(Remote, "__init__", lambda *_: None)
+    monkeypatch.setattr(Remote, "call", lambda _, command: commands.append(command))
+    install_engine(Remote("m"), RemoteFacts("m", ALL | {"docker"}), print)
+    assert commands == []
+    install_engine(Remote("m"), RemoteFacts("m", ALL), print)
+    (command,) = commands
+    assert {"apt-get", "install", "docker.io", "apparmor"} <= set(command)
