@@ -21,6 +21,7 @@ ONCE ?=
 OS ?= network fleet
 ENGINE ?=
 STORE ?=
+APP ?=
 # The tree again, with its hot path compiled and an environment of its own: benchmarks and long tests run there.
 COMPILED := .cache/compiled
 # It uses the system's Python, as the package and the image do, if that has the same version and the module venv.
@@ -32,7 +33,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	container image lock reference clean test-images debian-demo debian-test debian-qemu
+	container image lock reference clean test-images debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -67,8 +68,21 @@ debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
 	@deploy/debian-packages mmdebstrap gpgv xorriso qemu-system-x86 qemu-utils ovmf dnsmasq-base ipxe
 
-demo: $(INSTALLED) debian-demo
-	$(BIN)/argosy demo --dir $(DEMO_DIR) $(if $(ONCE),--once) $(if $(ENGINE),--engine $(ENGINE)) $(if $(STORE),--store $(STORE))
+# Docker Compose comes from conda-forge where the machine has none and Debian's is too old.
+CONDA_COMPOSE := $(CURDIR)/.cache/conda/compose
+HAS_COMPOSE := $(BIN)/python -c 'from cli.apps.compose import find_program; find_program()' 2>/dev/null
+app-tools: $(INSTALLED)
+	@test "$$(id -u)" = 0 || { echo "the machines of this demo need root: sudo make demo APP=$(APP)" >&2; exit 1; }
+	@command -v dockerd >/dev/null || deploy/debian-packages docker.io apparmor || true
+	@command -v docker >/dev/null || deploy/debian-packages docker-cli || true
+	@deploy/debian-packages haproxy iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go || true
+	@test -x $(CONDA_COMPOSE)/bin/docker-compose || $(HAS_COMPOSE) || \
+		if apt-cache show docker-compose 2>/dev/null | grep -q '^Version: [2-9]'; then deploy/debian-packages docker-compose; \
+		elif command -v micromamba >/dev/null; then micromamba create -qy -p $(CONDA_COMPOSE) -c conda-forge docker-compose=5.5; fi
+
+demo: $(INSTALLED) $(if $(APP),app-tools,debian-demo)
+	$(if $(APP),XDG_CACHE_HOME=$(CURDIR)/.cache PATH="$(CONDA_COMPOSE)/bin:$$PATH" )$(BIN)/argosy demo --dir $(DEMO_DIR) \
+		$(if $(ONCE),--once) $(if $(ENGINE),--engine $(ENGINE)) $(if $(STORE),--store $(STORE)) $(if $(APP),--app $(APP))
 
 demo-update: $(INSTALLED) debian-demo
 	$(BIN)/argosy demo-update --dir .argosy/demo-update $(if $(ONCE),--once)

@@ -16,16 +16,24 @@ from .options import directory
 @click.option("--once", is_flag=True, help="Stop everything at the end.")
 @click.option("--engine", default="", help="Run it in containers: 'docker', or the address of an engine.")
 @click.option("--store", type=click.Choice(["etcd"]), help="Let an etcd of the demo's own keep the cluster's log.")
-def demo(folder: str, offset: int, once: bool, engine: str, store: str | None) -> None:
+@click.option("--app", type=click.Choice(["wordpress"]), help="Deploy this example instead; needs root.")
+def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, app: str | None) -> None:
     """Watch a service survive the loss of a machine.
 
     Two load balancers stand in front of six API servers.  Then a machine dies, and later the cluster loses its
     quorum, and no request fails.  Finally, the ingress serves a route over HTTPS.
+
+    With --app wordpress, a Compose file is deployed on three machines that have their own networks and Docker engines.
+    The demo writes a post, updates the web servers under load, cuts the power of a machine, and reads the post back.
     """
+    if sum(map(bool, (engine, store, app))) > 1:
+        die("--engine, --store and --app exclude each other", USAGE)
+    if app:
+        from ..demo.wordpress import play
+
+        raise SystemExit(play.run(Path(folder).absolute(), offset, once))
     from ..demo.failover import run
 
-    if engine and store:
-        die("--engine and --store exclude each other", USAGE)
     raise SystemExit(run(Path(folder).absolute(), offset, once, engine, store or ""))
 
 

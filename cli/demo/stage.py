@@ -58,7 +58,7 @@ class Stage:
             self._live.stop()
 
     def _refresh(self) -> None:
-        viewer = ClientSession(self.session.context, "", 2.0)
+        viewer = ClientSession(self.session.context, self.session.endpoint, 2.0)
         while not self._done.wait(0.4):
             assert self._live is not None
             self._live.update(self._render(viewer))

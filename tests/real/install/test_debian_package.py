@@ -179,7 +179,7 @@ def allow_ssh(client: DebianMachine, server: DebianMachine, shared: Path) -> Non
 def test_three_commands_lead_from_fresh_machines_to_a_service(
     machine: DebianMachine, shared: Path, network: Network, tmp_path: Path
 ) -> None:
-    """As in the README.  The first one can be repeated, and never replaces the context of another cluster.
+    """The first one can be repeated, and never replaces the context of another cluster.
 
     As in a cloud, the laptop reaches the first machine only through NAT.
     """

@@ -31,6 +31,8 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 #: Commands that are not run here, by their beginning, and why.
 ELSEWHERE = {
     "make demo": "tests/real/install/test_demo.py plays it",
+    "sudo make demo APP=wordpress": "tests/real/install/test_wordpress.py plays it",
+    "DB_PASSWORD=": "needs machines with engines: tests/real/install/test_wordpress.py",
     "make test": "this is one of its tests",
     "argosy volume": "needs a volume: tests/real/units/test_volumes.py",
     "argosy secret set restic-password": "needs a volume: tests/real/units/test_volumes.py",
@@ -51,6 +53,8 @@ ELSEWHERE = {
 WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "scheduling.md"}
 #: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "tour.md"
+#: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
+TUTORIAL = ROOT / "docs" / "tutorial.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
 ENGINE = """
 import os, signal
@@ -252,7 +256,11 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
 
 @pytest.mark.parametrize(
     "page",
-    [pytest.param(page, marks=() if page == TOUR else pytest.mark.thorough) for page in PAGES if commands(page)],
+    [
+        pytest.param(page, marks=() if page == TOUR else pytest.mark.thorough)
+        for page in PAGES
+        if page != TUTORIAL and commands(page)
+    ],
     ids=lambda page: page.name,
 )
 def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
@@ -261,7 +269,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
     elif page.name == "upgrading.md":
         machines.run(Command(0, "alpha", "argosy start --data-dir /var/lib/argosy --bootstrap"))
-    elif page.name == "tutorial.md":
+    elif page.name == "tutorial-units.md":
         if reason := engine.missing():
             pytest.skip(reason)
         machines.start_engine(READER)

@@ -1,0 +1,159 @@
+"""The steps of the demo.  They run in the workstation's network namespace."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shutil
+import ssl
+import subprocess
+import time
+from collections.abc import Mapping
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import certificate as certificate_verbs
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import identity as identity_verbs
+from actors.operator.verbs import ingress as ingress_verbs
+from actors.operator.verbs import machine as machine_verbs
+
+from ..lab.cluster import NAMES, Cluster
+from ..stage import STEP_S, DemoFailed, Stage
+from .blog import HOST, Blog, Post
+from .readers import Readers
+
+APP = "blog"
+SERVICES = ("db", "wordpress", "web")
+WEB_SERVERS = 2
+#: Answers that each version of the web servers must give under load.
+ANSWERS_MIN = 50
+#: Seconds that one question to the cluster may take, while the demo polls.
+_POLL_S = 5.0
+
+
+def packages_of(service: Path) -> list[str]:
+    """The Debian packages that the Dockerfile in a folder names."""
+    (line,) = re.findall(r'^ARG PACKAGES="(.*)"$', (service / "Dockerfile").read_text(), re.M)
+    return str(line).split()
+
+
+class Steps:
+    """Each method is a step, and raises :class:`DemoFailed` if it does not hold."""
+
+    def __init__(self, stage: Stage, cluster: Cluster) -> None:
+        self.project = cluster.folder / "wordpress"
+        self.password = secrets.token_hex(8)
+        self.command_line = cluster.command_line(DOMAIN=HOST, DB_PASSWORD=secrets.token_hex(8))
+        self.alive = list(NAMES)
+        self.authority = ""
+        self._stage, self._session, self._cluster = stage, stage.session, cluster
+
+    def found_cluster(self) -> None:
+        """Start the hosts and the ingress."""
+        first, *others = NAMES
+        self._cluster.start_host(first, "--bootstrap")
+        self._stage.await_("the first host", lambda: self._cluster.context.exists() and self._ready() == [first])
+        for name in others:
+            token = self._session.call(identity_verbs.TOKEN(role="voter"))["token"]
+            self._cluster.start_host(name, f"--join={self._cluster.transport(first)}", f"--token={token}")
+        self._stage.await_("three voters", lambda: self._ready() == self.alive and self._tolerates_a_loss())
+        for row in self._session.call(ingress_verbs.ENABLE(within=STEP_S), STEP_S + 10):
+            if row["problem"]:
+                raise DemoFailed(f"the ingress does not start on {row['machine']}: {row['problem']}")
+        self.authority = self._session.call(certificate_verbs.AUTHORITY())["certificate"]
+        self._stage.say(f"{', '.join(NAMES)} form a cluster, with a private network and an ingress")
+
+    def prepare(self, example: Path, bases: Mapping[str, Path]) -> None:
+        """Copy the example, and let its builds start from the local base images."""
+        shutil.copytree(example, self.project, copy_function=shutil.copyfile)
+        with closing(self._cluster.workstation.engine()) as engine:
+            for service, archive in bases.items():
+                engine.import_image_from_file(str(archive), repository=f"localhost/base/{service}")
+        services = {service: {"build": {"args": {"BASE": f"localhost/base/{service}"}}} for service in bases}
+        (self.project / "compose.override.yaml").write_bytes(msgspec.json.encode({"services": services}))
+
+    def deploy(self) -> None:
+        """Run the one command, and show what it prints."""
+        self._stage.say(f"$ argosy app deploy {self.project.name}")
+        command = [*self.command_line, "app", "deploy", str(self.project)]
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        )
+        assert process.stdout is not None
+        said = []
+        with process.stdout as lines:
+            for line in lines:
+                said.append(line)
+                self._stage.say(f"    {line.rstrip()}")
+        if process.wait():
+            raise DemoFailed(f"the deployment: {''.join(said[-1:]).strip()}")
+
+    def write_post(self) -> Post:
+        """Install WordPress, and publish a post."""
+        blogs = self._blogs()
+        self._stage.await_("the route", lambda: all(blog.request("/wp-admin/install.php") for blog in blogs))
+        blogs[0].install(self.password)
+        post = blogs[1].write(self.password)
+        self._stage.say(f"wrote a post with a picture: https://{HOST}{post.page}")
+        return post
+
+    def roll_out(self, post: Post) -> None:
+        """Change the web servers' image under load."""
+        settings = self.project / "web" / "nginx.conf"
+        settings.write_text(settings.read_text().replace("X-Web-Version 1", "X-Web-Version 2"))
+        self._stage.say("changed web/nginx.conf; readers load the site through all three machines")
+        with Readers(self._blogs(), post) as readers:
+            self._stage.await_("version 1", lambda: readers.answers["1"] >= ANSWERS_MIN or readers.failures)
+            self.deploy()
+            self._stage.await_("version 2", lambda: readers.answers["2"] >= ANSWERS_MIN or readers.failures)
+        count = readers.answers.total() + len(readers.failures)
+        if readers.failures:
+            raise DemoFailed(f"{len(readers.failures)} of {count} requests failed; the first: {readers.failures[0]}")
+        self._stage.say(f"both web servers have version 2: {count} requests, 0 failed")
+
+    def cut_power(self) -> None:
+        """Switch off a machine that has no volume, if possible one with a web server."""
+        db, wordpress, web = (self._stage.await_(name, partial(self._machines_of, name)) for name in SERVICES)
+        victim = max((name for name in NAMES if name not in db + wordpress), key=web.count)
+        self._stage.say(f"cutting the power of {victim}, which has no data and {web.count(victim)} of the web servers")
+        self._cluster.cut_power(victim)
+        self.alive.remove(victim)
+        begun = time.monotonic()
+
+        def has_recovered() -> bool:
+            return self._ready() == self.alive and sum(map(self._machines_of("web").count, self.alive)) == WEB_SERVERS
+
+        self._stage.await_("two web servers", has_recovered)
+        self._stage.say(f"{victim} is lost; two web servers are healthy after {time.monotonic() - begun:.1f} s")
+
+    def read_back(self, post: Post) -> None:
+        """Get the post from the database and the picture from the volume, through each machine that is left."""
+
+        def versions() -> set[str]:
+            pictures = {blog.read_picture(post, f"?{secrets.token_hex(4)}") for blog in self._blogs(_POLL_S * 4)}
+            return pictures | {blog.read_page(post) for blog in self._blogs(_POLL_S * 4)}
+
+        self._stage.await_("the post and its picture", lambda: versions() == {"2"})
+        self._stage.say(f"read the post and its picture back through {' and '.join(self.alive)}")
+
+    def _blogs(self, seconds: float = STEP_S) -> list[Blog]:
+        trust = ssl.create_default_context(cadata=self.authority)
+        return [Blog(self._cluster.machines[name].address, trust, seconds) for name in self.alive]
+
+    def _ready(self) -> list[str]:
+        rows = self._session.try_call(machine_verbs.LIST(), _POLL_S)
+        return sorted(row["name"] for row in rows if row["state"] == "ready")
+
+    def _tolerates_a_loss(self) -> bool:
+        return bool(self._session.try_call(cluster_verbs.STATUS(), _POLL_S)["quorum_margin"] > 0)
+
+    def _machines_of(self, service: str) -> list[str]:
+        """The machine of each healthy instance."""
+        rows = self._session.try_call(app_verbs.STATUS(APP), _POLL_S)["instances"]
+        own = (row for row in rows if re.match(rf"{APP}-{service}[@.]", row["unit"]))
+        return [row["machine"] for row in own if row["health"] == "passing"]
