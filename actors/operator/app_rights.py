@@ -5,10 +5,13 @@ It also sets the application's secrets and pushes its images, except for those t
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from fnmatch import fnmatchcase
 
 from fleet.apps import confinement
+from fleet.apps.project import scoped
 from fleet.apps.records import APPS, Contents
+from fleet.container.section import named_volumes
 from fleet.images import names as image_names
 from fleet.records import key_of
 from fleet.unitfile import names, parser
@@ -25,6 +28,7 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
     """Raise :class:`Forbidden` unless an operator may give these units their files, and start their instances."""
     fleet, pace = call.fleet, Pace(call.actor)
     own = {unit for name, part in new.parts.items() for unit in _units(name, part.replicas)}
+    trusted = await _volumes_of_root(call, application)
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -40,8 +44,29 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
                 rights.check_file(UnitFile(name, part.content), known)
             except Forbidden as refusal:
                 raise Forbidden(f"{name}: {problem} ({str(refusal).removeprefix(name).lstrip(': ')})") from None
+        if trusted:
+            _check_volumes(name, part.content, stored, trusted)
         rights.check_scale(name, part.replicas or 0, known)
         await pace.spend(8 * len(part.content))
+
+
+async def _volumes_of_root(call: Call, application: str) -> dict[str, str]:
+    """The volumes of the containers that have root's rights on their machines, each with one of those units."""
+    return {
+        volume: unit
+        for unit, spec in await _specs(call, lambda text: scoped(application, "") in text)
+        if spec.container is not None and rights.root_problem(spec)
+        for volume in named_volumes(spec.container)
+    }
+
+
+def _check_volumes(unit: str, text: str, stored: str, trusted: Mapping[str, str]) -> None:
+    for pattern in sorted(confinement.written_volumes(unit, text) - confinement.written_volumes(unit, stored)):
+        for volume in (volume for volume in trusted if fnmatchcase(volume, pattern)):
+            raise Forbidden(
+                f"{unit}: only administrators let it change the volume {volume}: {trusted[volume]} uses it, and has "
+                "root's rights on its machine"
+            )
 
 
 async def check_secret(call: Call, application: str, name: str) -> None:

@@ -13,7 +13,7 @@ from fleet.apps import namespace
 from fleet.apps.namespace import DEFAULT_NETWORK, Namespace
 from fleet.apps.project import Import, Project, ProjectError, name_from
 from fleet.container import companions
-from fleet.unitfile import dropins, names, secrets, syntax
+from fleet.unitfile import dropins, names, parser, secrets, syntax
 from kernel.text import TextError
 from kernel.text_file import read_text
 
@@ -83,8 +83,13 @@ def _read(folder: Path, is_quiet: bool = False) -> tuple[list[UnitFile], str]:
     for note in () if is_quiet else filter(None, [*reader.take_notes(), skipped_note(folder, misnamed, "a unit file")]):
         warn(note)
     network = folder / DEFAULT_NETWORK
+    if not network.is_file():
+        return files, "[Network]\n"
+    user = reader.read(str(network))  # it becomes a part of a drop-in, whose positions would tell its author nothing
+    text, origins = user.merged()
+    parser.check(user.name, text, user.path, origins)
     try:
-        return files, read_text(network, syntax.FILE_BYTES_MAX) if network.is_file() else "[Network]\n"
+        return files, read_text(network, syntax.FILE_BYTES_MAX)
     except TextError as error:
         raise ProjectError(f"{network}: {error}") from None
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 
 from ..container.section import ContainerSpec
 from ..images.names import may_be_id
@@ -76,16 +77,34 @@ def problem(application: str, unit: str, text: str, stored: str, units: Collecti
     """
     if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
-    is_template, own_texts = names.parse(unit).is_template, instances.own_texts(unmarked(text))
-    if own_texts and (not is_template or not own_texts.keys().isdisjoint(_SAMPLES)):
+    own_texts = instances.own_texts(unmarked(text))
+    if own_texts and (not names.parse(unit).is_template or not own_texts.keys().isdisjoint(_SAMPLES)):
         return f"only administrators write [{instances.SECTION}{min(own_texts)}]"
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
-    checked = [unit.replace("@", f"@{one}", 1) for one in (*_SAMPLES, *own_texts)] if is_template else [unit]
     try:
-        problems = (_of_lines(name, text, stored) or _of_unit(application, name, text, stored, own) for name in checked)
-        return next(filter(None, problems), "")
+        for name in _variants(unit, text):
+            if found := _of_lines(name, text, stored) or _of_unit(application, name, text, stored, own):
+                return found
     except ValueError as error:
         return str(error)
+    return ""
+
+
+def written_volumes(unit: str, text: str) -> set[str]:
+    """The volumes that the containers of a file may change; ``*`` stands for the name of any instance."""
+    found: set[str] = set()
+    for name in _variants(unit, text) if unit.endswith(".service") else ():
+        with suppress(ValueError):  # it cannot run
+            inner = parser.load_shared(name, text).container or ContainerSpec()
+            found.update(source for source, is_written in _mounts(inner) if is_written)
+    return {re.sub("|".join(_SAMPLES), "*", volume) for volume in found}
+
+
+def _variants(unit: str, text: str) -> list[str]:
+    """The names under which a file is checked."""
+    if not names.parse(unit).is_template:
+        return [unit]
+    return [unit.replace("@", f"@{one}", 1) for one in (*_SAMPLES, *instances.own_texts(unmarked(text)))]
 
 
 def _keys_in(text: str, dialect: Dialect) -> list[tuple[str, str]]:
@@ -148,13 +167,18 @@ def _foreign(application: str, spec: UnitSpec, units: Collection[str]) -> Iterat
         yield "the engine's default network"
 
 
-def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
+def _mounts(inner: ContainerSpec) -> list[tuple[str, bool]]:
+    """The source of each mount, and whether the container may change it."""
     binds = [(*bind.split(":", 2), "") for bind in inner.binds]
     mounts = [(source, target, "ro" in options.split(",")) for source, target, options, *_ in binds]
     mounts += [(mount.get("Source", ""), mount["Target"], mount["ReadOnly"]) for mount in inner.mounts]
-    for source, target, is_read_only in mounts:
+    return [(source, not is_read_only or target in inner.chowned) for source, target, is_read_only in mounts]
+
+
+def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
+    for source, is_written in _mounts(inner):
         yield "the volume {}", source
-        if not is_read_only or target in inner.chowned:
+        if is_written:
             yield "the volume {}, which it would change,", source
     yield from (("the volume {} in WithVolumes=", name) for name in spec.with_volumes)
     yield from (("the secret {}", secret.name) for secret in inner.secrets)

@@ -125,6 +125,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
             return AppPlan(name, record.releases[-1].number, [], 0, [])
     else:
         raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    _refuse_older_machines(call)
     number = _earlier(fleet, name, record, args.to)
     old, pace = contents(fleet, name, number), Pace(call.actor)
     files = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, [])
@@ -136,6 +137,11 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
         await pace.spend(len(text))
     await require_stored(call, old.texts())
     return await _begin(call, name, files, old, restores=number)
+
+
+def _refuse_older_machines(call: Call) -> None:
+    if older := call.fleet.older_machines(HAS_APPLICATIONS):
+        raise Failed(f"applications need Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(older[:5])}")
 
 
 def _earlier(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
@@ -161,8 +167,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {len(args.files)}")
     if args.size > RELEASE_BYTES_MAX:
         raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
-    if older := call.fleet.older_machines(HAS_APPLICATIONS):
-        raise Failed(f"applications need Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(older[:5])}")
+    _refuse_older_machines(call)
     files = await check_files(call, args, is_plan)
     for unit in files.texts:
         spec = files.services.get(unit)

@@ -34,6 +34,7 @@ def write_site(folder: Path) -> Path:
     (site / "text").write_text("hello\n")
     (site / "binary").write_bytes(b"\0\xff\n")
     (site / os.fsdecode(b"caf\xe9")).write_text("a name that is not UTF-8")
+    (site / "-no content, at all: $x%i").touch(0o600)
     (site / "run").write_text(SCRIPT)
     (site / "run").chmod(0o700)
     if not (site / "link").is_symlink():
@@ -88,11 +89,12 @@ def with_engine(tmp_path: Path) -> Iterator[Cluster]:
 @pytest.mark.skipif(bool(engine.missing()), reason=engine.missing())
 def test_a_container_has_its_files_and_an_imported_volume(with_engine: Cluster) -> None:
     cluster, volume = with_engine, f"imported-{os.getpid()}"
-    commands = "/srv/run /srv; cat /etc/greeting ${ARGOSY_FILES}/site/text; stat -c %%u:%%a /srv/data/text; sleep 999"
+    commands = "/srv/run /srv; cat /etc/greeting ${ARGOSY_FILES}/site/text /srv/-no* /etc/none; stat -c %%u:%%a /srv/data/text; sleep 999"
     text = (
-        f"[Container]\nImage={engine.IMAGE}\nNetwork=host\nPull=never\nStopTimeout=0\nVolume={volume}:/srv/data\n"
+        f"[Container]\nImage={engine.IMAGE}\nNetwork=host\nPull=never\nUser=33\nStopTimeout=0\nVolume={volume}:/srv/data\n"
         f"Exec=sh -c '{commands}'\n[X-Argosy]\n{STAYS}\n"
-        "File=site,target=/srv\nFile=site/text,target=/etc/greeting\nFile=site/text\n"
+        "File=site,target=/srv\nFile=site/text,target=/etc/greeting,mode=0400,uid=33\nFile=site/text\n"
+        "File=site/-no content, at all: $x%%i,target=/etc/none\n"
     )
     path, data = cluster.write_unit("box.container", text), write_site(cluster.home / "data")
     write_site(cluster.home)

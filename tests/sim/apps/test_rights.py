@@ -77,12 +77,18 @@ def test_an_operator_changes_no_secret_that_root_or_another_unit_reads(yard: Yar
 
 
 @pytest.mark.thorough
-def test_an_operator_moves_no_tag_of_a_privileged_container(yard: Yard) -> None:
+def test_an_operator_changes_neither_the_tag_nor_the_volume_of_a_privileged_container(yard: Yard) -> None:
     yard.push("localhost/shop/probe", noise(1, 100))
-    assert not deploy(yard, "shop", {"probe.container": CONTAINER.format("localhost/shop/probe") + "Privileged=yes\n"})
+    files = {"probe.container": CONTAINER.format("localhost/shop/probe") + "Privileged=yes\nVolume=scripts:/bin\n"}
+    assert not deploy(yard, "shop", files)
     yard.act_as(role="operator", applications=["shop"])
     assert "only administrators push" in yard.try_push("localhost/shop/probe", noise(2, 100)).output
     yard.push("localhost/shop/web", noise(2, 100))
+    for name, volume in (("web.container", "scripts"), ("web@.container", "s%i")):
+        writer = {name: CONTAINER.format("localhost/shop/web") + f"Volume={volume}:/data\n"}
+        assert "let it change the volume shop.scripts" in deploy(yard, "shop", files | writer)
+    reader = CONTAINER.format("localhost/shop/web") + "Volume=scripts:/data:ro\nVolume=own:/own\n"
+    assert not deploy(yard, "shop", files | {"web.container": reader})
 
 
 @pytest.mark.thorough

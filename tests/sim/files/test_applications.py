@@ -88,3 +88,21 @@ def test_a_folder_is_imported_unless_the_release_is_refused(shell: Shell) -> Non
     shell.ok("app", "deploy", ".")
     assert b"from the laptop" in shell.fleet.data["a1"]["shop.rows"]
     assert "is not imported: the volume shop.rows exists on a1" in shell.ok("app", "deploy", ".")
+
+
+@pytest.mark.thorough
+def test_a_deployment_replaces_versions_whose_key_is_lost(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    starts: list[bytes | None] = []
+    monkeypatch.setattr(UnitSecrets, "give", lambda _, spec, run, secrets: starts.append(secrets.get("shop.pw")))
+    shell.ok("app", "deploy", ".")
+    voter = shell.fleet.machines[0]
+    for machine in shell.fleet.machines:
+        machine.crash(power=True)
+    voter.keyring.write(b"")
+    starts.clear()
+    for machine in shell.fleet.machines:
+        machine.start()
+    shell.world.run(15.0)
+    assert b"first" not in starts
+    shell.ok("app", "deploy", ".")
+    assert b"first" in starts

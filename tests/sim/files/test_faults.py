@@ -107,6 +107,9 @@ def test_an_import_whose_agent_reboots_leaves_nothing_and_can_be_repeated(shell:
 
 def test_nothing_new_is_stored_while_an_absent_agent_has_the_previous_version() -> None:
     with open_site(agents=0) as shell:
+        Path("../blog").mkdir()
+        Path("../blog/web.service").write_text("[Service]\nExecStart=/bin/serve\n")
+        shell.ok("app", "deploy", "../blog")
         old = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.2.0")
         shell.fleet.machines[0].host.raft.ask(Propose(commands.put(MACHINES + b"old", old.dump())), block=False)
         shell.world.run(1.0)
@@ -117,6 +120,7 @@ def test_nothing_new_is_stored_while_an_absent_agent_has_the_previous_version() 
         new_texts = [container + line for line in (*new_lines, "[X-Argosy]\nApplication=shop")]
         for verb, args in (
             ("app.deploy", {"name": "shop", "files": [plain]}),
+            ("app.rollback", {"name": "blog", "to": 1}),
             ("file.offer", {"owner": "shop", "size": 1, "hashes": ["0" * 64]}),
             ("secret.keep-version", {"application": "shop", "name": "shop.pw", "value": b"one"}),
             ("volume.import", {"files": [plain], "volume": "/var/lib/a", "size": 1}),
