@@ -345,12 +345,22 @@ def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], v
     if verb == "start":
         chosen = {unit: spec for unit in [*units, *plan.launch] if (spec := known.spec(unit)) is not None}
         _refuse_cycle(Graph({**specs, **chosen}).cycle(chosen), Failed)
+    skipped = {unit for unit in (*plan.launch, *plan.restart) if _is_skipped(fleet, known, unit)}
+    resumed = {unit: known.change(unit, Desired.LAUNCHED, False) for unit in plan.launch if unit in skipped}
+    launch, restart = ([unit for unit in others if unit not in skipped] for others in (plan.launch, plan.restart))
     return (
         want(fleet, known, units, desired, again=verb == "restart")
-        | want(fleet, known, plan.launch, Desired.LAUNCHED)
+        | want(fleet, known, launch, Desired.LAUNCHED)
+        | {unit: step for unit, step in resumed.items() if step is not None}
         | want(fleet, known, known.launched(plan.stop), Desired.LOADED)
-        | want(fleet, known, known.launched(plan.restart), Desired.LAUNCHED, again=True)
+        | want(fleet, known, known.launched(restart), Desired.LAUNCHED, again=True)
     )
+
+
+def _is_skipped(fleet: FleetMirror, known: StoredUnits, unit: str) -> bool:
+    """Whether a rollback has given a job its old file; it then runs only if a command names it."""
+    end = finished_run(fleet, unit, known[unit].record) if unit in known else None
+    return end is not None and not end.machine
 
 
 def finished_run(fleet: FleetMirror, unit: str, record: UnitRecord) -> JobEnd | None:

@@ -11,7 +11,8 @@ from actors.operator.command import Command
 from kernel.sim import Faults, World
 
 from ..stage import Stage
-from .shop import Shop, files, service
+from .shop import MIGRATE, Shop, files, service
+from .shop import WEB as WEB_FILE
 
 pytestmark = pytest.mark.thorough
 
@@ -104,6 +105,23 @@ def test_a_rollback_passes_over_a_release_that_has_only_started_units(shop: Shop
     shop.deploy(2, db="2")
     shop.fleet.do("app.rollback", name="shop")
     assert shop.ended()["restores"] == 1
+
+
+@pytest.mark.parametrize("remains", ["yes", "no"])
+def test_after_a_rollback_an_old_job_runs_only_if_a_command_names_it(shop: Shop, remains: str) -> None:
+    def texts(version: str) -> dict[str, str]:
+        job = MIGRATE.format(version).replace("RemainAfterExit=yes", f"RemainAfterExit={remains}")
+        return {"db": service(), "migrate": job, "web@": WEB_FILE.format(1)}
+
+    assert not shop.outcome(texts("2")) and shop.outcome(texts("bad"))
+    shop.stage.do("unit.start", "shop-web@1")
+    shop.stage.do("unit.restart", "shop-db")
+    shop.stage.do("unit.stop", "shop-db")
+    shop.stage.do("unit.start", "shop-web@1", "shop-web@2")
+    shop.settles_on(replicas=2)
+    assert "migrate 2" not in shop.started
+    shop.stage.do("unit.restart", "shop-migrate")
+    assert "migrate 2" in shop.started
 
 
 def test_an_application_is_removed_during_a_release(shop: Shop) -> None:

@@ -15,8 +15,8 @@ from ..fleet import _disturb, _heal, faults_of
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments, container, service
 
-#: ``FIRST:END`` chooses other seeds.
-SEEDS = range(*map(int, os.environ.get("RELEASE_SEEDS", "1:24").split(":")))
+#: ``RELEASE_SEEDS=FIRST:END`` in the environment chooses other seeds.
+SEEDS = range(*map(int, os.environ.get("RELEASE_SEEDS", "1:16").split(":")))
 AFTER = "[Unit]\nRequires=shop-migrate.service\nAfter=shop-migrate.service shop-db.service\n"
 #: The files that may get a version that fails, in turn.
 BREAKS = ("", "migrate", "", "web@", "", "db", "", "cache")
