@@ -43,6 +43,7 @@ from bench import (
     watches,
 )
 
+from .deploy import pushes, releases
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
 from .traffic import fleet, names, power, rollouts, speeds
@@ -57,6 +58,10 @@ WORKS: dict[str, Work] = {
     "traffic-change": names.change,
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,
+    "deploy-first": releases.first,
+    "deploy-update": releases.update,
+    "deploy-unchanged": releases.unchanged,
+    "deploy-push": pushes.push,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,
@@ -165,7 +170,7 @@ def main() -> int:
         with Lab(effort, say) as lab:
             known = facts.gather(lab.folder, arguments.quick)
             for name, work in works.items():
-                if not name.startswith("traffic"):
+                if not name.startswith(("traffic", "deploy")):
                     lab.unshare()
                 fresh = _measure(name, work, lab)
                 rows += fresh

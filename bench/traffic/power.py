@@ -15,6 +15,7 @@ from tests.real.network import clients, images
 from tests.real.network.site import Site
 
 from ..lab import Lab, median
+from ..swarm import swarm_on
 from ..table import Row
 from ..waiting import OverdueError, until
 from .sites import MACHINES, await_route, running_units, to_ingress, web_file, with_ingress
@@ -114,23 +115,13 @@ def _lose(site: Site, victim: int, ways: dict[str, Way]) -> dict[str, float]:
 
 @contextmanager
 def _swarm(site: Site) -> Iterator[Path]:
-    """A global service ``peer`` at Swarm's default timings; yields a container in its network, on the first machine.
-
-    Swarm's virtual addresses and its routing mesh need IPVS, which not every kernel has.
-    """
-    manager = site[1]
-    try:
-        manager.ok("docker", "swarm", "init", "--advertise-addr", manager.address)
-        token = manager.ok("docker", "swarm", "join-token", "--quiet", "worker").strip()
-        for number in range(2, MACHINES + 1):
-            site[number].ok("docker", "swarm", "join", "--token", token, manager.address)
+    """A global service ``peer``; yields a container in its network, on the first machine."""
+    with swarm_on(site) as manager:
         manager.ok("docker", "network", "create", "--driver=overlay", "--attachable", "peers")
         options = "--name=peer --mode=global --endpoint-mode=dnsrr --publish=mode=host,target=80,published=8080"
         server = ("--network=peers", images.MUSL, "probe", "serve", "80")
         manager.ok("docker", "service", "create", "--detach", "--no-resolve-image", *options.split(), *server)
-        yield manager.process_of(manager.ok("docker", "run", "--detach", "--rm", "--name=asker", *server).strip())
-    finally:
-        manager.run("docker", "kill", "asker")
-        for machine in site.machines.values():
-            if machine.is_on:
-                machine.run("docker", "swarm", "leave", "--force")
+        try:
+            yield manager.process_of(manager.ok("docker", "run", "--detach", "--rm", "--name=asker", *server).strip())
+        finally:
+            manager.run("docker", "kill", "asker")

@@ -1,0 +1,1 @@
+"""The rows on applications, beside ``docker stack deploy`` on the same engines."""
