@@ -23,7 +23,8 @@ def push(lab: Lab) -> list[Row]:
     """The bytes that leave the client's network interface, with the headers of all protocols."""
     site = lab.shared(both_systems).site
     mib, seconds = [], []
-    with closing(site[1].engine()) as engine:
+    site.client.start_engine()
+    with closing(site.client.engine()) as engine:
         engine.import_image_from_data(_layer("base", IMAGE_MIB - TOP_MIB), repository=_BASE)
         for _ in range(2):
             container = engine.create_container(_BASE, ["none"])["Id"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -152,7 +153,8 @@ class Systems:
         try:
             yield {event.service: event for event in self.await_healthy(begun, containers)}
         finally:
-            self.by_name[name].remove()
+            if not isinstance(sys.exception(), KeyboardInterrupt):  # which has ended the machines, too
+                self.by_name[name].remove()
 
 
 @contextmanager
@@ -164,8 +166,7 @@ def both_systems(lab: Lab) -> Iterator[Systems]:
     except pytest.skip.Exception as error:
         raise MissingError(str(error)) from None
     with three_voters(lab, sites.ENGINE) as site, swarm_on(site), _upstream(site), ExitStack() as readers:
-        engine = f"unix://{site[1].process}/root/run/docker.sock"
-        site.operator += ("env", f"ARGOSY_COMPOSE={compose}", f"DOCKER_HOST={engine}")
+        site.operator += ("env", f"ARGOSY_COMPOSE={compose}")
         file = site.folder / APP / "compose.yaml"
         file.parent.mkdir()
         systems = Systems(site, {"argosy": Argosy(site, file), "swarm": Swarm(site, file)}, file, compose, [])
