@@ -252,5 +252,6 @@ class Executor:
         is_restarting = service.sub is Sub.AUTO_RESTART
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
-        self._health.follow(service.spec, service.is_up, self.status.since)
+        if service.sub is not Sub.START_POST:  # the engine may have reported the health of this run already
+            self._health.follow(service.spec, service.is_up, self.status.since)
         self.report()

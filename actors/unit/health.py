@@ -32,6 +32,7 @@ class Health:
         self._on_result = on_result
         self._since = 0.0
         self._failures = 0
+        self._is_checking = False
         self._round = 0  # grows when checks begin and end: results of an earlier round are ignored
         self._environment: dict[str, str] = {}
 
@@ -40,9 +41,10 @@ class Health:
         self._since = since
         self.unchecked = self.unchecked and is_up
         if not is_up and self.status != "none":
-            self.status = "none"
+            self.status, self._is_checking = "none", False
             self._round += 1
-        if is_up and self.status == "none" and spec.health is not None:
+        if is_up and not self._is_checking and spec.health is not None:
+            self._is_checking = True
             self.status, self.detail, self.starting = "failing", "not checked yet", True
             self._failures = spec.health.retries  # until the first check that passes
             self._environment = {}  # read once for each run, like that of its processes

@@ -12,6 +12,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from datetime import datetime
 from http.client import HTTPException
 from typing import Any, TypeVar
 
@@ -29,6 +30,8 @@ PULL_SILENCE_S_MAX = 120.0
 IDLE_CLIENTS_MAX = 8
 #: Characters of the output of a health check that are reported.
 HEALTH_DETAIL_CHARS_MAX = 200
+#: Seconds between the health checks of a container that names no interval.
+HEALTH_INTERVAL_S = 30.0
 #: Labels that name the run of a unit, and the step of it.
 INVOCATION, STEP = "argosy.invocation", "argosy.step"
 #: The label with a container's address on the private network, which may be that of its pod.
@@ -67,6 +70,7 @@ class ContainerState:
     health_detail: str
     stop_signal: str
     exposed: tuple[int, ...] = ()  # TCP ports, in ascending order
+    check_due: float = 0.0  # while its health is "starting": when the next check begins, in seconds since 1970
 
     @property
     def address(self) -> str:
@@ -96,6 +100,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
     health = state.get("Health") or {}
     results = health.get("Log") or []
     output = str(results[-1].get("Output", "")).strip() if results else ""
+    is_starting = health.get("Status") == "starting"
     return ContainerState(
         found["Id"],
         found["Name"].lstrip("/"),
@@ -109,7 +114,17 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         output[:HEALTH_DETAIL_CHARS_MAX],
         str(config.get("StopSignal") or ""),
         _tcp_ports(config.get("ExposedPorts") or ()),
+        _check_due(results[-1].get("End", "") if results else state["StartedAt"], config) if is_starting else 0.0,
     )
+
+
+def _check_due(last: str, config: dict[str, Any]) -> float:
+    """The engine waits for one interval after the start, and after the end of each check."""
+    interval_ns = (config.get("Healthcheck") or {}).get("Interval")
+    try:
+        return datetime.fromisoformat(last).timestamp() + (interval_ns / 1e9 if interval_ns else HEALTH_INTERVAL_S)
+    except ValueError:
+        return 0.0
 
 
 def _tcp_ports(exposed: Iterable[str]) -> tuple[int, ...]:

@@ -359,6 +359,8 @@ class ContainerHandle(Handle):
         if not self._is_current(seen):
             self._adopt(seen)
         self._start = None
+        if self._watch is not None and seen.health == "starting":  # first, or it would count as up until the next poll
+            self._watch.report_health(seen)
         self._report(Started(start.step, True, seen.pid, seen.id, seen.address, seen.exposed))
         if start.cancelled:  # while the engine was starting it
             await self._signal(start.cancelled)

@@ -17,11 +17,19 @@ from .record import REMOVED, RunningContainer
 #: Seconds between two polls of a container whose output is followed, and of one with a health check.
 POLL_S = 10.0
 HEALTH_POLL_S = 1.0
+#: The fewest seconds between two polls while the check runs that may make a new container healthy.
+CHECK_POLL_S = 0.05
 #: Seconds that the last output of an ended container is waited for, and how often while more of it arrives.
 LOG_DRAIN_S_MAX = 5.0
 LOG_DRAIN_WAITS_MAX = 6
 #: Seconds between the end of the output and the first poll whether the container has ended.
 END_PAUSE_S = 0.05
+
+
+def health_pause(check_due: float, now: float) -> float:
+    """Seconds until the next poll: just after a new container's check is due, and less often the longer that runs."""
+    late = now - check_due
+    return min(HEALTH_POLL_S, CHECK_POLL_S + (late / 4 if late > 0 else -late))
 
 
 async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] | None = None) -> None:
@@ -79,7 +87,8 @@ class ContainerWatch:
         while True:
             if following is None and self._tail.readable:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
-            await self._wait(following, HEALTH_POLL_S if seen.health or not self._tail.readable else POLL_S)
+            is_polled = seen.health or not self._tail.readable
+            await self._wait(following, health_pause(seen.check_due, time.time()) if is_polled else POLL_S)
             if following is not None and following.done():
                 following.exception()
                 following = None
@@ -96,13 +105,14 @@ class ContainerWatch:
                 if not seen.running:
                     await drain(self._calls, self._tail, following)
                     return seen.end()
-                self._report_health(seen)
+                self.report_health(seen)
                 if following is not None or not self._tail.readable:
                     back_off.reset()
                     continue
             await back_off.pause()
 
-    def _report_health(self, seen: ContainerState) -> None:
+    def report_health(self, seen: ContainerState) -> None:
+        """Pass on the container's health if it has changed."""
         found = (seen.health, seen.health_detail)
         if seen.health and found != self._health:
             self._health = found

@@ -155,6 +155,23 @@ def test_the_health_check_of_a_container(cluster: Cluster) -> None:
     assert cluster.row("well")["restarts"] == 1
 
 
+@pytest.mark.parametrize("service", ["", "ExecStartPost=/bin/true"])
+def test_a_container_is_not_healthy_before_its_first_check(cluster: Cluster, service: str) -> None:
+    """Not even in its first moment, in which it would get requests, and a rollout would stop the next instance."""
+    submit(cluster, "unchecked", "Exec=sleep 999", "HealthCmd=true", "HealthInterval=1h", service=service)
+    cluster.ask("unit.start", units=["unchecked"], no_block=True)
+    row = wait_until("its start", lambda: (row := cluster.row("unchecked"))["active"] == "active" and row)
+    assert row["health"] == "failing"
+
+
+def test_both_kinds_of_health_checks_run(cluster: Cluster, shared_engine: EngineHere) -> None:
+    """HealthCheck= begins although the engine's check has passed during the start."""
+    lines = "Exec=sleep 999", "HealthCmd=true", "HealthInterval=200ms", "Notify=healthy"
+    submit(cluster, "twice", *lines, own="HealthCheck=exec:/bin/false")
+    cluster.ask("unit.start", units=["twice"], no_block=True)
+    assert reaches(cluster, "twice", "active/running")["health"] == "failing"
+
+
 def test_a_container_that_cannot_run_reports_why(cluster: Cluster) -> None:
     """A missing image with Pull=never is reported; keys that apply only to processes are refused at submit."""
     submit(cluster, "absent", "Image=argosy.test/none:1")

@@ -1,0 +1,38 @@
+"""When the engine is asked for the health of a new container."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from runners.containers.engine import _parse_state
+from runners.containers.watch import HEALTH_POLL_S, health_pause
+
+
+def check_due(health: dict[str, Any], check: dict[str, Any]) -> float:
+    state = {"Running": True, "StartedAt": "1970-01-01T00:01:40.500000001Z", "Pid": 1, "ExitCode": 0, "Health": health}
+    return _parse_state({"Id": "a", "Name": "/a", "State": state, "Config": {"Healthcheck": check}}).check_due
+
+
+def test_a_check_is_due_one_interval_after_the_start_or_the_last_check() -> None:
+    assert check_due({"Status": "starting", "Log": None}, {}) == 130.5
+    assert check_due({"Status": "starting", "Log": []}, {"Interval": 2 * 10**9}) == 102.5
+    failed = [{"End": "1970-01-01T01:02:00+01:00"}]
+    assert check_due({"Status": "starting", "Log": failed}, {"Interval": 2 * 10**9}) == 122.0
+    assert not check_due({"Status": "healthy", "Log": failed}, {})
+    assert not check_due({"Status": "starting", "Log": [{}]}, {})
+
+
+@pytest.mark.parametrize("interval", [0.3, 1.0, 30.0])
+@pytest.mark.parametrize("takes", [0.01, 0.2, 20.0])
+def test_the_result_is_seen_soon_and_with_few_polls(interval: float, takes: float) -> None:
+    now, polls, ended = 0.0, 0, interval + takes
+    while now < ended:
+        now, polls = now + health_pause(interval, now), polls + 1
+    assert now - ended <= min(HEALTH_POLL_S, 0.05 + takes / 4)
+    assert polls <= ended + 12
+
+
+def test_other_containers_are_polled_once_a_second() -> None:
+    assert health_pause(0.0, 1e9) == health_pause(2e9, 1e9) == HEALTH_POLL_S
