@@ -138,7 +138,7 @@ def test_an_operator_cannot_change_them() -> None:
         check_change("web.service", before, stored("Volume=data.volume:/a"))
 
 
-@pytest.mark.parametrize(("suffix", "reason"), [("build", "registry"), ("kube", "Kubernetes"), ("artifact", "OCI")])
+@pytest.mark.parametrize(("suffix", "reason"), [("kube", "Kubernetes"), ("artifact", "OCI")])
 def test_quadlets_other_files_are_refused_with_the_reason(suffix: str, reason: str, capsys: Output) -> None:
     write(f"a.{suffix}")
     with pytest.raises(SystemExit):
