@@ -16,7 +16,7 @@ from .source import Kind
 
 #: Files that programs refuse if others can read them: by their names, and by their first bytes.
 _PRIVATE_NAME = re.compile(r"(?i).*keyfile|\.pgpass")
-_PRIVATE_KEY, _PRIVATE_KEY_BYTES = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----"), 200
+_PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
 
 
 def load(context: Context) -> dict[tuple[str, str], str]:
@@ -31,12 +31,19 @@ def load(context: Context) -> dict[tuple[str, str], str]:
                 context.secret_names.reserve(place, name)
                 stored = scoped(context.application, name)
                 context.report.note(place, f"is external: store it first with 'argosy secret set {stored}'")
+            elif section == "secrets" and _is_empty(context, place, content.file):
+                context.report.warn(place, f"{context.shown(content.file)} is empty, so the services get an empty file")
             elif section == "secrets" or not content.file:
                 names[place] = context.secret_names.of(place, key)
                 context.secrets[names[place]] = _value(context, place, content)
             elif context.kind(content.file, place) is Kind.MISSING:
                 context.report.refuse(place, f"the file {context.shown(content.file)} is missing")
     return names
+
+
+def _is_empty(context: Context, place: Place, path: str) -> bool:
+    """No secret can be empty; such a file is shipped."""
+    return bool(path) and context.kind(path, place) is Kind.FILE and not context.start_of(path, place)
 
 
 def _value(context: Context, place: Place, content: Content) -> bytes:
@@ -77,8 +84,8 @@ def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -
             if name := names.get((section, grant.source)):
                 given = _options({"target": target, **options})
                 unit.text.add_words(section, "Secret", [",".join((name, *given))])
-            elif section == "configs" and grant.source in context.model.configs:
-                ship(context, unit, section, context.model.configs[grant.source].file, target, **options)
+            elif content := getattr(context.model, section).get(grant.source):
+                ship(context, unit, section, content.file, target, **options)
             else:
                 unit.text.refuse(section, f"{grant.source} is not among the project's {section}")
 
@@ -98,16 +105,12 @@ def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **op
 
 def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:
     """The options with which a private key keeps its owner and mode; other shipped files are readable by all."""
-    disk, place = context.source.disk, (*unit.text.place, origin)
+    place = (*unit.text.place, origin)
     if context.kind(path, place) is not Kind.FILE:
         return {}
-    try:
-        start, access = disk.read(path, _PRIVATE_KEY_BYTES), disk.access(path)
-    except OSError as error:
-        context.report.refuse(place, f"cannot read {context.shown(path)}: {error.strerror}")
+    if not _PRIVATE_KEY.search(context.start_of(path, place)) and not _PRIVATE_NAME.fullmatch(posixpath.basename(path)):
         return {}
-    if not _PRIVATE_KEY.search(start) and not _PRIVATE_NAME.fullmatch(posixpath.basename(path)):
-        return {}
+    access = context.source.disk.access(path)
     unit.text.warn(origin, f"{context.shown(path)} is private, but shipped files are not encrypted; use secrets")
     return {} if access.mode & 0o004 else {"uid": str(access.uid), "gid": str(access.gid), "mode": octal(access.mode)}
 

@@ -14,6 +14,7 @@ from .text import UnitText
 
 #: Longest name that is made up for a unit, a volume or a secret: a label in the DNS.
 _NAME_CHARS_MAX = 60
+_START_BYTES = 200
 COMPLETED, HEALTHY = "service_completed_successfully", "service_healthy"
 
 
@@ -117,6 +118,14 @@ class Context:
         except OSError as error:
             self.report.refuse(place, f"cannot read {self.shown(path)}: {error.strerror}")
             return Kind.FOLDER
+
+    def start_of(self, path: str, place: Place) -> bytes:
+        """The first bytes of a file, which tell its type; one that cannot be read is refused."""
+        try:
+            return self.source.disk.read(path, _START_BYTES)
+        except OSError as error:
+            self.report.refuse(place, f"cannot read {self.shown(path)}: {error.strerror}")
+            return b""
 
     def can_ship(self, path: str, place: Place) -> bool:
         """Whether a file or folder is small enough to be shipped; one that cannot be examined is refused."""

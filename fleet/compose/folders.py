@@ -31,9 +31,9 @@ _OF_EVERY_MACHINE = """
 """.split()
 _FILE_NAME = re.compile(
     r".*\.(conf|cnf|cfg|ini|toml|ya?ml|json|xml|env|properties|sql|sh|py|php|js|exs|rb|lua|vcl|html|txt|pem|crt|key"
-    r"|template|htpasswd|htaccess|sqlite3?)|[A-Z][a-z]+file"
+    r"|template|htpasswd|htaccess|sqlite3?)|[A-Z][a-z]+file|crontab|htpasswd|authorized_keys|known_hosts|id_[a-z0-9]*(sa|25519)"
 )
-_DATA_FILE = re.compile(r"acme\w*\.json|.*\.(db|sqlite3?|rdb|aof|log)")
+_CERTIFICATE_STORE, _DATABASE_FILE = re.compile(r"acme\w*\.json"), re.compile(r".*\.(db|sqlite3?|rdb)")
 #: Images that declare a volume for their data.
 _DATABASE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|mongo|couchdb|influxdb|cassandra|neo4j)([:@].*)?")
 _SUFFIX = re.compile(r"[^.].*\.([A-Za-z]\w+)")
@@ -52,9 +52,10 @@ def is_scratch(target: str, mounts: Iterable[Mount]) -> bool:
     return posixpath.basename(target) == "node_modules" or any(is_within(target, folder) for folder in outer)
 
 
-def is_data_file(target: str) -> bool:
-    """Whether a program is known to write to a file."""
-    return _DATA_FILE.fullmatch(posixpath.basename(target)) is not None
+def is_data_file(target: str, start: bytes) -> bool:
+    """Whether a program is known to write to a file that starts like this; a text like ``zone.db`` is no database."""
+    name, is_text = posixpath.basename(target), bool(start) and b"\0" not in start
+    return bool(_CERTIFICATE_STORE.fullmatch(name) or (_DATABASE_FILE.fullmatch(name) and not is_text))
 
 
 def is_database(image: str) -> bool:

@@ -156,7 +156,7 @@ class Storage:
         elif is_data:
             self._check_nesting(unit, path)
             self._add_data(unit, mount, kind)
-        elif kind is Kind.FILE and not mount.read_only and folders.is_data_file(mount.target):
+        elif kind is Kind.FILE and self._is_data_file(unit, mount):
             remedy = "mount a folder that contains it, or add :ro"
             text.refuse(_ORIGIN, f"{shown} holds data, and a single file can only be shipped read-only; {remedy}")
         else:
@@ -166,6 +166,10 @@ class Storage:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
+
+    def _is_data_file(self, unit: Unit, mount: Mount) -> bool:
+        place = (*unit.text.place, _ORIGIN)
+        return not mount.read_only and folders.is_data_file(mount.target, self._context.start_of(mount.source, place))
 
     def _check_nesting(self, unit: Unit, outer: str) -> None:
         """Report data below a folder that is mounted too: as volumes, the two no longer overlap."""

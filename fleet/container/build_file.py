@@ -5,7 +5,6 @@ The client builds the image and pushes it, so paths are the client's, and no spe
 
 from __future__ import annotations
 
-import os
 import posixpath
 import re
 from collections.abc import Mapping
@@ -61,7 +60,7 @@ def with_secrets(build: BuildFile, secrets: Mapping[str, bytes]) -> BuildFile:
         found = _SECRET_ARGUMENT.fullmatch(option)
         if found and found[2] not in secrets:
             raise ValueError(f"BuildArg= needs the file secrets/{found[2]} in the folder that 'app deploy' is given")
-        options.append(found[1] + os.fsdecode(secrets[found[2]]) if found else option)
+        options.append(found[1] + secrets[found[2]].decode() if found else option)
     return replace(build, options=options)
 
 

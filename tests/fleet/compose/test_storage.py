@@ -63,6 +63,7 @@ def test_replicas_on_one_machine_cannot_share_a_port() -> None:
         bind("nginx.conf", "/etc/nginx/nginx.conf"),
         bind("Caddyfile", "/etc/caddy/Caddyfile"),
         bind("a.xyz", "/b.xyz"),
+        bind("id_ed25519", "/key"),
         bind("site", "/site", read_only=True),
         bind("site", "/site", bind=None),
     ],
@@ -159,6 +160,12 @@ def test_what_is_too_large_to_ship_is_imported_or_refused() -> None:
 def test_a_single_file_with_data_is_refused_unless_it_is_only_read(name: str) -> None:
     assert f"./{name} holds data" in refusal({"web": {"volumes": [bind(name, f"/{name}")]}}, {name: b""})
     assert project({"web": {"volumes": [bind(name, f"/{name}", read_only=True)]}}, {name: b""})
+
+
+@pytest.mark.parametrize("name", ["zone.db", "sample.log"])
+def test_a_text_file_is_shipped_whatever_its_name(name: str) -> None:
+    found = project({"web": {"volumes": [bind(name, f"/{name}")]}}, {name: b"text"})
+    assert f"File=./{name},target=/{name}" in lines(found)
 
 
 def test_a_private_key_keeps_its_owner_and_mode() -> None:

@@ -108,9 +108,14 @@ def test_secrets_and_configs() -> None:
     assert "argosy secret set shop.tls" in notes(found)
 
 
+def test_the_empty_file_of_a_secret_is_shipped() -> None:
+    found = project({"web": {"secrets": [{"source": "a"}]}}, {"a": b""}, secrets={"a": {"file": f"{HOME}/a"}})
+    assert "File=./a,target=/run/secrets/a" in lines(found) and "./a is empty" in notes(found)
+
+
 def test_secrets_without_a_value_are_refused() -> None:
-    secrets = {"a": {"file": f"{HOME}/a"}, "b": {"environment": "UNSET"}, "c": {"file": f"{HOME}/c"}}
-    assert refusal({"web": {"secrets": [{"source": key} for key in secrets]}}, {"c": b""}, secrets=secrets) == (
+    secrets = {"a": {"file": f"{HOME}/a"}, "b": {"environment": "UNSET"}, "c": {"content": ""}}
+    assert refusal({"web": {"secrets": [{"source": key} for key in secrets]}}, secrets=secrets) == (
         "compose.yaml: secrets.a: the file ./a is missing\n"
         "compose.yaml: secrets.b: the variable UNSET is not set\n"
         "compose.yaml: secrets.c: is empty: a secret has 1 to 512000 bytes"
