@@ -319,6 +319,7 @@ async def predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, 
                 row.reason = "no machine qualifies: " + "; ".join(sorted(set(refusals.values()))[:3])
                 continue
             snapshot.place(unit, target)
+            snapshot.volumes.bind(spec, target, fleet.machine_name(target))
         row.machine = fleet.machine_name(target)
 
 

@@ -1,6 +1,9 @@
-"""Where the units of a Compose project run, and what the plan and a failed release say about them."""
+"""Where the services of an application run, and what a plan and a failed release say about them."""
 
 from __future__ import annotations
+
+import json
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -12,6 +15,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Candidate, Placements
 
 from ...fleet.compose.projects import project, spec
+from ..shell import open_shell
 
 
 def test_replicas_go_to_different_machines_although_one_has_the_fewest_units() -> None:
@@ -35,3 +39,11 @@ def test_the_result_of_a_failed_unit_is_explained(result: str, last_exit: str | 
     wanted = replace(new_record("[Service]\nExecStart=/bin/serve\n"), desired=Desired.LAUNCHED)
     state = StateRecord("db.service", "loaded", "failed", "failed", result, "none", 0, wanted.hash, 0, 1, 0, {}, 0.0)
     assert target_of(wanted, {"m1": replace(state, run=wanted.run, last_exit=last_exit)}).reason == reason
+
+
+def test_the_plan_shows_services_that_share_a_new_volume_on_their_one_machine(tmp_path: Path) -> None:
+    for name in ("app", "thumbnails"):
+        (tmp_path / f"{name}.service").write_text("[Service]\nExecStart=/bin/serve\nStateDirectory=uploads\n")
+    with open_shell(1, agents=1) as shell:
+        plan = json.loads(shell.run("app", "plan", tmp_path, "--name", "wiki", "--json").stdout)
+    assert len(plan["rows"]) == 2 and len({row["machine"] for row in plan["rows"]}) == 1
