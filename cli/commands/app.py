@@ -237,7 +237,9 @@ def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **
     from .logs import unit_logs
 
     status = session.call(app_verbs.STATUS(name))
-    files = [row["unit"] for row in status["services"]] or list(status["releases"][-1]["changes"])
+    newest = status["releases"][-1]
+    files = [row["unit"] for row in status["services"] if row["state"] != "missing"]
+    files += [unit for unit, change in newest["changes"].items() if change == "create" and newest["reason"]]
     known = {names.parse(unit).prefix.removeprefix(f"{name}-"): unit for unit in files if not unit.endswith(".timer")}
     if unknown := [service for service in services if service not in known]:
         die(f"{name} has no service {unknown[0]}; it has {', '.join(known)}", USAGE)

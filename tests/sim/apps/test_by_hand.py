@@ -18,12 +18,12 @@ pytestmark = pytest.mark.thorough
 
 DB, WEB = "shop-db.service", "shop-web@.service"
 COMMANDS: dict[str, tuple[str, dict[str, Any]]] = {
+    "rollback": ("unit.rollback", {"unit": WEB}),
     "scale up": ("unit.scale", {"unit": WEB, "count": 5}),
     "scale down": ("unit.scale", {"unit": WEB, "count": 1}),
     "stop": ("unit.stop", {"units": ["shop-web@1"]}),
     "destroy instance": ("unit.destroy", {"units": ["shop-web@1"]}),
     "destroy template": ("unit.destroy", {"units": [WEB]}),
-    "rollback": ("unit.rollback", {"unit": WEB}),
     "apply": ("unit.apply", {"files": files(web="9")[-1:], "set": "other"}),
 }
 

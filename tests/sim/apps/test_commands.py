@@ -50,6 +50,9 @@ def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shel
     (shop / "far.service").write_text(DB + "[X-Fleet]\nMachineMetadata=zone=none\n")
     failed = shell.run("app", "deploy", shop)
     assert failed.exit_code == 1 and "shop-far.service: no machine can take it" in failed.stderr
+    (shop / "far.service").write_text(DB + "[X-Fleet]\nConflicts=db.service\n")
+    assert "release 4 was undone, and shop has release 3" in shell.run("app", "deploy", shop).stderr
+    shell.ok("app", "logs", "shop", "far")
     assert "running" in shell.ok("app", "status", "shop")
     shell.ok("app", "logs", "shop", "web")
     shell.ok("app", "remove", "shop")
