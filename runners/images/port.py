@@ -116,24 +116,26 @@ class HostImages(Images):
     def on_shortage(self, clean: Callable[[], None]) -> None:
         self._clean = clean
 
-    async def check_space(self) -> None:
-        """Have unused images removed if space is short; raises ``Failed`` if a pull must not take more."""
+    async def free_bytes(self) -> int:
+        """The free space on the engine's disk, or 0 if it is not known.  If it is short, unused images are removed."""
         try:
             space = await self._loop.run_in_executor(self._threads, self._pulled.space)
         except Failed:  # the pull reports what is wrong with the engine
-            return
+            return 0
         if space is not None and space.shortage > 0 and self._loop.time() >= self._clean_at:
             self._clean_at = self._loop.time() + CLEAN_S
             self._clean()
-        if space is not None and space.free < PULL_FREE_BYTES_MIN:
-            least = format_size(PULL_FREE_BYTES_MIN)
-            raise Failed(f"it would leave less than {least} free on the engine's disk; try 'argosy image prune'")
+        return space.free if space is not None else 0
 
-    async def watch_space(self) -> None:
-        """Repeat :meth:`check_space` until it fails."""
-        while True:
+    async def watch_space(self, free: int) -> None:
+        """Raise ``Failed`` once a pull has taken too much of the bytes that were free before it."""
+        least = min(PULL_FREE_BYTES_MIN, free // 2)
+        while free >= least:
             await asyncio.sleep(SPACE_S)
-            await self.check_space()
+            free = await self.free_bytes()
+        raise Failed(
+            f"it would leave less than {format_size(least)} free on the engine's disk; try 'argosy image prune'"
+        )
 
     @asynccontextmanager
     async def endpoint(self, digest: str) -> AsyncIterator[Endpoint]:

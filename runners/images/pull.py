@@ -95,10 +95,9 @@ class ImagePull:
         async with self._calls.pulls:
             self._raise_if_cancelled()
             try:
-                await self._images.check_space()
-                is_pushed = names.pushed_digest(source.image)
+                free, is_pushed = await self._images.free_bytes(), names.pushed_digest(source.image)
                 pulling = self._from_cluster(source) if is_pushed else self._calls.stream(from_registry)
-                await self._unless_cancelled(pulling, self._images.watch_space())
+                await self._unless_cancelled(pulling, self._images.watch_space(free))
             except Failed as error:  # it is tried again: unused images are being removed
                 self._interrupt()
                 raise Refused(str(error), 0) from error

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 #: Images leave a tenth of the file system free, within these limits.
 RESERVE_BYTES_MIN, RESERVE_BYTES_MAX = 256 * 1024**2, 2 * 1024**3
-#: A pull is aborted before it leaves less than this free.
+#: A pull is aborted when less than this is free, and it has taken half of what was.
 PULL_FREE_BYTES_MIN = 128 * 1024**2
 
 
