@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -13,6 +14,7 @@ import pytest
 from cli.images import docker
 from cli.images.archive import open_archive
 from fleet.container.arguments import ImageSource
+from fleet.container.build_file import BuildFile
 from fleet.images import names
 from fleet.images.manifest import digest_of
 from fleet.images.port import Download, LocalImage
@@ -114,6 +116,23 @@ def test_an_engine_gets_only_the_layers_that_it_lacks(
     docker.save(docker.image_id(names.local_name(second)), tmp_path / "saved")
     assert pushed(tmp_path / "saved") == (second, two)
     assert all(pulled.remove(name, ()) for name in pulled.brought()) and not left(engine)
+
+
+@pytest.mark.parametrize("engine", ["containerd"], indirect=True)
+def test_buildkit_builds_an_image_that_can_be_saved(
+    engine: EngineHere, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plugins = current_engine.unpacked("buildx", "docker-buildx") / "usr/libexec/docker/cli-plugins"
+    (tmp_path / "config.json").write_text(json.dumps({"cliPluginsExtraDirs": [str(plugins)]}))
+    monkeypatch.setenv("DOCKER_HOST", engine.url)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    wanted = BuildFile([], ".", "", [], inline="FROM scratch\nCOPY config.json /\n")
+    first, again = (docker.build("web.build", wanted, tmp_path, ["web:1"]) for _ in range(2))
+    assert first == again == docker.present(["absent", "docker.io/library/web:1"])["web:1"].id
+    docker.save(first, tmp_path / "saved")
+    assert len(pushed(tmp_path / "saved")[1]) == 3
+    with closing(engine.client()) as client:
+        client.remove_image("web:1")
 
 
 def test_a_pull_ends_before_the_disk_is_full(

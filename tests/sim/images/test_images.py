@@ -21,6 +21,8 @@ from fleet.apps.records import Contents, Part, release_key
 from fleet.images import copies, names
 from fleet.images.manifest import digest_of
 from fleet.images.port import LocalImage
+from fleet.records import MACHINES, MachineRecord, key_of
+from fleet.version import VERSION
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from runners.images import layers
@@ -218,6 +220,21 @@ def test_what_cannot_run_or_be_named_is_refused(open_yard: Open) -> None:
     assert not yard.having()
     assert "by the tag that it was pushed with" in yard.store_unit("web", "argosy.localhost/web:1").output
     assert "is not in the cluster" in yard.store_unit("web", names.pinned("web", digest_of(b""))).output
+
+
+def test_a_push_considers_every_machine(open_yard: Open) -> None:
+    yard = open_yard(1)
+
+    def push_beside(version: str) -> Any:
+        other = MachineRecord("a1", "a1", "", {}, "", role="agent", argosy=version, architecture="arm64")
+        yard.machines["m1"].host.raft.ask(Propose(commands.put(key_of(MACHINES, "a1"), other.dump())), block=False)
+        yard.world.run(1)
+        return yard.try_push("web:1", TOP)
+
+    refused = push_beside("0.2.0")
+    assert refused.exit_code == 1 and "on every machine; upgrade a1" in refused.output and not yard.having()
+    warned = push_beside(VERSION)
+    assert warned.exit_code == 0 and "arm64: give its units MachineMetadata=architecture=x86-64" in warned.output
 
 
 def test_an_operator_neither_pushes_nor_names_the_images_of_an_application(open_yard: Open) -> None:
