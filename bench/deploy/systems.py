@@ -166,7 +166,7 @@ def both_systems(lab: Lab) -> Iterator[Systems]:
     except pytest.skip.Exception as error:
         raise MissingError(str(error)) from None
     with three_voters(lab, sites.ENGINE) as site, swarm_on(site), _upstream(site), ExitStack() as readers:
-        site.operator += ("env", f"ARGOSY_COMPOSE={compose}")
+        site.operator = tuple(site.client.command("env", f"ARGOSY_COMPOSE={compose}"))
         file = site.folder / APP / "compose.yaml"
         file.parent.mkdir()
         systems = Systems(site, {"argosy": Argosy(site, file), "swarm": Swarm(site, file)}, file, compose, [])
