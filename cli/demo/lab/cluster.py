@@ -78,6 +78,7 @@ class Cluster:
     def command_line(self, **variables: str) -> list[str]:
         """The program ``argosy`` on the workstation, with additional environment variables."""
         own = {"ARGOSY_CONTEXT": str(self.context), "ARGOSY_ENDPOINT": self.endpoints}
+        own["TMPDIR"] = str(self.workstation.disk)  # a push that is killed leaves its archive
         return self.workstation.command(*_argosy(**own, **variables))
 
     def cut_power(self, name: str) -> None:

@@ -201,8 +201,9 @@ def test_three_commands_lead_from_fresh_machines_to_a_service(
         add = ("argosy", "machine", "add", "--bootstrap", f"root@{public}", f"root@{second.address}")
         refused = laptop.run("env", "ARGOSY_CONTEXT=/etc/passwd", *add, "--package", package_in(shared))
         assert "belongs to another cluster" in refused.stderr
-        done = laptop.run(*add, "--package", package_in(shared), timeout=600)
+        done = laptop.run(*add, "--docker", "--ingress", "--package", package_in(shared), timeout=600)
         assert done.returncode == 0, done.stderr
+        assert second.ok("curl", "-so/dev/null", "-w%{http_code}", f"http://{machine.address}/") == "404"
         laptop.ok("argosy", "unit", "submit", "/usr/share/doc/argosy/examples/hello@.service")
         assert laptop.ok("argosy", "unit", "start", "hello@{1..3}").count("running") == 3
         assert [row["name"] for row in json.loads(laptop.ok(*add, "--json"))] == ["first", "second"]
