@@ -104,6 +104,7 @@ class Cluster:
 def _argosy(**variables: str) -> list[str]:
     """This installation's program, without the user's settings for other clusters, engines and projects."""
     foreign = [name for name in os.environ if name.startswith(("ARGOSY_", "DOCKER_", "BUILDX_", "COMPOSE_"))]
-    settings = {"DOCKER_HOST": "unix:///run/docker.sock", "BUILDX_BUILDER": "default", **variables}
-    unset = (f"--unset={name}" for name in foreign if name != "ARGOSY_COMPOSE")
+    programs = {name: os.environ[name] for name in ("PATH", "ARGOSY_COMPOSE") if name in os.environ}
+    settings = {"DOCKER_HOST": "unix:///run/docker.sock", "BUILDX_BUILDER": "default", **programs, **variables}
+    unset = (f"--unset={name}" for name in foreign)
     return ["env", *unset, *map("=".join, settings.items()), sys.executable, "-P", "-m", "cli.main"]
