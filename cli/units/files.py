@@ -175,7 +175,8 @@ class FileReader:
         if needs_directory:
             directory = _shown(os.path.abspath(file.parent))
             found.append(DropIn("directory", companions.directory_part(directory)))
-            self._note(f"{_shown(file)}: its relative paths are below {directory} on the machine that runs the unit")
+            where = f"below {directory} on the machine that runs the unit"
+            self._note(f"{_shown(file)}: its relative paths are {where}; File= in [X-Argosy] ships files to it")
         return found
 
     def _companion(self, file: Path) -> DropIn:

@@ -103,7 +103,8 @@ def test_relative_paths_are_below_the_directory_of_the_file(tmp_path: Path, caps
     folder = tmp_path / "50%n $$"
     assert [mount["Source"] for mount in found.volumes + found.mounts] == [f"{folder}/a", f"{tmp_path}/b"]
     assert found.environment_files == [(f"{folder}/e", False)]
-    assert "its relative paths are below" in capsys.readouterr().err
+    note = capsys.readouterr().err
+    assert "its relative paths are below" in note and "File= in [X-Argosy] ships" in note
     assert str(tmp_path) not in stored("Volume=/a:/a")
 
 
