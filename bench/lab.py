@@ -62,7 +62,7 @@ class Effort:
     checks: int  # interleaved runs of etcdctl check perf
     hollow: tuple[tuple[int, int], ...]  # machines and units of hollow fleets
     traffic: Traffic
-    deployments: int  # interleaved turns of each kind
+    deployments: int  # interleaved turns of each kind of first deployment
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)

@@ -107,7 +107,7 @@ def update(lab: Lab) -> list[Row]:
             write(name)
             return _update_under_load(systems, name, client)
 
-    taken = in_turns(lab.effort.deployments, systems.by_name, measure)
+    taken = in_turns(1, systems.by_name, measure)  # a round takes over a minute, nearly all of it in fixed waits
     row = _compared(f"new version of {INSTANCES} instances, monitored for {MONITOR_S} s", taken, UPDATE_GOAL)
     failures = {name: [failure for one in rounds for failure in one.failures] for name, rounds in taken.items()}
     failed = {name: f", {len(failures[name])} of {sum(one.requests for one in taken[name]):,} failed" for name in taken}
