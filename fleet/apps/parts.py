@@ -117,6 +117,8 @@ def contents_of(
             replicas=replicas.get(name),
             is_job=spec.type == "oneshot" and not spec.is_global,
             has_image=spec.container is not None,
+            serves_early=spec.serves_early,
+            retries=spec.retries,
             policy=replace(spec.update, on_failure="rollback"),
             after=_others(name, (part_of(other) for unit in own for other in graph.after.get(unit, ()))),
             requires=_others(name, (part_of(other) for unit in own for other in named(specs[unit], _REQUIRES))),

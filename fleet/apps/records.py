@@ -43,6 +43,9 @@ class Part(Record, frozen=True, omit_defaults=True):
     replicas: int | None = None
     is_job: bool = False
     has_image: bool = False
+    #: a part that ``retries`` is started without waiting for the health of a new one that ``serves_early``
+    serves_early: bool = False
+    retries: bool = False
     policy: RolloutPolicy = RolloutPolicy()
     #: the parts that it is ordered after, and those without which it does not start
     after: tuple[str, ...] = ()

@@ -24,6 +24,8 @@ SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 FETCH_S = 1800.0
 #: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
 RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
+#: The most seconds that a unit gets to recover once a service is healthy that it has not waited for.
+RECOVERY_S_MAX = 60.0
 CANCELED = "an operator asked for it"
 
 
@@ -186,8 +188,7 @@ class _Turn:
                 self._watch(name)
         for name, first in waits.items():
             if self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
-                self._stage(name) in (None, Stage.PLACED)
-                and all(self._stage(other) in (Stage.UP, Stage.DONE) for other in first)
+                self._stage(name) in (None, Stage.PLACED) and all(self._lets_start(other, name) for other in first)
             ):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits):
@@ -195,6 +196,25 @@ class _Turn:
         self._record = replace(self._record, current=self._release.number)
         self._deployment = replace(self._deployment, phase=Phase.PRUNING)
         return self._step()
+
+    def _lets_start(self, first: str, name: str) -> bool:
+        """Whether a part has come far enough for one that comes after it."""
+        stage = self._stage(first)
+        return stage in (Stage.UP, Stage.DONE) or (stage is Stage.STARTED and self._may_overtake(name, first))
+
+    def _may_overtake(self, name: str, first: str) -> bool:
+        """Whether a part starts as soon as another one runs.  Both are new: no running service is put at risk."""
+        parts, changes = self._facts.new.parts, self._release.changes
+        return parts[name].retries and parts[first].serves_early and changes[name] is changes[first] is Change.CREATE
+
+    def _is_excused(self, name: str) -> bool:
+        """Whether a part may be failing because it has overtaken another; it gets as long again to recover."""
+        started = self._progress[name].since
+        return any(
+            other.stage is Stage.STARTED or self._now - other.since < min(other.since - started, RECOVERY_S_MAX)
+            for first in self._deployment.waits[name]
+            if self._may_overtake(name, first) and (other := self._progress.get(first)) is not None
+        )
 
     def _advance(self, name: str) -> None:
         part, seen, has_rolled = self._facts.new.parts[name], self._own(name), self._stage(name) is Stage.ROLLING
@@ -230,13 +250,15 @@ class _Turn:
             raise _Failure(name, "another command has changed or destroyed it")
         if progress.stage is Stage.DONE and part.is_job:
             return
-        is_settled = True
+        is_settled, is_excused = True, self._is_excused(name)
         for unit in part.units:
             run = seen.runs.get(unit)
             if run is None or not run.is_launched:
                 if progress.stage is Stage.DONE:
                     continue
                 raise _Failure(unit, "another command has stopped it")
+            if is_excused and not run.state.well:
+                continue
             self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
             is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
@@ -244,7 +266,8 @@ class _Turn:
             needs_s = min(CHECKED_SETTLE_S if run.is_checked else SETTLE_S, part.policy.monitor)
             is_settled &= part.is_job or not needs_s or self._now - run.state.since >= needs_s
         if progress.stage is not Stage.DONE and all(map(seen.is_up, part.units)):
-            self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, progress.since)
+            since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
+            self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
     def _check(self, unit: str, run: Run, restarts_max: int) -> None:
         """Fail the release if a unit has failed; but a unit without a machine first gets the room of obsolete ones."""

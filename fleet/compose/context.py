@@ -64,6 +64,11 @@ class Unit:
         return self.service.deploy.mode.startswith("global")
 
     @property
+    def is_reached_early(self) -> bool:
+        """Whether its name leads to it before it is healthy: it has no other instance to stand in, and no route."""
+        return not self.service.extension.route and self.replicas is None and not self.is_global and not self.is_job
+
+    @property
     def file(self) -> str:
         """The name of its file."""
         return f"{self.stem}.container" if self.replicas is None else f"{self.stem}@.container"

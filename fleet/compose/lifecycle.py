@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 
 from ..deploy.rollout import PARALLEL_MAX
 from ..records import RolloutPolicy
@@ -19,10 +20,10 @@ _CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failu
 _RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
 
 
-def translate(context: Context, unit: Unit, hider: Hider, is_awaited: bool) -> None:
-    """Add the keys about the life cycle.  ``is_awaited``: another service waits until this one is healthy."""
-    service, text = unit.service, unit.text
-    _dependencies(context, unit)
+def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[str]) -> None:
+    """Add the keys about the life cycle.  ``awaited``: the services for whose health another one waits."""
+    service, text, is_awaited = unit.service, unit.text, unit.name in awaited
+    _dependencies(context, unit, awaited)
     if unit.is_job:
         text.add("", "Service.Type", "oneshot")
         text.add_switch("", "Service.RemainAfterExit", True)
@@ -54,8 +55,8 @@ def _is_checked(health: Health | None) -> bool:
     return health is not None and not health.disable and health.test[:1] != ["NONE"]
 
 
-def _dependencies(context: Context, unit: Unit) -> None:
-    text, origin = unit.text, "depends_on"
+def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> None:
+    text, origin, retries = unit.text, "depends_on", _restart_value(_restart_policy(unit)) not in (None, "no")
     for name, dependency in unit.service.depends_on.items():
         other = context.units.get(name)
         if other is None:
@@ -68,6 +69,8 @@ def _dependencies(context: Context, unit: Unit) -> None:
         if not is_strict and other.is_job:
             text.note(origin, f"it waits until {name} has ended, not only until that has started")
         elif not is_strict and _is_checked(other.service.healthcheck):
+            if retries and other.is_reached_early and name not in awaited:
+                continue
             text.note(origin, f"it waits until {name} is healthy, not only until that has started")
 
 
@@ -107,13 +110,22 @@ def _patience(unit: Unit, health: Health) -> int:
     return math.ceil(max(needed, _START_S if health.test else _START_WITH_IMAGES_CHECK_S))
 
 
+def _restart_policy(unit: Unit) -> RestartPolicy:
+    if unit.service.deploy.restart_policy is not None:
+        return unit.service.deploy.restart_policy
+    word, _, attempts = (unit.service.restart or "no").partition(":")
+    return RestartPolicy(_CONDITIONS.get(word, word), max_attempts=int(attempts) if attempts.isdecimal() else 0)
+
+
+def _restart_value(policy: RestartPolicy) -> str | None:
+    """That of ``Restart=``; None if the condition is unknown."""
+    return _RESTARTS.get(_CONDITIONS.get(policy.condition, policy.condition))
+
+
 def _restart(unit: Unit) -> None:
-    text, policy, origin = unit.text, unit.service.deploy.restart_policy, "deploy.restart_policy"
-    if policy is None:
-        word, _, attempts = (unit.service.restart or "no").partition(":")
-        origin = "restart"
-        policy = RestartPolicy(_CONDITIONS.get(word, word), max_attempts=int(attempts) if attempts.isdecimal() else 0)
-    restart = _RESTARTS.get(_CONDITIONS.get(policy.condition, policy.condition))
+    text, policy = unit.text, _restart_policy(unit)
+    origin = "restart" if unit.service.deploy.restart_policy is None else "deploy.restart_policy"
+    restart = _restart_value(policy)
     if restart is None:
         text.refuse(origin, f"{policy.condition!r} is not one of no, always, on-failure, unless-stopped")
     if restart in (None, "no"):

@@ -54,7 +54,7 @@ class Networks:
         _ports(unit)
         routes = service.extension.route
         text.add(f"{EXTENSION}.route", "X-Argosy.Route", *([routes] if isinstance(routes, str) else routes))
-        if not routes and unit.replicas is None and not unit.is_global and not unit.is_job:
+        if unit.is_reached_early:
             text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 
     def _join(self, unit: Unit) -> None:

@@ -41,7 +41,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         networks.translate(unit)
         storage.translate(unit)
         contents.translate(context, unit, granted)
-        lifecycle.translate(context, unit, hider, unit.name in awaited)
+        lifecycle.translate(context, unit, hider, awaited)
         confinement.translate(context, unit)
     placement.translate(context, storage.needs)
     if len(context.secrets) > secrets.SECRETS_MAX:

@@ -170,6 +170,8 @@ class Graph:
         related = self.specs[unit].related
         for other in sorted(self.after.get(unit, ())):
             now = phase_of(other)
+            if now is Phase.UNWELL and self.specs[unit].retries and self.specs[other].serves_early:
+                continue
             if now in (Phase.WAITING, Phase.STARTING, Phase.UNWELL, Phase.STOPPING):
                 waits = waits or Hold(f"it comes after {other}, which is {now.value}")
         for key in ("Requires", "Requisite", "BindsTo"):

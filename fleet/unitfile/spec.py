@@ -299,3 +299,19 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     def notifies(self) -> bool:
         """Whether the service reports when it is ready."""
         return self.type in ("notify", "notify-reload")
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether the file has a health check, of Argosy or of the engine."""
+        return self.health is not None or (self.container is not None and self.container.has_health)
+
+    @property
+    def serves_early(self) -> bool:
+        """Whether it is active, and reached by name, before its health check passes."""
+        awaits_health = self.container is not None and self.container.notify_healthy
+        return self.reachable == "running" and self.is_checked and not awaits_health
+
+    @property
+    def retries(self) -> bool:
+        """Whether it is started again if it exits with an error, and so need not wait for one that serves early."""
+        return self.restart in ("always", "on-failure")

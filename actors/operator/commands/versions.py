@@ -185,8 +185,7 @@ def begin(
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)
     record = replace(record, jobs=dict(gate.jobs), launches=gate.launches, skips_old=gate.skips_old)
     if of_release:
-        is_checked = spec.health is not None or (spec.container is not None and spec.container.has_health)
-        record = replace(record, fetch=False, overlaps=is_checked)
+        record = replace(record, fetch=False, overlaps=spec.is_checked)
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
     steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]

@@ -34,6 +34,14 @@ def test_the_three_conditions_of_depends_on() -> None:
     assert "it waits until cache is healthy" in notes(found)
 
 
+@pytest.mark.parametrize("restart", ["always", "no"])
+def test_only_a_service_that_restarts_starts_before_the_other_is_healthy(restart: str) -> None:
+    web = {"restart": restart, "depends_on": {"db": {"condition": "service_started"}}}
+    found = project({"web": web, "db": {"healthcheck": {"test": ["CMD", "true"]}}})
+    overtakes = spec(found).retries and spec(found, "db").serves_early
+    assert overtakes == (restart == "always") == ("it waits until db is healthy" not in notes(found))
+
+
 @pytest.mark.parametrize(
     ("service", "wanted"),
     [

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from fleet.apps.records import PARTS_MAX, UNITS_MAX
+from fleet.apps.release import FIRST_RESTARTS_MAX
 from fleet.ingress.table import instance_id
 from fleet.records import ENDPOINTS, key_of
 from kernel.sim import Faults, World
@@ -143,6 +144,21 @@ def test_a_crash_loop_fails_a_release_before_its_deadline(shop: Shop, how: str) 
     assert "restarted 5 times" in shop.outcome({"web@": service("bad", LOOPS, update)})
     assert shop.world.now - began < 10 and shop.releases()[-1]["culprit"].startswith("shop-web@")
     shop.stage.wait(lambda: shop.running() == {"web@1": "1", "web@2": "1"})
+
+
+@pytest.mark.parametrize("restart", ["always", "no"])
+def test_a_unit_that_restarts_does_not_wait_for_the_health_of_one_that_serves_early(shop: Shop, restart: str) -> None:
+    db = service("1", "Reachable=running\nHealthCheck=exec:/bin/check bad\nHealthStartPeriod=20s\n")
+    web = service("bad", f"{LOOPS}After=shop-db.service\n[Service]\nRestart={restart}\n")
+    assert shop.outcome({"db": db, "web": web}).startswith("shop-db.service"), "the crashes of web are not the cause"
+    assert shop.started[0] == "db 1"
+    assert shop.started.count("web bad") > FIRST_RESTARTS_MAX if restart == "always" else shop.started == ["db 1"]
+
+
+def test_a_unit_that_still_crashes_when_the_other_is_healthy_fails_the_release(shop: Shop) -> None:
+    db = service("1", "Reachable=running\nHealthCheck=exec:/bin/check\n")
+    reason = shop.outcome({"db": db, "web": service("bad", f"{LOOPS}After=shop-db.service\n")})
+    assert reason.startswith("shop-web.service: it was restarted 10 times")
 
 
 def test_a_rule_that_no_machine_meets_stops_no_service(shop: Shop) -> None:
