@@ -21,6 +21,7 @@ from brain.protocol import EXTERNAL
 from kernel.documents import Value, dump_toml
 from runners import boot as launcher
 from runners.containers import engine_networks
+from runners.machine.processes import has_ended, start_time
 from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from runners.units.shipped_files import root_of
@@ -264,18 +265,23 @@ def stop_cluster(folder: Path) -> None:
         engine_networks.remove_all(home)
 
 
+def _supervisor_pid(folder: Path) -> int:
+    """The process that restarts the cluster's hosts; 0 if there is none, or only its zombie."""
+    try:
+        pid = int((folder / "up.pid").read_text())
+    except (OSError, ValueError):
+        return 0
+    return 0 if has_ended(pid, start_time(pid)) else pid
+
+
 def down(folder: Path) -> None:
     """Stop the supervisor, the hosts and all that they ran."""
-    pid_file = folder / "up.pid"
-    try:
-        watcher = int(pid_file.read_text())
-    except (OSError, ValueError):
-        watcher = 0
+    watcher = _supervisor_pid(folder)
     homes(folder)
     if watcher and watcher != os.getpid():
         _signal(watcher, signal.SIGTERM)
         deadline = time.monotonic() + 15
-        while Path(f"/proc/{watcher}").exists() and pid_file.exists() and time.monotonic() < deadline:
+        while _supervisor_pid(folder) == watcher and time.monotonic() < deadline:
             time.sleep(0.05)
     stop_cluster(folder)
 
@@ -298,11 +304,7 @@ def boot(folder: Path, machine: str) -> None:
     """Switch a machine on again; without a supervisor the host is started here."""
     home = home_of(folder, machine)
     (home / "off").unlink(missing_ok=True)
-    try:
-        watched = Path(f"/proc/{int((folder / 'up.pid').read_text())}").exists()
-    except (OSError, ValueError):
-        watched = False
-    if not watched and not host_pid(home):
+    if not _supervisor_pid(folder) and not host_pid(home):
         launch(home)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -115,3 +116,19 @@ def test_host_pid_ignores_a_reused_pid(tmp_path: Path) -> None:
     assert local_cluster.host_pid(home) == 0
     (home / "lock").write_text("nonsense\n")
     assert local_cluster.host_pid(home) == 0
+
+
+def test_a_killed_supervisor_that_nobody_has_reaped_does_not_keep_a_machine_off(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    local_cluster.create(tmp_path / "c", 1, 100)
+    launched: list[Path] = []
+    monkeypatch.setattr(local_cluster, "launch", launched.append)
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as supervisor:
+        (tmp_path / "c/up.pid").write_text(f"{supervisor.pid}\n")
+        local_cluster.boot(tmp_path / "c", "m1")
+        assert not launched
+        supervisor.kill()
+        os.waitid(os.P_PID, supervisor.pid, os.WEXITED | os.WNOWAIT)
+        local_cluster.boot(tmp_path / "c", "m1")
+    assert launched == [tmp_path / "c/m1"]
