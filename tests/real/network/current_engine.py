@@ -18,8 +18,8 @@ def search_path() -> str:
     return f"{root}/usr/sbin:{root}/usr/bin"
 
 
-def unpacked(name: str, *packages: str) -> Path:
-    """A directory with the files of packages from Debian unstable, which are downloaded on first use."""
+def unpacked(name: str, *packages: str, suite: str = "unstable") -> Path:
+    """A directory with the files of packages from a suite of Debian, which are downloaded on first use."""
     root = ROOT / ".cache" / name
     root.parent.mkdir(exist_ok=True)
     with root.with_suffix(".lock").open("w") as lock:
@@ -27,18 +27,18 @@ def unpacked(name: str, *packages: str) -> Path:
         if not root.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as temporary:
                 folder = Path(temporary)
-                for package in _download(folder, *packages):
+                for package in _download(folder, suite, *packages):
                     _run("dpkg-deb", "--extract", str(package), str(folder / "root"))
                 (folder / "root").rename(root)
     return root
 
 
-def _download(folder: Path, *packages: str) -> list[Path]:
+def _download(folder: Path, suite: str, *packages: str) -> list[Path]:
     """Fetch packages from the mirror that apt uses here, with lists of their own."""
     mirrors = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     assert mirrors, "apt knows no mirror of Debian; as root: apt-get update"
     (folder / "lists" / "partial").mkdir(parents=True)
-    (folder / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {mirrors[0]} unstable main\n")
+    (folder / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {mirrors[0]} {suite} main\n")
     settings = {
         "Dir::Etc::SourceList": folder / "sources.list",
         "Dir::Etc::SourceParts": "-",
@@ -48,7 +48,7 @@ def _download(folder: Path, *packages: str) -> list[Path]:
     }
     options = [f"-o{key}={value}" for key, value in settings.items()]
     _run("apt-get", *options, "update", "--error-on=any")
-    _run("env", "-C", str(folder), "apt-get", *options, "download", *(f"{name}/unstable" for name in packages))
+    _run("env", "-C", str(folder), "apt-get", *options, "download", *(f"{name}/{suite}" for name in packages))
     return list(folder.glob("*.deb"))
 
 
