@@ -14,7 +14,7 @@ from pathlib import Path
 
 import click
 
-from cli import etcd
+from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
@@ -119,8 +119,12 @@ def commands() -> Iterator[str]:
         "`etcd` runs the store alone, [for etcd's clients](../compatibility.md). Each flag takes one or two dashes,\n"
         "and is also a variable: `--data-dir` is `ETCD_DATA_DIR`."
     )
-    rows = [(f"`--{flag}`", default and f"`{default}`", prose(text)) for flag, default, text in etcd.FLAGS]
+    rows = [(f"`--{f.name}`", f.default and f"`{f.default}`", prose(f.meaning)) for f in etcd_flags.EFFECTIVE]
     yield table(("flag", "default", "meaning"), rows)
+    yield "These flags have no effect, and the log says so. The `--experimental-` forms of flags are accepted too."
+    yield table(("flags", "reason"), by_reason({f"--{f.name}": f.meaning for f in etcd_flags.HARMLESS}))
+    yield "These are refused, unless they have their defaults:"
+    yield table(("flags", "reason"), by_reason({f"--{f.name}": f.meaning for f in etcd_flags.REFUSED}))
 
 
 # -- configuration -----------------------------------------------------------------------------

@@ -24,6 +24,7 @@ from .http.request import Request
 from .large_reads import LargeReads
 from .members import number_of
 from .policy import FleetAccess, Policy
+from .settings import ApiSettings
 from .status import CORS
 from .subscriptions import Turns, WatchSubscriptions
 from .v3.encoding import Form, lean
@@ -48,8 +49,10 @@ class Backend:
         cluster: str,
         secure: bool,
         fleet: FleetAccess | None,
+        settings: ApiSettings = ApiSettings(),
     ) -> None:
         """``gateway``: the actor whose timers handlers use; ``fleet``: None if only the store runs."""
+        self.settings = settings
         self._loop = loop
         self._has_fleet = fleet is not None
         self._password_threads = ThreadPoolExecutor(PASSWORD_THREADS, "passwords")

@@ -20,6 +20,7 @@ from .grpc.call import HEALTH, GrpcCall
 from .http.request import Request
 from .listener import ListeningActor
 from .policy import FleetAccess
+from .settings import ApiSettings
 from .v2.admin import AdminRequest
 from .v2.keys import Keys
 from .v3.json_gateway import JsonGateway
@@ -41,11 +42,12 @@ class Gateway(ListeningActor):
         exporter: Exporter,
         on_open: Callable[[BaseException | None], None],
         fleet: FleetAccess | None = None,
+        settings: ApiSettings = ApiSettings(),
     ) -> None:
         """``fleet``: None if only the store runs: then etcd's rules apply, and there is no fleet API."""
         super().__init__(loop, addresses, fleet, on_open, self._dispatch)
         self._exporter = exporter
-        self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet)
+        self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, settings)
         self._v2_keys = Keys(self.backend, raft_ref)
         self._v3_json = JsonGateway(self.backend)
         self._fleet_api: fleet_api.FleetApi | None = None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from gateway.agent_proxy import AgentProxy
 from gateway.policy import FleetAccess
 from gateway.relay import Relay
 from gateway.server import Gateway
+from gateway.settings import ApiSettings
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from metrics.sample import Sample
@@ -37,6 +38,7 @@ class ClientApi:
     has_fleet: bool
     #: called if the listeners cannot be opened again after a restart of their actor
     on_fatal: Callable[[BaseException], None]
+    settings: ApiSettings = field(default_factory=ApiSettings)
 
     async def serve(self, actors: HostActors, exporter: Exporter) -> None:
         """Start the actors and wait until they listen; raises :class:`HostError`."""
@@ -62,6 +64,7 @@ class ClientApi:
                 exporter,
                 on_open,
                 fleet if self.has_fleet else None,
+                self.settings,
                 name="gateway",
             )
             system.spawn(

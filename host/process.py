@@ -231,6 +231,8 @@ class HostProcess:
         """Start the HTTP and gRPC servers, and wait until they listen."""
         sources = [part.metrics for part in (self._keeper, self._self_check) if part is not None]
         api = ClientApi(self.config, self.folder, self.membership, addresses, self._store_only is None, self.end)
+        if self._store_only is not None:
+            api = replace(api, settings=self._store_only.api)
         await api.serve(self.actors, make_exporter(self.actors, self.net, *sources))
 
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import PeerSettings
 from brain.commands import Command
+from gateway.settings import ApiSettings
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 
@@ -33,6 +34,7 @@ class StoreOnly:
     urls: str  # the client URLs that this member advertises, separated by commas
     #: a command of the store that sets how much history it keeps
     history: Command | None
+    api: ApiSettings = field(default_factory=ApiSettings)
 
 
 def found(config: HostConfig, folder: Path, founders: dict[str, str], token: str) -> Membership:

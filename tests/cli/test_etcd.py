@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cli import etcd
+from cli.etcd_flags.parsing import UsageError, parse
 
 
 @pytest.mark.parametrize(
@@ -18,12 +18,10 @@ from cli import etcd
     ],
 )
 def test_a_flag_without_effect_is_accepted(flags: str) -> None:
-    assert etcd.parse([*flags.split(), "--name", "one"], {}).name == "one"
+    assert parse([*flags.split(), "--name", "one"], {}).text("name") == "one"
 
 
-@pytest.mark.parametrize("flag", ["--initial-", "--grpc-keepalive-", "--experimental-", "--cert-file"])
-def test_an_unknown_flag_is_a_usage_error(flag: str, capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit) as raised:
-        etcd.parse([f"{flag}=x"], {})
-    assert raised.value.code == 2
-    assert flag in capsys.readouterr().err
+@pytest.mark.parametrize("flag", ["--initial-", "--grpc-keepalive-", "--experimental-"])
+def test_an_unknown_flag_is_a_usage_error(flag: str) -> None:
+    with pytest.raises(UsageError, match=flag):
+        parse([f"{flag}=x"], {})

@@ -7,7 +7,7 @@ from inspect import Parameter
 
 import click
 
-from cli import etcd
+from cli.etcd_flags import table
 from cli.main import cli
 
 from .signatures import COMPUTED, render
@@ -21,13 +21,14 @@ def collect() -> Iterator[str]:
                 yield from _flags(name, parameter)
             elif isinstance(parameter.type, click.Choice):
                 yield from (f"command {name} {choice}" for choice in parameter.type.choices if choice)
-    for flag, default, _ in etcd.FLAGS:
-        yield f"flag etcd --{flag} VALUE"
-        if default:
-            yield f"default etcd --{flag} {default}"
-    # What the parser accepts besides: --version, and flags without effect.
-    others = {name.replace("_", "-") for name in vars(etcd.parse([], {}))} - {flag for flag, _, _ in etcd.FLAGS}
-    yield from (f"flag etcd --{flag}" for flag in others)
+    accepted = {flag.name for flag in (*table.EFFECTIVE, *table.HARMLESS)}
+    aliases = {alias for alias, name in table.ALIASES.items() if name in accepted}
+    yield from (f"flag etcd --{name}" for name in (*accepted, *aliases, "version"))
+    for flag in table.EFFECTIVE:
+        if flag.kind is not table.BOOLEAN:
+            yield f"flag etcd --{flag.name} VALUE"
+        if flag.default:
+            yield f"default etcd --{flag.name} {flag.default}"
 
 
 def walk(name: str = "argosy", command: click.Command = cli) -> Iterator[tuple[str, click.Command]]:

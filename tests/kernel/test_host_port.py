@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cli import etcd
+from cli.etcd_flags import member
 from fleet.container import section
 from fleet.unitfile import parser, secrets
 from gateway import members
@@ -43,7 +43,7 @@ def test_loopback_is_known_by_its_address_and_not_by_its_spelling() -> None:
 
 def test_peer_urls_keep_their_brackets() -> None:
     assert members.address_of(["http://[fd00::1]:2380"]) == "[fd00::1]:2380"
-    assert etcd.address_of("listen-peer-urls", "http://[::1]:2380") == "[::1]:2380"
+    assert member.address_of("listen-peer-urls", "http://[::1]:2380") == "[::1]:2380"
 
 
 @pytest.mark.parametrize("registry", ["[fd00::1]:5000", "[fd00::1]"])

@@ -1,0 +1,121 @@
+"""The flags that say which member this is, where it listens, and how it finds its cluster."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from actors.replica.state import TICK_S, PeerSettings
+from brain.raft import Settings
+from host import store_only
+from host.config import HostConfig
+from host.membership import HostError, Membership
+from kernel.host_port import host_of, is_loopback, join_host_port
+
+from .values import Flag, Flags, Kind
+
+FLAGS = (
+    Flag("name", Kind.TEXT, "default", "this member's name"),
+    Flag("data-dir", Kind.TEXT, "", "where its state lives; NAME.etcd when not given"),
+    Flag("listen-peer-urls", Kind.LIST, "http://localhost:2380", "where other peers reach it"),
+    Flag("listen-client-urls", Kind.LIST, "http://localhost:2379", "where clients reach it; a comma list"),
+    Flag("listen-client-http-urls", Kind.LIST, "", "more URLs for clients; every URL serves both HTTP and gRPC"),
+    Flag("initial-advertise-peer-urls", Kind.LIST, "", "the peer URL that others are told"),
+    Flag("advertise-client-urls", Kind.LIST, "", "the client URLs that clients are told"),
+    Flag("initial-cluster", Kind.LIST, "", "NAME=URL,... of the founding members"),
+    Flag("initial-cluster-state", Kind.TEXT, "new", "new, or existing for a member that was added"),
+    Flag("initial-cluster-token", Kind.TEXT, "etcd-cluster", "tells clusters apart"),
+    Flag("force-new-cluster", Kind.BOOLEAN, "", "keep the data, and remove all other members"),
+    Flag("heartbeat-interval", Kind.NUMBER, "", "milliseconds"),
+    Flag("election-timeout", Kind.NUMBER, "", "milliseconds"),
+    Flag("snapshot-count", Kind.NUMBER, "", "entries between snapshots"),
+    Flag("snapshot-catchup-entries", Kind.NUMBER, "", "entries that are kept after a snapshot, for slow members"),
+)
+
+
+def address_of(flag: str, url: str) -> str:
+    """``HOST:PORT`` of a URL; raises :class:`HostError`."""
+    try:
+        parts = urlsplit(url)
+        scheme, host, port = parts.scheme, parts.hostname, parts.port
+    except ValueError:
+        scheme, host, port = "", None, None
+    if scheme != "http" or not host or port is None:
+        raise HostError(f"--{flag}: {url!r} is not http://HOST:PORT")
+    return join_host_port("127.0.0.1" if host == "localhost" else host, port)
+
+
+def host_config(flags: Flags) -> HostConfig:
+    """The member's name, data directory and addresses; raises :class:`HostError`."""
+    listen = address_of("listen-peer-urls", flags.text("listen-peer-urls"))
+    advertised = flags.text("initial-advertise-peer-urls")
+    own = address_of("initial-advertise-peer-urls", advertised) if advertised else listen
+    if not is_loopback(host_of(listen)):
+        raise HostError(
+            f"--listen-peer-urls: {listen} is not on loopback, and these peers have no TLS; "
+            "'argosy start' makes a cluster over a network, with certificates"
+        )
+    clients = [
+        address_of(flag, url) for flag in ("listen-client-urls", "listen-client-http-urls") for url in flags.words(flag)
+    ]
+    name = flags.text("name")
+    folder = Path(flags.text("data-dir") or f"{name}.etcd").absolute()
+    return HostConfig(name=name, data_dir=str(folder), transport=own, client=clients)
+
+
+def client_urls(flags: Flags) -> str:
+    """The URLs that clients are told, separated by commas."""
+    return flags.text("advertise-client-urls") or flags.text("listen-client-urls")
+
+
+def peer_settings(flags: Flags) -> PeerSettings:
+    """The timing of Raft, and when snapshots are made; raises :class:`HostError`."""
+    raft = Settings()
+    heartbeat, election = flags.number("heartbeat-interval"), flags.number("election-timeout")
+    if heartbeat or election:
+        tick_ms = TICK_S * 1000
+        raft = Settings(
+            heartbeat_ticks=max(1, round((heartbeat or 100) / tick_ms)),
+            election_ticks=max(1, round((election or 1000) / tick_ms)),
+        )
+    try:
+        raft.validate()
+    except ValueError as error:
+        raise HostError(f"--election-timeout: {error} (a tick is {TICK_S * 1000:g} ms)") from None
+    settings = PeerSettings(raft=raft)
+    return replace(
+        settings,
+        snapshot_entries=flags.number("snapshot-count") or settings.snapshot_entries,
+        trailing_entries=flags.number("snapshot-catchup-entries") or settings.trailing_entries,
+    )
+
+
+def founders_of(flags: Flags, own: str) -> dict[str, str]:
+    """The peer addresses of ``--initial-cluster``, by name; raises :class:`HostError`."""
+    own_name = flags.text("name")
+    founders: dict[str, str] = {}
+    for entry in flags.words("initial-cluster") or [f"{own_name}=http://{own}"]:
+        name, equals, url = entry.partition("=")
+        if not equals:
+            raise HostError(f"--initial-cluster: {entry!r} is not NAME=URL")
+        if name in founders:
+            raise HostError(f"--initial-cluster: {name!r} comes twice; a member has one peer URL here")
+        founders[name] = address_of("initial-cluster", url)
+    if founders.get(own_name) != own:
+        raise HostError(f"--initial-cluster: it has no {own_name}=http://{own}, which this member is told to be")
+    return founders
+
+
+def settle_membership(flags: Flags, config: HostConfig, folder: Path) -> Membership:
+    """This member's identity: from its directory, as a founding member, or as a member that was added."""
+    known = Membership.load(folder)
+    if known is not None:
+        return known
+    founders = founders_of(flags, config.transport)
+    match flags.text("initial-cluster-state"):
+        case "new":
+            return store_only.found(config, folder, founders, flags.text("initial-cluster-token"))
+        case "existing":
+            return store_only.join(config, folder, founders)
+    raise flags.invalid("initial-cluster-state", "new or existing")
