@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from gateway.status import ETCD_VERSION
+from host.data_directory import check_data
 from host.facts import VERSION
 from host.membership import HostError, lock_directory
 from host.process import serve
@@ -34,6 +35,12 @@ def usage() -> str:
     return "\n".join([*lines, "", "etcd's other flags are noted in the log if they are harmless, and refused if not."])
 
 
+def restore_options(flags: Flags) -> list[str]:
+    """The options with which ``argosy cluster snapshot restore`` makes this member."""
+    peer_url = flags.text("initial-advertise-peer-urls") or flags.text("listen-peer-urls")
+    return ["--name", flags.text("name"), "--initial-advertise-peer-urls", peer_url]
+
+
 def run(flags: Flags) -> int:
     """Run a member until it is stopped; returns the exit status, raises :class:`HostError`."""
     logs.open_log(flags)
@@ -43,6 +50,7 @@ def run(flags: Flags) -> int:
     for warning in flags.warnings:
         logger.warning("%s", warning)
     folder = Path(config.data_dir)
+    check_data(folder, restore_options(flags), flags.text("wal-dir"))
     lock_directory(folder)
     membership = member.settle_membership(flags, config, folder)
     mode = replace(mode, settings=replace(settings, seeds=tuple(membership.seeds.items())))

@@ -62,8 +62,11 @@ def keyring_path(folder: Path) -> Path:
 
 def lock_directory(folder: Path) -> int:
     """Make this process the only one that uses a data directory; raises :class:`HostError`."""
-    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    handle = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        handle = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except OSError as error:
+        raise HostError(f"--data-dir: {error.filename}: {error.strerror}") from None
     for _ in range(20):  # a process that was just killed may need a moment to end
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -38,6 +38,7 @@ from .addresses import ask, check_agent, follow_voters, publish_addresses
 from .api import ClientApi, make_exporter
 from .certificates import CertificateKeeper
 from .config import HostConfig
+from .data_directory import check_data
 from .facts import VERSION, machine_identity
 from .join import join_cluster
 from .listeners import listen_addresses, published, resolve
@@ -239,6 +240,8 @@ class HostProcess:
 def run(config: HostConfig) -> int:
     """Run one host until it is stopped; returns the exit status, raises :class:`HostError`."""
     folder = Path(config.data_dir).absolute()
+    clients = [word for address in config.client for word in ("--client", address)]
+    check_data(folder, ["--name", config.name, "--transport", config.transport, *clients])
     lock_directory(folder)
     config.transport = published(config.transport)
     membership = Membership.load(folder)

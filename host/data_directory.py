@@ -1,0 +1,60 @@
+"""Checks that a data directory holds no data that a start would ignore."""
+
+from __future__ import annotations
+
+import logging
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+from .etcd_data.directory import IMPORTED, fingerprint, log_files, member_folder
+from .membership import HostError
+
+logger = logging.getLogger("argosy.host")
+
+#: Exists while ``argosy cluster snapshot restore`` fills the directory.
+RESTORING = "restoring"
+
+
+def check_data(folder: Path, options: Sequence[str], wal_dir: str = "") -> None:
+    """Raise :class:`HostError` if the directory has data of etcd, or half of a restore; nothing is written.
+
+    ``options``: those with which ``argosy cluster snapshot restore`` makes this member.
+    """
+    try:
+        if (folder / RESTORING).exists():
+            raise HostError(f"{folder}: 'argosy cluster snapshot restore' has not finished here; run it again")
+        member = member_folder(folder)
+        if (folder / "host.json").exists():
+            if member is not None:
+                _check_beside(folder, member)
+        elif member is not None:
+            raise HostError(_how_to_import(f"{member} has data of etcd", str(folder), folder, options))
+        elif wal_dir and log_files(Path(wal_dir)):
+            raise HostError(_how_to_import(f"--wal-dir {wal_dir} has a log of etcd", "SNAPSHOT", folder, options))
+    except OSError as error:
+        raise HostError(f"{error.filename}: {error.strerror}") from None
+
+
+def _how_to_import(found: str, source: str, folder: Path, options: Sequence[str]) -> str:
+    command = shlex.join(["argosy", "cluster", "snapshot", "restore", source, "--data-dir", str(folder), *options])
+    return (
+        f"{found}, which Argosy does not open as it is. Stop etcd, and import the data:\n  {command}\n"
+        "Several members must all import the same file of 'etcdctl snapshot save', each into an empty directory."
+    )
+
+
+def _check_beside(folder: Path, member: Path) -> None:
+    """Both have data here: after an import, or because version 0.2.0 started empty beside etcd's."""
+    if not (folder / IMPORTED).exists():
+        logger.warning(
+            "%s has data of etcd that this member does not serve; 'argosy cluster snapshot restore %s' imports it "
+            "into another directory",
+            member,
+            folder,
+        )
+    elif fingerprint(member) not in (b"", (folder / IMPORTED).read_bytes()):
+        raise HostError(
+            f"etcd has run on {member} since it was imported; import it again into an empty directory with "
+            f"'argosy cluster snapshot restore {folder}', or move it away to continue with Argosy's data"
+        )
