@@ -32,6 +32,7 @@ from .ports import Ports
 from .replica import distance
 from .replica.applier import Applier
 from .replica.committed import DIVERGED, Committed, CompareLog, Mark
+from .replica.compaction import Compaction
 from .replica.comparison import COMPARE_S, Comparison
 from .replica.expiry import Expiry
 from .replica.log_writer import LogWriter
@@ -124,6 +125,7 @@ class RaftPeer(Actor):
         self.watches = Watches(self.replica, self.actor_inbox.incarnation)
         self.membership = Membership(self.replica, self, self.reads)
         self.expiry = Expiry(self.replica, self, self.proposals, self.reads)
+        self.compaction = Compaction(self.replica, self, self.proposals, lambda member: router.ref(member, "control"))
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
@@ -210,6 +212,7 @@ class RaftPeer(Actor):
             self.replica.raft.tick()
             self.membership.tick(now)
         self.expiry.tick(gap)
+        self.compaction.tick(now)
         self._check_disk(now)
         if self.committed is not None:
             self.committed.tick(now)

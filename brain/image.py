@@ -32,7 +32,7 @@ Row = tuple[int, list[object]]
 class Image:
     """The store at this moment; :meth:`records` may be read once, while the store changes."""
 
-    def __init__(self, store: Keyspace) -> None:
+    def __init__(self, store: Keyspace, with_history: bool = True) -> None:
         self._store = store
         self.revision = store.revision
         self._cursor: bytes | None = None  # the last key that was read out
@@ -40,7 +40,7 @@ class Image:
         self._head = [
             "head",
             store.revision,
-            store.compacted,
+            store.compacted if with_history else store.revision,
             store.log_time_ms,
             store.hash,
             store.history_revisions,
@@ -49,7 +49,7 @@ class Image:
         ]
         self._leases = sorted((lease, held.ttl_ms) for lease, held in store.leases.items())
         self._dirs = [(path, d.created, d.modified, d.expires) for path, d in store.dirs.items()]
-        self._events = list(store.events)
+        self._events: Iterable[Event] = store.events.newest_first() if with_history else ()
         store.images.append(self)
 
     def keep(self, key: bytes, item: Item) -> None:
@@ -69,7 +69,7 @@ class Image:
             yield from _packed("leases", ((ROW_BYTES, list(pair)) for pair in self._leases))
             yield from _packed("dirs", ((ROW_BYTES + len(path), [path, *rest]) for path, *rest in self._dirs))
             yield from _packed("keys", self._keys())
-            yield from _packed("events", chain.from_iterable(map(_rows, reversed(self._events))))
+            yield from _packed("events", chain.from_iterable(map(_rows, self._events)))
         finally:
             self.close()
 
@@ -102,13 +102,8 @@ class View:
         self.revision = revision or store.revision
         self._next = key  # the first key that was not read
         self._end = end
-        self._is_over = False
+        self.is_over = False
         self._saved: SortedDict[bytes, Item] = SortedDict()  # not read, and no longer in the store
-        if not store.is_now(revision):
-            for gone in store.history:
-                item = None if gone in store.live else store.version_at(gone, revision)
-                if item is not None:
-                    self.keep(gone, item)
         store.images.append(self)
 
     def keep(self, key: bytes, item: Item) -> None:
@@ -118,23 +113,29 @@ class View:
 
     def read(self, count: int) -> list[tuple[bytes, Item]]:
         """The next keys, of ``count`` that are in the store now; empty at the end."""
-        store = self._store
         found: list[tuple[bytes, Item]] = []
-        while not found and not self._is_over:
-            keys = list(islice(store.live.irange(self._next, self._end or None, inclusive=(True, False)), count))
-            after = keys[-1] + b"\0" if len(keys) == count else None
-            saved = list(self._saved.irange(None, after, inclusive=(True, False)))
-            for key in sorted({*keys, *saved}) if saved else keys:
-                item, kept = store.live.get(key), self._saved.pop(key, None)
-                if item is None or item.mod > self.revision:
-                    item = kept or store.version_at(key, self.revision)
-                if item is not None:
-                    found.append((key, item))
-            if after is None:
-                self._is_over = True
-                self.close()
-            else:
-                self._next = after
+        while not found and not self.is_over:
+            found = self.step(count)
+        return found
+
+    def step(self, count: int) -> list[tuple[bytes, Item]]:
+        """Those of the next ``count`` keys in the store that existed at the revision, which may be none."""
+        store, live, revision = self._store, self._store.live, self.revision
+        keys = list(islice(store.known_keys(self._next, self._end), count))
+        after = keys[-1] + b"\0" if len(keys) == count else None
+        saved = {key: self._saved.pop(key) for key in list(self._saved.irange(None, after, inclusive=(True, False)))}
+        found: list[tuple[bytes, Item]] = []
+        for key in sorted({*keys, *saved}) if saved else keys:
+            item = live.get(key)
+            if item is None or item.mod > revision:
+                item = saved.get(key) or store.version_at(key, revision)
+            if item is not None:
+                found.append((key, item))
+        if after is None:
+            self.is_over = True
+            self.close()
+        else:
+            self._next = after
         return found
 
     def close(self) -> None:

@@ -1,7 +1,8 @@
 """One multi-version keyspace with etcd v3's data model, and its view as etcd v2's tree.
 
-Keys are bytes.  A revision counts changes of the whole keyspace.  Superseded versions are kept for
-the last ``HISTORY_REVISIONS`` revisions, so reads and watches may start in the past.
+Keys are bytes.  A revision counts changes of the whole keyspace.  Superseded versions are kept until they are
+compacted (``brain/retention.py``), so reads and watches may start in the past.  A compaction takes effect at once;
+the memory is released afterwards, a block at a time, which no command or read can notice.
 
 Only the store's commands change it (``brain/store.py``): they write and delete keys, then
 :meth:`Keyspace.commit` makes that one revision.
@@ -11,30 +12,36 @@ from __future__ import annotations
 
 import heapq
 import zlib
-from collections import deque
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import islice
+from operator import itemgetter
 from typing import Any, Final, Protocol
 
 from mypy_extensions import mypyc_attr
-from sortedcontainers import SortedDict
+from sortedcontainers import SortedDict, SortedList
 
 from kernel.errors import CodedError
 
+from .events import VERSION_BYTES, EventLog, weight
+from .past import Difference
 from .records import Change, Event, Item, TreeNote
 
-__all__ = ["Change", "Event", "Item", "Keyspace", "StoreError", "TreeNote", "prefix_end"]
+__all__ = ["VERSION_BYTES", "Change", "Event", "Item", "Keyspace", "StoreError", "TreeNote", "prefix_end", "weight"]
 
-#: Revisions kept for reads and watches that start in the past, unless the cluster is configured otherwise.
+#: Revisions that a new store keeps for reads and watches that start in the past.
 HISTORY_REVISIONS: Final = 10_000
 #: Log time (ms) after which history is forgotten, and how many revisions are kept even so.
 HISTORY_AGE_MS: Final = 3_600_000
 HISTORY_REVISIONS_MIN: Final = 1_000
 #: Bytes of superseded versions that are kept, however few revisions that makes.
-HISTORY_BYTES: Final = 256 * 1024 * 1024
-#: Superseded versions of a key that are kept in a list: nearly all keys have one or two, and a deque takes 600 bytes.
-LISTED_MAX: Final = 32
-#: What a version costs beside its key and value, in bytes (measured; see docs/performance.md).
-VERSION_BYTES: Final = 160
+HISTORY_BYTES = 256 * 1024 * 1024
+#: As the limit of revisions: no limit applies, not even that of bytes.
+UNLIMITED: Final = 2**53
+#: What a retained revision costs beside its versions, in bytes (measured; see docs/performance.md).
+REVISION_BYTES: Final = 300
+#: Past revisions whose difference from the present is remembered.
+DIFFERENCES_MAX: Final = 16
 #: Longest key, in bytes, and most elements of a path in the v2 tree.
 TREE_KEY_BYTES_MAX: Final = 4096
 TREE_DEPTH_MAX: Final = 100
@@ -48,11 +55,6 @@ SHARED_MAX: Final = 256
 @mypyc_attr(allow_interpreted_subclasses=True)
 class StoreError(CodedError):
     """A command that was applied and refused; ``code`` is stable, the text is for people."""
-
-
-def weight(key: bytes, item: Item) -> int:
-    """The size of one version of a key, as counted against the quota."""
-    return len(key) + len(item.value) + VERSION_BYTES
 
 
 def _hashed(key: bytes, item: Item | None) -> bytes:
@@ -78,7 +80,8 @@ def in_tree(key: bytes) -> bool:
 
 
 #: Superseded versions of a key, the oldest first, each with the revision that replaced it.
-Versions = list[tuple[int, Item | None]] | deque[tuple[int, Item | None]]
+Versions = list[tuple[int, Item]]
+_UNTIL: Final = itemgetter(0)
 
 
 class Dir:
@@ -136,14 +139,18 @@ class Keyspace:
         self.expired = 0  # keys and directories that outlived their TTL, since this peer started
         self.live: SortedDict[bytes, Item] = SortedDict()
         self.history: dict[bytes, Versions] = {}
-        self.events: deque[Event] = deque()
+        self.deleted: SortedList[bytes] = SortedList()  # the keys that have history and are not live
+        self.events = EventLog()
+        self.bytes_dropped = 0  # of superseded versions, since this peer started
         self.leases: dict[int, Lease] = {}
         self.dirs: SortedDict[str, Dir] = SortedDict()
         self.expiries: list[tuple[int, str]] = []  # heap of (log time ms, path); lazily pruned
         self.images: list[Reading] = []
         self.auth_cache: tuple[bytes, Any] | None = None  # the auth state (brain/auth.py), stored and parsed
         self._shared: dict[bytes, bytes] = {}
+        self._differences: dict[int, Difference] = {}  # by past revision, the most recently used one last
         self._changes: list[Change] = []
+        self._superseded = 0  # bytes, by these changes
         self.note: TreeNote | None = None
 
     # -- changing, for the store's commands ---------------------------------------------------
@@ -157,6 +164,10 @@ class Keyspace:
                 del self.live[key]
                 if item.lease in self.leases:
                     self.leases[item.lease].keys.discard(key)
+            if prev is None and key in self.history:
+                self.deleted.add(key)
+            elif item is None:
+                self.deleted.remove(key)
             if prev is not None:
                 self.live[key] = prev
                 versions = self.history[key]
@@ -168,23 +179,33 @@ class Keyspace:
                 self.bytes_history -= moved
                 if prev.lease in self.leases:
                     self.leases[prev.lease].keys.add(key)
-        self._changes, self.note = [], None
+        self._changes, self._superseded, self.note = [], 0, None
 
     def trim(self) -> None:
         """Compaction by count, bytes and age; by log time, so that every peer drops the same revisions."""
+        if self.history_revisions == UNLIMITED:
+            return
         events = self.events
         old = self.log_time_ms - self.history_age_ms
+        waiting = len(events.dropped)
         while (
             len(events) > self.history_revisions
             or self.bytes_history > HISTORY_BYTES
-            or (len(events) > HISTORY_REVISIONS_MIN and events[0].at_ms < old)
+            or (len(events) > HISTORY_REVISIONS_MIN and events.oldest.at_ms < old)
         ):
-            self._forget_oldest()
+            self._forgot(events.oldest.revision, events.drop_oldest())
+        if len(events.dropped) > waiting:
+            self.release(2)
+
+    @property
+    def history_size(self) -> int:
+        """Bytes of the retained revisions, with the versions that they have superseded."""
+        return self.bytes_history + len(self.events) * REVISION_BYTES
 
     @property
     def size(self) -> int:
-        """Bytes of all versions, as counted against the quota."""
-        return self.bytes_live + self.bytes_history
+        """Bytes of the keys and their history, as counted against the quota."""
+        return self.bytes_live + self.history_size
 
     def commit(self) -> int:
         """Close the revision that is being built; returns it."""
@@ -198,7 +219,8 @@ class Keyspace:
             hashed.append(f"{note.action} {note.path} {note.expires}".encode("utf-8", "replace"))
         hashed.append(b"%d" % self.revision)
         self.hash = zlib.crc32(b"".join(hashed), self.hash)
-        self.events.append(Event(self.revision, changes, note, self.hash, self.log_time_ms))
+        self.events.append(Event(self.revision, changes, note, self.hash, self.log_time_ms), self._superseded)
+        self._superseded = 0
         return self.revision
 
     def write(self, key: bytes, value: bytes, lease: int = 0, expires: int = 0, renew: bool = False) -> Item:
@@ -212,6 +234,8 @@ class Keyspace:
             item = Item(value, prev.create, revision, prev.version + 1, lease, expires)
         if prev is None:
             self.live[key] = item
+            if key in self.history:
+                self.deleted.remove(key)
         else:
             dict.__setitem__(self.live, key, item)  # the order of the keys stays
         self.bytes_live += weight(key, item)
@@ -240,6 +264,7 @@ class Keyspace:
         """Delete a key in the revision being built; returns its last version."""
         revision = self.revision + 1
         prev = self.live.pop(key)
+        self.deleted.add(key)
         for image in self.images:
             image.keep(key, self.version_at(key, image.revision) or prev)
         self._supersede(key, prev, revision)
@@ -254,11 +279,10 @@ class Keyspace:
             self.history[key] = [(revision, prev)]
         else:
             versions.append((revision, prev))
-            if len(versions) == LISTED_MAX:
-                self.history[key] = deque(versions)
         moved = weight(key, prev)
         self.bytes_live -= moved
         self.bytes_history += moved
+        self._superseded += moved
 
     def make_parents(self, key: bytes, revision: int) -> None:
         """Directories of the v2 tree above a new key; keys that are not valid paths are outside the tree."""
@@ -276,26 +300,40 @@ class Keyspace:
             self.dirs[path] = Dir(revision, revision, 0)
             at = path.rfind("/")
 
-    def _forget_oldest(self) -> None:
-        event = self.events.popleft()
-        self.compacted = event.revision
-        for change in event.changes:
-            key, prev = change.key, change.prev
-            if prev is not None:
-                versions = self.history[key]
-                del versions[0]
-                for image in self.images:
-                    if event.revision > image.revision:  # this version was current at the image's revision
-                        image.keep(key, prev)
-                self.bytes_history -= weight(key, prev)
-                if not versions:
-                    del self.history[key]
+    def _forgot(self, revision: int, freed: int) -> None:
+        self.compacted = revision
+        self.bytes_history -= freed
+        self.bytes_dropped += freed
 
     def forget_until(self, revision: int) -> None:
         """Compact up to ``revision``."""
-        while self.events and self.events[0].revision <= revision:
-            self._forget_oldest()
-        self.compacted = max(self.compacted, revision)
+        self._forgot(max(self.compacted, revision), self.events.drop_until(revision))
+        self.release(2)
+
+    def release(self, blocks: int) -> None:
+        """Free the memory of so many blocks of compacted revisions; each takes about a millisecond."""
+        dropped = self.events.dropped
+        for _ in range(min(blocks, len(dropped))):
+            events = dropped.popleft()
+            until = events[-1].revision
+            for key in {change.key for event in events for change in event.changes if change.prev is not None}:
+                self._release_versions(key, until)
+        for revision in [revision for revision in self._differences if revision < self.compacted]:
+            del self._differences[revision]
+
+    def _release_versions(self, key: bytes, revision: int) -> None:
+        """Remove the versions of a key that were superseded up to a revision."""
+        versions = self.history[key]
+        count = bisect_right(versions, revision, key=_UNTIL)
+        for image in self.images:
+            at = bisect_right(versions, image.revision, key=_UNTIL)
+            if at < count:
+                image.keep(key, versions[at][1])
+        del versions[:count]
+        if not versions:
+            del self.history[key]
+            if key not in self.live:
+                self.deleted.remove(key)
 
     @property
     def first_revision(self) -> int:
@@ -303,6 +341,11 @@ class Keyspace:
         return self.compacted + 1
 
     # -- reading ---------------------------------------------------------------------------
+
+    @property
+    def is_changing(self) -> bool:
+        """Whether a command has changed keys, and not yet closed their revision."""
+        return bool(self._changes)
 
     def is_now(self, revision: int) -> bool:
         """Whether a read at ``revision`` sees the present state (0 always does)."""
@@ -339,7 +382,7 @@ class Keyspace:
     def _range_at(self, key: bytes, end: bytes | None, revision: int, limit: int) -> list[tuple[bytes, Item]]:
         self.check_revision(revision)
         out: list[tuple[bytes, Item]] = []
-        for found in [key] if end is None else self._keys_since(key, end, revision):
+        for found in [key] if end is None else self.known_keys(key, end):
             item = self.version_at(found, revision)
             if item is not None:
                 out.append((found, item))
@@ -347,31 +390,42 @@ class Keyspace:
                     break
         return out
 
-    def _keys_since(self, key: bytes, end: bytes, revision: int) -> Iterable[bytes]:
-        """Keys in [key, end) that exist or were deleted after a revision, in order."""
-        deleted = {change.key for change in self._changes if change.item is None}
-        for event in self.events_since(revision + 1):
-            deleted.update([change.key for change in event.changes if change.item is None])
-        gone = sorted([k for k in deleted if k >= key and (not end or k < end) and k not in self.live])
-        return heapq.merge(gone, self.live.irange(key, end or None, inclusive=(True, False)))
+    def known_keys(self, key: bytes, end: bytes) -> Iterable[bytes]:
+        """The keys in [key, end) that are live or have history, in order."""
+        return with_live(self, self.deleted, key, end)
+
+    def behind(self, revision: int) -> int:
+        """The number of events that :meth:`difference` has yet to read for a past revision."""
+        known = self._differences.get(revision)
+        return self.revision - (revision if known is None else known.until)
+
+    def difference(self, revision: int, events_max: int = UNLIMITED) -> Difference:
+        """The difference of a past revision, advanced by at most so many events; raises as :meth:`range` does."""
+        self.check_revision(revision)
+        known = self._differences.pop(revision, None) or Difference(revision)
+        if len(self._differences) >= DIFFERENCES_MAX:
+            del self._differences[next(iter(self._differences))]
+        self._differences[revision] = known
+        known.advance(islice(self.events.since(known.until + 1), events_max))
+        return known
 
     def version_at(self, key: bytes, revision: int) -> Item | None:
         """The version of a key at a revision; None if it was compacted."""
         current = self.live.get(key)
         if current is not None and current.mod <= revision:
             return current  # type: ignore[no-any-return]
-        for until, item in self.history.get(key, ()):
-            if item is not None and item.mod <= revision < until:
-                return item
-        return None
+        versions = self.history.get(key)
+        if versions is None or versions[-1][0] <= revision:
+            return None
+        item = versions[bisect_right(versions, revision, key=_UNTIL)][1]
+        return item if item.mod <= revision else None
 
     def digest_at(self, revision: int) -> int | None:
         """The rolling hash after ``revision``; None if it is unknown."""
         if revision == self.revision:
             return self.hash
-        at = revision - self.compacted - 1
-        known = 0 <= at < len(self.events) and self.events[at].revision == revision
-        return self.events[at].digest if known else None
+        event = next(self.events.since(revision), None)
+        return event.digest if event is not None and event.revision == revision else None
 
     def events_since(self, revision: int) -> Iterator[Event]:
         """Retained events with at least this revision, oldest first.
@@ -380,22 +434,11 @@ class Keyspace:
         """
         if revision <= self.compacted:
             raise StoreError("compacted", f"revision {revision} has been compacted")
-        skip = revision - (self.compacted + 1)
-        if self.events and skip < len(self.events) // 2:
-            return (event for event in self.events if event.revision >= revision)
-        tail: list[Event] = []
-        for event in reversed(self.events):
-            if event.revision < revision:
-                break
-            tail.append(event)
-        return reversed(tail)
+        return self.events.since(revision)
 
     def events_from(self, revision: int, count: int) -> list[Event]:
         """At most ``count`` events, the first one of this revision; raises as :meth:`events_since` does."""
-        if revision <= self.compacted:
-            raise StoreError("compacted", f"revision {revision} has been compacted")
-        at = max(0, revision - self.events[0].revision) if self.events else 0
-        return [self.events[n] for n in range(at, min(at + count, len(self.events)))]
+        return list(islice(self.events_since(revision), count))
 
     def next_expiry_ms(self) -> int:
         """Log time of the next v2 expiry, 0 for none; prunes stale entries of the heap."""
@@ -422,3 +465,17 @@ class Keyspace:
         """Whether a lease holds Argosy's own keys, so that clients of the etcd APIs may not use it."""
         held = self.leases.get(lease)
         return held is not None and any(key.startswith(OWN_PREFIX) for key in held.keys)
+
+
+def with_live(store: Keyspace, deleted: Any, key: bytes, end: bytes) -> Iterable[bytes]:
+    """The live keys in [key, end) and those of a sorted collection of deleted keys, in order."""
+    live: Iterable[bytes] = store.live.irange(key, end or None, inclusive=(True, False))
+    if not count_between(deleted, key, end):
+        return live
+    return heapq.merge(deleted.irange(key, end or None, inclusive=(True, False)), live)
+
+
+def count_between(keys: Any, low: bytes, high: bytes) -> int:
+    """How many keys of a sorted collection are in [low, high); an empty ``high`` is no bound."""
+    above = keys.bisect_left(high) if high else len(keys)
+    return max(0, int(above) - int(keys.bisect_left(low)))

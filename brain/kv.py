@@ -25,7 +25,18 @@ from .commands import (
     key_of,
     name_of,
 )
-from .keyspace import HISTORY_REVISIONS_MIN, OWN_PREFIX, Item, Keyspace, Lease, StoreError, prefix_end
+from .keyspace import (
+    HISTORY_REVISIONS_MIN,
+    OWN_PREFIX,
+    UNLIMITED,
+    Item,
+    Keyspace,
+    Lease,
+    StoreError,
+    count_between,
+    prefix_end,
+    with_live,
+)
 
 #: Operations, or comparisons, in one level of a transaction.
 TXN_OPERATIONS_MAX: Final = 128
@@ -38,6 +49,8 @@ TXN_TOTAL_MAX: Final = 512
 TXN_DEPTH_MAX: Final = 4
 #: Most keys of a range that are read without yielding to other work.
 KEYS_AT_ONCE_MAX = 2_000
+#: Likewise, most keys that a read of a past revision may have to skip because they were created later.
+SKIPPED_AT_ONCE_MAX: Final = 20_000
 #: Limits of the history settings: the highest number of revisions, and the lowest age (ms).
 HISTORY_REVISIONS_MAX: Final = 1_000_000
 HISTORY_AGE_MS_MIN: Final = 60_000
@@ -62,12 +75,12 @@ def find(store: Keyspace, key: bytes, end: bytes | None, options: Options) -> Fo
             return Found([], 0, False)
         pairs = store.range(key, None, options.revision)
         return pick(pairs, len(pairs), options)
-    if _is_plain(store, options):
-        count = _count(store, key, end, options.outer)
+    if is_plain(options) and is_countable(store, key, end, options.revision):
+        total = count_keys(store, key, end, options)
         if options.count_only:
-            return Found([], count, False)
-        pairs = list(islice(_walk(store, key, end, options.outer), options.limit or None))
-        return Found(pairs, count, len(pairs) < count)
+            return Found([], total, False)
+        pairs = _first(store, key, end, options, min(total, options.limit or total))
+        return Found(pairs, total, len(pairs) < total)
     pairs = store.range(key, end, options.revision)
     if options.outer:
         pairs = [pair for pair in pairs if not pair[0].startswith(OWN_PREFIX)]
@@ -75,36 +88,74 @@ def find(store: Keyspace, key: bytes, end: bytes | None, options: Options) -> Fo
 
 
 def is_large(store: Keyspace, key: bytes, end: bytes | None, options: Options) -> bool:
-    """Whether a range is too large to read without interruption."""
+    """Whether a range is too large to read without interruption; raises as :meth:`Keyspace.range` does."""
     if end is None:
         return False
-    count = _count(store, key, end, options.outer)
-    if _is_plain(store, options):
-        count = 0 if options.count_only else min(count, options.limit or count)
-    return count > KEYS_AT_ONCE_MAX
+    revision = options.revision
+    store.check_revision(revision)
+    if not (is_plain(options) and is_countable(store, key, end, revision)):
+        return count_known(store, key, end) > KEYS_AT_ONCE_MAX
+    if not store.is_now(revision):
+        if store.behind(revision) > KEYS_AT_ONCE_MAX:
+            return True
+        if count_between(store.difference(revision).created, key, end) > SKIPPED_AT_ONCE_MAX:
+            return True
+    if options.count_only or 0 < options.limit <= KEYS_AT_ONCE_MAX:
+        return False
+    return count_keys(store, key, end, options) > KEYS_AT_ONCE_MAX
 
 
-def _is_plain(store: Keyspace, options: Options) -> bool:
-    """Whether the read can take the first keys without scanning the others."""
-    return not (options.order or any(options[5:9])) and store.is_now(options.revision)
+def is_plain(options: Options) -> bool:
+    """Whether a read takes the first keys of its range, without looking at the others."""
+    return options.count_only or not (options.target != "key" or options.order == "descend" or any(options[5:9]))
 
 
-def _walk(store: Keyspace, key: bytes, end: bytes, outer: bool) -> Iterator[Pair]:
-    live = store.live
-    for found in live.irange(key, end or None, inclusive=(True, False)):
-        if not (outer and found.startswith(OWN_PREFIX)):
-            yield found, live[found]
+def is_countable(store: Keyspace, key: bytes, end: bytes, revision: int) -> bool:
+    """Whether :func:`count_keys` is possible, and takes less time than a scan of the range."""
+    if store.is_now(revision):
+        return True
+    return not store.is_changing and store.behind(revision) < count_known(store, key, end)
 
 
-def _count(store: Keyspace, key: bytes, end: bytes, outer: bool) -> int:
-    def between(low: bytes, high: bytes) -> int:
-        above = store.live.bisect_left(high) if high else len(store.live)
-        return max(0, int(above) - int(store.live.bisect_left(low)))
+def count_known(store: Keyspace, key: bytes, end: bytes) -> int:
+    """The number of keys that a scan of a range looks at: the live ones, and the deleted ones that have history."""
+    return count_between(store.live, key, end) + count_between(store.deleted, key, end)
 
-    count = between(key, end)
-    if outer:
-        count -= between(max(key, OWN_PREFIX), min(end, OWN_END) if end else OWN_END)
-    return count
+
+def count_keys(store: Keyspace, key: bytes, end: bytes, options: Options) -> int:
+    """The number of keys in a range, without a scan; raises as :meth:`Keyspace.range` does."""
+    total = _count(store.live, key, end, options.outer)
+    if store.is_now(options.revision):
+        return total
+    since = store.difference(options.revision)
+    return total - _count(since.created, key, end, options.outer) + _count(since.deleted, key, end, options.outer)
+
+
+def _count(keys: Any, key: bytes, end: bytes, outer: bool) -> int:
+    total = count_between(keys, key, end)
+    if outer and key < OWN_END and (not end or end > OWN_PREFIX):
+        total -= count_between(keys, max(key, OWN_PREFIX), min(end, OWN_END) if end else OWN_END)
+    return total
+
+
+def _first(store: Keyspace, key: bytes, end: bytes, options: Options, wanted: int) -> list[Pair]:
+    """The first keys of a range that has at least so many."""
+    live, revision, outer = store.live, options.revision, options.outer
+    pairs: list[Pair] = []
+    if not wanted:
+        return pairs
+    is_now = store.is_now(revision)
+    if is_now:
+        keys = live.irange(key, end or None, inclusive=(True, False))
+    else:
+        keys = with_live(store, store.difference(revision).deleted, key, end)
+    for found in keys:
+        item: Item | None = live[found] if is_now else store.version_at(found, revision)
+        if item is not None and not (outer and found.startswith(OWN_PREFIX)):
+            pairs.append((found, item))
+            if len(pairs) == wanted:
+                break
+    return pairs
 
 
 def merge(runs: list[Found], options: Options) -> Iterator[Pair]:
@@ -373,8 +424,11 @@ def compact(store: Keyspace, revision: int, itself: bool = False) -> dict[str, A
 
 
 def set_history(store: Keyspace, revisions: int, age_ms: int) -> dict[str, Any]:
-    """Set how much history is kept: at most ``revisions``, and none older than ``age_ms``."""
-    if not HISTORY_REVISIONS_MIN <= revisions <= HISTORY_REVISIONS_MAX:
+    """Set how much history is kept: at most ``revisions``, and none older than ``age_ms``.
+
+    Version 0.2.0 refuses ``UNLIMITED`` revisions.
+    """
+    if not HISTORY_REVISIONS_MIN <= revisions <= HISTORY_REVISIONS_MAX and revisions != UNLIMITED:
         limits = f"{HISTORY_REVISIONS_MIN} to {HISTORY_REVISIONS_MAX}"
         raise StoreError("history", f"history holds {limits} revisions, not {revisions}")
     if age_ms < HISTORY_AGE_MS_MIN:

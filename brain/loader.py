@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from .keyspace import LISTED_MAX, Change, Dir, Event, Item, Lease, TreeNote, weight
+from .keyspace import Change, Dir, Event, Item, Lease, TreeNote, weight
 from .store import Store
 
 
@@ -84,21 +84,21 @@ class Loader:
 
     def _superseded(self, key: bytes, prev: Item, revision: int) -> None:
         store = self._store
-        versions = store.history.setdefault(key, [])
-        versions.insert(0, (revision, prev))
-        if len(versions) == LISTED_MAX:
-            store.history[key] = deque(versions)
+        store.history.setdefault(key, []).append((revision, prev))  # reversed at the end
         store.bytes_history += weight(key, prev)
 
     def _close_event(self) -> None:
         if self._event is not None:
-            self._store.events.appendleft(replace(self._event, changes=tuple(self._changes)))
+            self._store.events.prepend(replace(self._event, changes=tuple(self._changes)))
             self._changes.clear()
 
     def finish(self) -> Store:
         """The store, once all records were taken."""
         self._close_event()
         self._store.live.update(self._keys)
+        for versions in self._store.history.values():
+            versions.reverse()
+        self._store.deleted.update([key for key in self._store.history if key not in self._keys])
         heapq.heapify(self._store.expiries)
         return self._store
 

@@ -39,10 +39,8 @@ def replay(opened: Opened) -> tuple[Store, Config]:
 def refound(store: Store, machine: str, info: tuple[str, str, str]) -> tuple[str, bytes]:
     """(file name, content) of a founding snapshot with this state and ``machine`` as only voter."""
     store.revision += JUMP
-    store.compacted = store.compact_revision = store.revision
-    store.events.clear()
-    store.history.clear()
-    store.bytes_history = 0
+    store.forget_until(store.revision)
+    store.compact_revision = store.revision
     store.hash = zlib.crc32(b"%d" % store.revision, store.hash)
     config = Config(frozenset({machine}), info=((machine, info),))
     return snapshot.file_name(0), snapshot.dump(Meta(0, 0, config), store)

@@ -82,9 +82,10 @@ class Store(Keyspace):
             self.undo()
             return StoreError("fault", f"{name}: {type(fault).__name__}"), []
         count = self.revision - before  # every revision is one event
-        fresh = [self.events[-1]] if count == 1 else [self.events[at] for at in range(-count, 0)]
-        if count:
-            self.trim()
+        if not count:
+            return result, []
+        fresh = [self.events.newest] if count == 1 else list(self.events.since(before + 1))
+        self.trim()
         return result, fresh
 
     def dump(self) -> Iterator[bytes]:

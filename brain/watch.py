@@ -18,6 +18,8 @@ from .ranges import Ranges, lengths_within
 WATCHES_MAX = 100_000
 #: Slashes in the deepest directories that are indexed, such as ``/_argosy/place/MACHINE/``.
 INDEX_DEPTH = 4
+#: The most recent revisions that are indexed: indexing them holds up all other work.
+INDEXED_REVISIONS = 10_000
 
 
 class WatchHub:
@@ -117,21 +119,27 @@ class HistoryIndex:
         self._first = 0
 
     def revisions(self, store: Keyspace, key: bytes, end: bytes | None, start: int) -> list[int]:
-        """The retained revisions from ``start`` on that may have changed a key of a range, in order."""
-        self._update(store)
+        """The retained revisions from ``start`` on that may have changed a key of a range, in order.
+
+        Raises :class:`StoreError` (``compacted``) if ``start`` is before those that are indexed.
+        """
+        first = max(store.first_revision, store.revision - INDEXED_REVISIONS + 1)
+        if start < first:
+            raise StoreError("compacted", f"revision {start} is too old: read the keys again")
+        self._update(store, first)
         above = {_directory(key, depth) for depth in range(INDEX_DEPTH + 1)}
         within = self._revisions.irange(key, end or None, inclusive=(True, False)) if end is not None else ()
         found: set[int] = set()
         for directory in [*above, *within]:
             revisions = self._revisions.get(directory, [])
-            found.update(revisions[bisect_left(revisions, max(start, store.first_revision)) :])
+            found.update(revisions[bisect_left(revisions, start) :])
         return sorted(found)
 
-    def _update(self, store: Keyspace) -> None:
-        if store.compacted - self._first > len(store.events):  # more than half of the index is outdated
+    def _update(self, store: Keyspace, first: int) -> None:
+        if first - self._first > store.revision - first:  # more than half of the index is outdated
             self._revisions.clear()
-            self._next = self._first = store.first_revision
-        for event in store.events_since(max(self._next, store.first_revision)):
+            self._next = self._first = first
+        for event in store.events_since(max(self._next, first)):
             for directory in {_directory(change.key, INDEX_DEPTH) for change in event.changes}:
                 self._revisions.setdefault(directory, []).append(event.revision)
         self._next = store.revision + 1

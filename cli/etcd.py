@@ -45,8 +45,8 @@ def run(flags: Flags) -> int:
     """Run a member until it is stopped; returns the exit status, raises :class:`HostError`."""
     logs.open_log(flags)
     config = member.host_config(flags)
-    settings = history.with_quota(flags, member.peer_settings(flags))
-    mode = StoreOnly(settings, member.client_urls(flags), history.history_of(flags), api.api_settings(flags))
+    settings = history.with_retention(flags, member.peer_settings(flags))
+    mode = StoreOnly(settings, member.client_urls(flags), api.api_settings(flags))
     for warning in flags.warnings:
         logger.warning("%s", warning)
     folder = Path(config.data_dir)

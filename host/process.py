@@ -21,7 +21,7 @@ from actors.host_actors import Environment, HostActors, boot, boot_agent, boot_r
 from actors.machine import RecordChanged
 from actors.operator.command import Command
 from actors.ports import Ports
-from actors.replica.messages import Propose, Status
+from actors.replica.messages import Status
 from actors.replica.state import PeerSettings
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.ports import DiskError
@@ -219,11 +219,6 @@ class HostProcess:
         try:
             member = (config.name, config.transport, store_only.urls)
             await publish_addresses(raft, self.folder, self.membership, member, may_promote=True)
-            if store_only.history is not None:
-                try:
-                    await ask(raft, Propose(store_only.history))
-                except Exception as error:
-                    logger.warning("cannot set the history retention: %s", error)
             await self._serve_clients(addresses)
         except (HostError, OSError) as error:
             self.end(error)

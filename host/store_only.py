@@ -14,7 +14,6 @@ from typing import Any
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import PeerSettings
-from brain.commands import Command
 from gateway.settings import ApiSettings
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
@@ -32,8 +31,6 @@ class StoreOnly:
 
     settings: PeerSettings
     urls: str  # the client URLs that this member advertises, separated by commas
-    #: a command of the store that sets how much history it keeps
-    history: Command | None
     api: ApiSettings = field(default_factory=ApiSettings)
 
 

@@ -40,7 +40,6 @@ class Expiry:
         self._reads = reads
         self._leases = LeaseKeeper()
         self._is_expiring = False
-        self._is_compacting = False
         self._is_revoking = False
 
     def tick(self, gap: float) -> None:
@@ -55,9 +54,6 @@ class Expiry:
         first = self._replica.store.next_expiry_ms()
         if first and first <= self._replica.log_time_ms() and not self._is_expiring:
             self._runtime.start_task(self._expire_keys())
-        store, quota = self._replica.store, self._replica.settings.quota_bytes
-        if store.size > quota >= store.bytes_live and store.events and not self._is_compacting:
-            self._runtime.start_task(self._compact())
 
     async def _revoke_leases(self, due: list[int]) -> None:
         self._is_revoking, term = True, self._replica.raft.term
@@ -86,12 +82,6 @@ class Expiry:
         await self._propose(commands.expire())
         self._is_expiring = False
 
-    async def _compact(self) -> None:
-        """Drop history when the store is over its quota only because of that."""
-        self._is_compacting = True
-        await self._propose(commands.compact(self._replica.store.revision, inclusive=True))
-        self._is_compacting = False
-
     async def _propose(self, command: Command) -> None:
         """Commit a command as the leader; a later tick tries again if that fails."""
         try:
@@ -101,7 +91,7 @@ class Expiry:
 
     def new_term(self) -> None:
         """Handle a change of leader or term: a new leader gives every lease its full TTL again."""
-        self._is_expiring = self._is_compacting = self._is_revoking = False
+        self._is_expiring = self._is_revoking = False
         if self._replica.leads:
             leases = self._replica.store.leases.items()
             self._leases.lead(((lease, held.ttl_ms) for lease, held in leases), self._runtime.now())

@@ -14,6 +14,7 @@ from contextlib import closing
 from brain import snapshot
 from brain.image import Image
 from brain.journal import part_name
+from brain.keyspace import HISTORY_REVISIONS
 from brain.raft import Config, Kind, Message
 from brain.snapshot import Meta
 from brain.store import Store
@@ -100,8 +101,9 @@ class Snapshots:
             raise ReplicaError(OVERLOADED, f"backups_max: {BACKUPS_MAX} backups are being made already")
         self._backups += 1
         chunks = []
+        image = Image(self._replica.store, with_history=False)  # a restore would discard it
         try:
-            for chunk, _ in snapshot.chunks(Meta(0, 0, Config(frozenset())), Image(self._replica.store)):
+            for chunk, _ in snapshot.chunks(Meta(0, 0, Config(frozenset())), image):
                 chunks.append(chunk)
                 await self._runtime.sleep(SLICE_S)
         finally:
@@ -116,7 +118,9 @@ class Snapshots:
         entries = replica.raft.log.applied - self.index
         written = replica.journal.bytes_written - self._written
         bytes_due = max(settings.snapshot_bytes, replica.store.size // SHARE_OF_STORE)
-        due = entries and (entries >= settings.snapshot_entries or written >= bytes_due)
+        # a snapshot contains the history: at fixed intervals, the cost of a write would grow with it
+        entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
+        due = entries and (entries >= entries_due or written >= bytes_due)
         if due and not self._saving and not self.installing and self._runtime.now() >= self._no_room_until:
             self._runtime.start_task(self._save())
 

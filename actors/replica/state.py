@@ -15,6 +15,7 @@ from brain.leases import LogClock
 from brain.protocol import EXTERNAL
 from brain.raft import Config, HardState, Kind, Message, Raft, Role, Settings
 from brain.raftlog import RaftLog
+from brain.retention import AutoCompaction
 from brain.store import Store
 from kernel.ports import DiskError
 from kernel.stats import Histogram, Latency
@@ -49,6 +50,8 @@ class PeerSettings:
     segment_bytes: int = 16 * 1024 * 1024
     #: bytes of the store at which writes from outside that make it grow are refused
     quota_bytes: int = 2 * 1024 * 1024 * 1024
+    #: the program ``etcd`` compacts only as this and its clients say; None for a host
+    auto_compaction: AutoCompaction | None = None
     #: (id, address) of members, for a host that joined and has no configuration of its own yet
     seeds: tuple[tuple[str, str], ...] = ()
 

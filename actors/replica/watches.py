@@ -38,11 +38,16 @@ class Watches:
         """Watch from now on, or from a revision in the past; raises ``StoreError`` (compacted) if that is too old."""
         store = self._replica.store
         backlog: list[Event] = []
-        if message.start and message.start <= store.revision:
-            parts = (part_of(event, message.key, message.end) for event in self._history(message))
-            backlog = [event for event in parts if event is not None]
-        if message.piece and sum(map(bytes_of, backlog)) > message.piece:
-            return self._first_piece(message, backlog)
+        size = 0
+        for past in self._history(message) if 0 < message.start <= store.revision else ():
+            event = part_of(past, message.key, message.end)
+            if event is None:
+                continue
+            backlog.append(event)
+            size += bytes_of(event)
+            if 0 < message.piece < size:
+                message.subscriber.offer(Watched(0, backlog))
+                return Watching(0, store.revision)
         watch = self._next
         self._next += 1
         self._hub.add(watch, message.key, message.end)
@@ -64,14 +69,6 @@ class Watches:
     def progress(self, watch: int) -> int:
         """The revision up to which the events of a watch were sent; 0 if it has ended."""
         return self._replica.store.revision if watch in self._open else 0
-
-    def _first_piece(self, message: Watch, backlog: list[Event]) -> Watching:
-        size, count = 0, 0
-        while not count or size <= message.piece:
-            size += bytes_of(backlog[count])
-            count += 1
-        message.subscriber.offer(Watched(0, backlog[:count]))
-        return Watching(0, self._replica.store.revision)
 
     def remove(self, watch: int) -> None:
         """End a watch."""

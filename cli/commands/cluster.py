@@ -134,11 +134,13 @@ def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> 
 def cluster_history(session: ClientSession, revisions: int | None, age: int | None) -> Answer:
     """Show or set how many old revisions of keys are kept.
 
-    Watches and reads may begin at any of them.
+    Watches and reads may begin at any of them. By default the last ten minutes are kept, and beyond them 10,000
+    revisions up to an age of an hour; --revisions 10000 --age 3600 returns to that. History is also limited to 256 MiB.
     """
     answer = session.call(cluster_verbs.HISTORY(revisions=revisions or 0, age_s=age or 0))
+    recent = f", and all of the last {answer['least_age_s']} s" if answer.get("least_age_s") else ""
     return Answer(
         answer,
         f"{answer['kept']} revisions kept, of at most {answer['revisions']} and none older than "
-        f"{answer['age_s']} s; compacted up to {answer['compacted']}",
+        f"{answer['age_s']} s{recent}; compacted up to {answer['compacted']}",
     )

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from brain.keyspace import weight
 from brain.kv import LEASE_TTL_S_MAX, TXN_OPERATIONS_MAX
 from brain.store import Item, Store, StoreError, prefix_end
 
@@ -322,7 +323,7 @@ def test_history_is_bounded(store: Store) -> None:
     assert store.revision == 21
     assert store.compacted == 16
     assert len(store.events) == 5
-    assert sum(len(versions) for versions in store.history.values()) == 5
+    assert store.bytes_history == sum(weight(b"k0", event.changes[0].prev) for event in store.events)
     assert [item.value for _, item in store.range(b"k0", b"k2", 16)] == [b"14", b"13"]
     with pytest.raises(StoreError, match="compacted"):
         store.range(b"k0", None, 15)

@@ -19,6 +19,8 @@ VALUE_BYTES_MAX = 1536 * 1024
 KEY_BYTES_MAX = 4096
 #: The longest wait of a watch for an event, and the time between two reads, in seconds.
 WATCH_S_MAX, WATCH_AGAIN_S = 60.0, 0.05
+#: The most revisions that one read of a watch scans.
+WATCH_REVISIONS_MAX = 2_000
 
 
 class KeyValue(Struct):
@@ -117,7 +119,8 @@ async def watch(call: Call, args: WatchArguments) -> KeyEvents:
 
     def read(store: Store) -> KeyEvents:
         found = KeyEvents(store.revision, [])
-        for event in store.events_since(first) if 0 < first <= store.revision else ():
+        for event in store.events_from(first, WATCH_REVISIONS_MAX) if 0 < first <= store.revision else ():
+            found.revision = event.revision
             for change in event.changes:
                 item = change.item or change.prev
                 if item is None or not is_watched(change.key):
@@ -132,8 +135,9 @@ async def watch(call: Call, args: WatchArguments) -> KeyEvents:
         found = await call.read(read, linearizable=False)
         if found.events or call.actor.now() >= deadline:
             return found
-        first = first or found.revision + 1
-        await call.actor.sleep(WATCH_AGAIN_S)
+        is_behind = 0 < first <= found.revision + 1 - WATCH_REVISIONS_MAX
+        first = max(first, found.revision + 1)
+        await call.actor.sleep(0 if is_behind else WATCH_AGAIN_S)
 
 
 # -- writing -------------------------------------------------------------------------------------------

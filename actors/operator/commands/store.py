@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from brain import commands
+from brain import commands, retention
 from brain.store import Store
 from kernel.errors import BadRequest
 
@@ -51,10 +51,17 @@ class History(Struct):
     age_s: int
     kept: int
     compacted: int
+    bytes: int
+    least_age_s: int  # revisions that are younger are kept beyond the limit of their number; 0 for none
 
 
 def _history(store: Store) -> History:
-    return History(store.history_revisions, store.history_age_ms // 1000, len(store.events), store.compacted)
+    is_default = retention.is_default(store)
+    limits = retention.INITIAL if is_default else retention.limits_of(store)
+    least_age_s = retention.KEPT_MS // 1000 if is_default else 0
+    return History(
+        limits.revisions, limits.age_ms // 1000, len(store.events), store.compacted, store.history_size, least_age_s
+    )
 
 
 async def keep_history(call: Call, args: HistoryArguments) -> History:
@@ -62,5 +69,9 @@ async def keep_history(call: Call, args: HistoryArguments) -> History:
     known = await call.read(_history)
     if not args.revisions and not args.age_s:
         return known
-    await call.change(commands.set_history(args.revisions or known.revisions, (args.age_s or known.age_s) * 1000))
+    if known.age_s == retention.NONE.age_ms // 1000:
+        raise BadRequest("the members of this cluster compact as their flag --auto-compaction-retention says")
+    revisions = args.revisions or (retention.EXTENDED.revisions if known.least_age_s else known.revisions)
+    limits = retention.Limits(revisions, (args.age_s or known.age_s) * 1000)
+    await call.change(commands.set_history(*limits))
     return await call.read(_history)

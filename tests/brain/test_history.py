@@ -1,0 +1,169 @@
+"""A long history: every revision stays readable, and no operation takes time in proportion to it."""
+
+from __future__ import annotations
+
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from brain import commands, events, keyspace, kv, loader, retention, snapshot
+from brain.codec import decode
+from brain.commands import Options
+from brain.image import Image, View
+from brain.keyspace import REVISION_BYTES, weight
+from brain.raft import Config
+from brain.snapshot import Meta
+from brain.store import Store, StoreError
+from brain.watch import HistoryIndex
+
+from ..previous import unpack_previous
+from .test_image import change
+
+
+def unlimited() -> Store:
+    store = Store()
+    store.apply(0, commands.set_history(*retention.NONE))
+    return store
+
+
+def reloaded(store: Store, with_history: bool = True) -> Store:
+    return loader.load([decode(record) for record in Image(store, with_history).records()])
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_every_retained_revision_reads_as_it_was(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In pages with their counts, and in a view; whatever was compacted, released or loaded since."""
+    monkeypatch.setattr(events, "BLOCK_CHANGES", 2)
+    rng, store = random.Random(seed), Store()
+    store.history_revisions = 40
+    states = {store.revision: dict(store.live)}
+    for now in range(150):
+        change(store, rng, now)
+        store.apply(now, ["put", b"/k/%d" % rng.randrange(40), b"v"])
+        states[store.revision] = dict(store.live)
+        if rng.random() < 0.2:
+            store.release(1)
+        elif rng.random() < 0.03:
+            store = reloaded(store)
+        revision = rng.choice([known for known in states if known >= max(store.compacted, store.compact_revision)])
+        key, end = rng.choice([(b"", b""), (b"/k/1", b"/k/3"), (b"/k/2", b"")])
+        pairs = sorted(pair for pair in states[revision].items() if key <= pair[0] and (not end or pair[0] < end))
+        limit = rng.randrange(1, 20)
+        assert kv.find(store, key, end, Options(revision, limit)) == (pairs[:limit], len(pairs), limit < len(pairs))
+        assert kv.count_keys(store, key, end, Options(revision)) == len(pairs)
+        assert View(store, key, end, revision).read(1000) == pairs
+        assert store.bytes_history == sum(map(events.superseded_bytes, store.events))
+        assert list(store.deleted) == sorted(store.history.keys() - store.live.keys())
+    store.apply(200, commands.compact(store.revision, inclusive=True))
+    store.release(1000)
+    assert not store.history and not store.deleted and store.size == store.bytes_live
+
+
+def test_a_command_that_is_undone_leaves_the_deleted_keys_as_they_were() -> None:
+    store = Store()
+    for command in (["put", b"gone", b""], ["put", b"kept", b""], ["delete", b"gone"]):
+        store.apply(0, command)
+    store.write(b"gone", b"")
+    store.write(b"new", b"")
+    for key in (b"kept", b"new", b"gone"):
+        store.erase(key)
+    store.undo()
+    assert (list(store.live), list(store.deleted)) == ([b"kept"], [b"gone"])
+
+
+def test_without_limits_neither_number_nor_age_nor_bytes_compact(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(keyspace, "HISTORY_BYTES", 1000)
+    store = unlimited()
+    for number in range(10_100):
+        store.apply(number * 86_400_000, ["put", b"k", b"%d" % number])
+    assert store.range(b"k", None, 2)[0][1].value == b"0"
+    assert store.size == sum(weight(b"k", e.changes[0].item) + REVISION_BYTES for e in store.events)
+
+
+def test_a_compaction_takes_effect_at_once_and_frees_memory_in_steps() -> None:
+    store = unlimited()
+    for number in range(5_000):
+        store.apply(0, ["put", b"k", b"%d" % number])
+    store.apply(0, commands.compact(4_990))
+    assert len(store.history[b"k"]) > 3_000
+    assert store.size == reloaded(store).size
+    assert store.range(b"k", None, 4_990)[0][1].value == b"4988"
+    with pytest.raises(StoreError, match="compacted"):
+        store.range(b"k", None, 4_989)
+    store.release(100)
+    assert len(store.history[b"k"]) == len(store.events) == 12
+
+
+def test_a_page_of_a_past_revision_looks_only_at_its_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    """And at the events since the previous page."""
+    store = unlimited()
+    store.apply(0, ["put", b"a", b""])
+    for number in range(5_000):
+        store.write(b"k%04d" % number, b"")
+    revision = store.commit()
+    looked_at: list[bytes] = []
+    version_at = store.version_at
+    monkeypatch.setattr(store, "version_at", lambda key, at: looked_at.append(key) or version_at(key, at))
+    for first in range(0, 5_000, 500):
+        store.apply(0, ["delete", b"k%04d" % (first + 1)])
+        key, options = b"k%04d" % first, Options(revision, 500)
+        assert store.behind(revision) == 1
+        assert not kv.is_large(store, key, b"l", options)
+        found = kv.find(store, key, b"l", options)
+        assert (found.items[1][0], len(found.items), found.count) == (b"k%04d" % (first + 1), 500, 5_000 - first)
+    assert len(looked_at) == 5_000
+
+
+def test_a_backup_has_the_keys_and_no_history() -> None:
+    store = unlimited()
+    for number in range(5):
+        store.apply(0, ["put", b"k", b"%d" % number])
+    back = reloaded(store, with_history=False)
+    assert (dict(back.live), back.hash, back.size) == (dict(store.live), store.hash, store.bytes_live)
+    with pytest.raises(StoreError, match="compacted"):
+        back.range(b"k", None, 5)
+
+
+def test_the_index_for_agents_covers_only_recent_revisions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("brain.watch.INDEXED_REVISIONS", 3)
+    store, index = unlimited(), HistoryIndex()
+    for _ in range(9):
+        store.apply(0, ["put", b"/k", b""])
+    assert index.revisions(store, b"/k", None, 8) == [8, 9, 10]
+    with pytest.raises(StoreError, match="too old"):
+        index.revisions(store, b"/k", None, 7)
+
+
+_ROLLED_BACK = """
+import sys
+from brain import keyspace, kv, snapshot
+keyspace.HISTORY_BYTES = 2000
+_, store = snapshot.load("", sys.stdin.buffer.read())
+store.apply(0, ["put", b"k", b"later"])
+store.apply(0, ["history", *map(int, sys.argv[1:])])
+print(store.compacted, store.hash)
+"""
+
+
+def test_a_member_that_is_rolled_back_starts_and_drops_the_same_revisions(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Once the leader has set the limits that both versions know."""
+    monkeypatch.setattr(keyspace, "HISTORY_BYTES", 2000)
+    store = unlimited()
+    for number in range(50):
+        store.apply(0, ["put", b"k", b"%d" % number])
+    previous = subprocess.run(
+        [sys.executable, "-c", _ROLLED_BACK, *map(str, retention.HIGHEST)],
+        input=snapshot.dump(Meta(1, 1, Config(frozenset("a"))), store),
+        cwd=unpack_previous(tmp_path),
+        capture_output=True,
+        check=True,
+    )
+    store.apply(0, ["put", b"k", b"later"])
+    store.apply(0, commands.set_history(*retention.HIGHEST))
+    assert store.compacted > 30
+    assert previous.stdout.split() == [b"%d" % store.compacted, b"%d" % store.hash]
