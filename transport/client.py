@@ -16,6 +16,8 @@ from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
+from .peer_tls import PeerTls, wrong_host
+from .subjects import subject_of
 from .tls import Identity, identity_of, use
 
 #: Longest time that one endpoint has to answer before the next is tried, in seconds.
@@ -45,7 +47,7 @@ class Client:
     def __init__(
         self,
         endpoints: list[str],
-        credentials: Credentials | Identity,
+        credentials: Credentials | Identity | PeerTls,
         guest: bool = False,
         machine: tuple[str, str] | None = None,
     ) -> None:
@@ -110,7 +112,8 @@ class Client:
 
     def _open(self, endpoint: str, wait: float) -> None:
         deadline = time.monotonic() + wait
-        raw = socket.create_connection(split_host_port(endpoint), wait)
+        host, port = split_host_port(endpoint)
+        raw = socket.create_connection((host, port), wait)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket = raw
         context = self._context()
@@ -119,7 +122,11 @@ class Client:
             raw.getpeername()  # raises for a link that is reset already, which the next line would leave open
             wrapped = context.wrap_socket(raw)
             self._socket = wrapped
-            identity = identity_of(wrapped.getpeercert())
+            subject = subject_of(wrapped.getpeercert())
+            if subject is None or subject.is_of_cluster:
+                identity = identity_of(wrapped.getpeercert())
+            elif refusal := wrong_host(subject, host):  # a member of the executable etcd
+                raise ValueError(refusal)
         self._reader = FrameReader()
         self._socket.sendall(frame(self._hello.encode()))
         payload = self._next_frame(deadline)
@@ -129,6 +136,8 @@ class Client:
 
     def _context(self) -> ssl.SSLContext | None:
         files = self._credentials
+        if isinstance(files, PeerTls):
+            return files.client.context()
         if isinstance(files, Credentials) and files.authority is None and not self._guest:
             return None
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

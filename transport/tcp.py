@@ -25,8 +25,11 @@ from metrics.sample import Sample
 from .codec import FrameError
 from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
+from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
+from .subjects import Subject, subject_of
 from .tls import identity_of
+from .user_tls import describe
 
 logger = logging.getLogger("argosy.transport")
 
@@ -75,8 +78,10 @@ class Counters:
 class _Link(asyncio.Protocol):
     """One TCP connection, either direction."""
 
-    def __init__(self, net: TcpNet, outgoing_to: str | None, lane: int) -> None:
+    def __init__(self, net: TcpNet, outgoing_to: str | None, lane: int, dialed: str = "") -> None:
         self.net = net
+        self.dialed = dialed  # the host of an outgoing link
+        self.subject: Subject | None = None  # of a certificate that the user has supplied
         self.outgoing_to = outgoing_to
         self.lane = lane
         self.transport: Any = None
@@ -94,11 +99,26 @@ class _Link(asyncio.Protocol):
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
         tls = transport.get_extra_info("ssl_object")
+        if self.net.peer_tls is not None:
+            self._check_certificate(self.net.peer_tls, subject_of(tls.getpeercert()))
+            return
         identity = identity_of(tls.getpeercert()) if tls is not None else None
-        guest_only = tls is not None and identity is None
+        self.say_hello(identity, guest_only=tls is not None and identity is None)
+
+    def _check_certificate(self, tls: PeerTls, subject: Subject | None) -> None:
+        if self.outgoing_to is None:  # names may have to be looked up first
+            self.subject = subject
+            self.transport.pause_reading()
+        elif refusal := tls.refusal_of_server(subject, self.dialed):
+            self.net.refuse(self, refusal)
+        else:
+            self.say_hello()
+
+    def say_hello(self, identity: tuple[str, str] | None = None, guest_only: bool = False) -> None:
+        """Begin the handshake; ``identity``: the peer's name and role in a certificate of the cluster's authority."""
         self.handshake = Handshake(self.net.cluster, identity, may_guest=True)
         self.guest_only = guest_only
-        host, port = (transport.get_extra_info("peername") or ("", 0))[:2]
+        host, port = (self.transport.get_extra_info("peername") or ("", 0))[:2]
         self.client = ClientIdentity(identity[0] if identity is not None else "", join_host_port(host, port))
         self.deadline = self.net.loop.call_later(HANDSHAKE_S_MAX, self._hello_overdue)
         self._write(self.net.hello(self.lane).encode())
@@ -128,7 +148,8 @@ class _Link(asyncio.Protocol):
             raise FrameError(f"guest_frames_max: a guest sends at most {GUEST_FRAMES_MAX} frames")
 
     def _greet(self, payload: bytes) -> None:
-        assert self.handshake is not None
+        if self.handshake is None:
+            raise HandshakeError("a hello before the certificate was accepted")
         hello = self.handshake.receive(payload)
         if self.guest_only and hello.role != GUEST:
             raise HandshakeError("a peer without a certificate may only be a guest")
@@ -209,12 +230,12 @@ class _Peer:
 
     async def _open(self) -> None:
         while self.wanted:
-            link = _Link(self.net, self.machine, self.lane)
             try:
                 host, port = split_host_port(self.address)
+                link = _Link(self.net, self.machine, self.lane, host)
+                tls = self.net.peer_tls.client.context() if self.net.peer_tls is not None else self.net.client_tls
                 await asyncio.wait_for(
-                    self.net.loop.create_connection(lambda link=link: link, host, port, ssl=self.net.client_tls),
-                    HANDSHAKE_S_MAX,
+                    self.net.loop.create_connection(lambda link=link: link, host, port, ssl=tls), HANDSHAKE_S_MAX
                 )
             except (TimeoutError, OSError, ssl.SSLError, ValueError) as error:
                 self._log_failure(error)
@@ -286,8 +307,9 @@ class TcpNet:
         server_tls: ssl.SSLContext | None = None,
         client_tls: ssl.SSLContext | None = None,
         role: str = MACHINE,
+        peer_tls: PeerTls | None = None,
     ) -> None:
-        """``role``: this host's role, which must match its certificate."""
+        """``role``: this host's role, which must match its certificate.  ``peer_tls`` replaces both contexts."""
         self.loop = loop
         self.cluster = cluster
         self.machine = machine
@@ -296,6 +318,7 @@ class TcpNet:
         self.draw = draw
         self.server_tls = server_tls
         self.client_tls = client_tls
+        self.peer_tls = peer_tls
         self.counters = Counters()
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
@@ -307,8 +330,7 @@ class TcpNet:
         self._descriptors = int(resource.getrlimit(resource.RLIMIT_NOFILE)[0] * DESCRIPTORS_PART)
         self._strangers: OrderedDict[_Link, asyncio.Task[None]] = OrderedDict()
         self._guests: OrderedDict[_Link, None] = OrderedDict()
-        self._listener: socket.socket | None = None
-        self._accepting: asyncio.Task[None] | None = None
+        self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
     # -- the net port ---------------------------------------------------------------
 
@@ -376,17 +398,16 @@ class TcpNet:
     # -- serving ------------------------------------------------------------------------
 
     async def serve(self, host: str, port: int) -> None:
-        """Listen; raises ``OSError`` if the address is in use."""
+        """Listen at one more address; raises ``OSError`` if it is in use."""
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        self._listener = socket.create_server((host, port), family=family, backlog=BACKLOG_MAX)
-        self._listener.setblocking(False)
-        self._accepting = self.loop.create_task(self._accept(self._listener))
+        listener = socket.create_server((host, port), family=family, backlog=BACKLOG_MAX)
+        listener.setblocking(False)
+        self._listeners[listener] = self.loop.create_task(self._accept(listener))
 
     @property
     def port(self) -> int:
-        """The port it listens on."""
-        assert self._listener is not None
-        return int(self._listener.getsockname()[1])
+        """The first port that it listens on."""
+        return int(next(iter(self._listeners)).getsockname()[1])
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
@@ -408,10 +429,35 @@ class TcpNet:
         """Accept TLS; the hello has a deadline of its own."""
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
+            if self.peer_tls is not None:
+                await self._meet_peer(link, connection, self.peer_tls)
+                return
             async with asyncio.timeout(HANDSHAKE_S_MAX):
                 await self.loop.connect_accepted_socket(lambda: link, connection, ssl=self.server_tls)
         except (TimeoutError, OSError):  # ssl.SSLError is one, too
             self._strangers.pop(link, None)
+
+    async def _meet_peer(self, link: _Link, connection: socket.socket, tls: PeerTls) -> None:
+        """Accept TLS with the user's certificates; nothing is read until the peer's is accepted."""
+        try:
+            address = connection.getpeername()[0]
+        except OSError:
+            connection.close()
+            raise
+        try:
+            async with asyncio.timeout(HANDSHAKE_S_MAX):
+                await self.loop.connect_accepted_socket(lambda: link, connection, ssl=tls.server.context())
+                refusal = await tls.refusal_of_client(link.subject, address)
+        except ssl.SSLError as error:
+            refusal = f"TLS with {address} failed: {describe(error)}"
+        except TimeoutError:
+            refusal = f"TLS with {address}, and looking up the names in its certificate, took over {HANDSHAKE_S_MAX:g} s"
+        if refusal:
+            self._strangers.pop(link, None)
+            self.refuse(link, refusal)
+        elif not link.closed:
+            link.say_hello()
+            link.transport.resume_reading()
 
     def hello(self, lane: int) -> Hello:
         """The first message on a link."""
@@ -518,11 +564,11 @@ class TcpNet:
         return sum(1 for p in self._peers.values() if p.link is not None and p.link.peer is not None)
 
     async def close(self) -> None:
-        """Close the listener and all links."""
-        if self._listener is not None and self._accepting is not None:
-            self._accepting.cancel()
-            await asyncio.wait([self._accepting])
-            self._listener.close()
+        """Close the listeners and all links."""
+        for listener, accepting in self._listeners.items():
+            accepting.cancel()
+            await asyncio.wait([accepting])
+            listener.close()
         for link, meeting in list(self._strangers.items()):
             meeting.cancel()
             link.close()

@@ -1,6 +1,6 @@
 """Identifies the sender of a request: the user of a Unix socket, and the web site in a browser.
 
-Applications reach the TCP ports, where callers are anonymous.  Operators of the fleet use the
+Applications reach the TCP ports, where callers are anonymous or have a certificate.  Operators of the fleet use the
 host's Unix socket.  A browser lets any web site send requests to any address, also to loopback:
 :func:`foreign` tells those apart by their ``Host`` and ``Origin``.
 """
@@ -33,10 +33,16 @@ class Caller:
     administrator: bool = False
     #: the user's name and number there
     user: str = ""
+    has_tls: bool = False
+    #: the etcd user that the client's certificate names
+    certified: str = ""
 
 
 def caller_of(transport: asyncio.BaseTransport) -> Caller:
-    """The user of a Unix socket (``SO_PEERCRED``, unix(7)); anonymous for other connections."""
+    """The user of a Unix socket (``SO_PEERCRED``, unix(7)), or what TLS has found out; else anonymous."""
+    known = transport.get_extra_info("caller")
+    if isinstance(known, Caller):
+        return known
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
         return Caller()

@@ -49,14 +49,18 @@ class Client(Protocol):
         """Close the connection."""
 
 
-class Http1Client(Client, Protocol):
+class AwaitedClient(Client, Protocol):
+    """A connection that must complete a request, or its TLS handshake, in time."""
+
+    def late(self) -> None:
+        """The time is over."""
+
+
+class Http1Client(AwaitedClient, Protocol):
     """A connection of HTTP/1.1."""
 
     def flush(self) -> None:
         """Send the answers of this turn of the loop."""
-
-    def late(self) -> None:
-        """The client did not send its request in time."""
 
     def poll(self) -> None:
         """Reading has been paused for a while: find out whether the client has disconnected."""
@@ -81,8 +85,8 @@ class Clients:
         self.cut_off = 0
         self.bytes = Bytes()
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
-        self.heads: Deadlines[Http1Client] = Deadlines(HEAD_S_MAX)
-        self.bodies: Deadlines[Http1Client] = Deadlines(BODY_S_MAX)
+        self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)
+        self.bodies: Deadlines[AwaitedClient] = Deadlines(BODY_S_MAX)
         self.unfinished: Deadlines[Stream] = Deadlines(BODY_S_MAX)
         self.idle: Deadlines[Client] = Deadlines(IDLE_S_MAX)
         #: Connections whose reading is paused, and closing ones whose client has not read everything.
@@ -132,8 +136,8 @@ class Clients:
     def end_late(self, now: float) -> None:
         """End what clients have left unfinished for too long."""
         for due in (self.heads, self.bodies):
-            for connection in due.late(now):
-                connection.late()
+            for awaited in due.late(now):
+                awaited.late()
         for stream in self.unfinished.late(now):
             stream.cancel(Code.CANCEL)
         for idler in self.idle.late(now):

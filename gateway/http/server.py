@@ -12,6 +12,7 @@ from transport.local import bind
 from .clients import Clients
 from .connection import Connection
 from .request import Request
+from .tls import ClientTls, TlsConnection
 
 #: Connections that wait to be accepted: also limited to a part of the descriptors, as all are accepted at once.
 BACKLOG_MAX, BACKLOG_PART = 1024, 0.1
@@ -30,11 +31,15 @@ class HttpServer(Clients):
         self._servers: list[asyncio.AbstractServer] = []
         self._ticking: asyncio.TimerHandle | None = None
 
-    async def listen(self, host: str, port: int) -> None:
+    async def listen(self, host: str, port: int, tls: ClientTls | None = None) -> None:
         """Open one address; raises ``OSError`` if it is taken."""
         loop = asyncio.get_running_loop()
         backlog = min(BACKLOG_MAX, int(self.files_max * BACKLOG_PART))
-        server = await loop.create_server(lambda: Connection(self), host, port, reuse_address=True, backlog=backlog)
+
+        def accept() -> asyncio.Protocol:
+            return Connection(self) if tls is None else TlsConnection(self, tls)
+
+        server = await loop.create_server(accept, host, port, reuse_address=True, backlog=backlog)
         self._servers.append(server)
         if self._ticking is None:
             self._tick()
