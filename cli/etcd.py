@@ -20,7 +20,7 @@ from host.process import serve
 from host.store_only import StoreOnly
 from kernel._aliases import keep_old_names
 
-from .etcd_flags import api, history, logs, member, parsing
+from .etcd_flags import api, history, logs, member, parsing, tls
 from .etcd_flags.table import EFFECTIVE
 from .etcd_flags.values import Flags
 
@@ -47,12 +47,15 @@ def run(flags: Flags) -> int:
     config = member.host_config(flags)
     settings = history.with_retention(flags, member.peer_settings(flags))
     mode = StoreOnly(settings, member.client_urls(flags), api.api_settings(flags))
-    for warning in flags.warnings:
-        logger.warning("%s", warning)
     folder = Path(config.data_dir)
     check_data(folder, restore_options(flags), flags.text("wal-dir"))
     lock_directory(folder)
-    membership = member.settle_membership(flags, config, folder)
+    addresses = member.peer_addresses(flags)
+    peer_tls, client_tls = tls.peer_tls(flags, folder, addresses), tls.client_tls(flags, folder)
+    mode = replace(mode, peer_addresses=addresses, peer_tls=peer_tls, client_tls=client_tls)
+    for warning in flags.warnings:
+        logger.warning("%s", warning)
+    membership = member.settle_membership(flags, config, folder, peer_tls)
     mode = replace(mode, settings=replace(settings, seeds=tuple(membership.seeds.items())))
     return serve(config, folder, membership, mode)
 

@@ -18,6 +18,7 @@ from transport.client import Client, ClientTimeout, Credentials, UnreachableErro
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.local import MACHINE_SOCKET, LocalClient
+from transport.tls import Identity
 
 from .output.terminal import terminal_of
 
@@ -71,6 +72,11 @@ class ClientSession:
                 self._client = Client(self.endpoints, identity or Credentials())
                 self._stale = context if identity is not None else None
         return self._client
+
+    def identity(self) -> Identity | None:
+        """The certificates in the context file, if there is one."""
+        context = self._where()[1]
+        return context.identity if context is not None else None
 
     def twin(self) -> ClientSession:
         """A session with the same settings and a connection of its own."""

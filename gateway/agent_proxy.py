@@ -14,6 +14,7 @@ from .forwarding import ForwardedRequest
 from .grpc.call import HEALTH, GrpcCall
 from .grpc.forwarding import ForwardedCall
 from .http.request import Request
+from .http.tls import TlsAddresses
 from .listener import ListeningActor
 from .policy import FleetAccess, is_scrape
 from .status import EXCLUDE_MACHINE
@@ -31,8 +32,9 @@ class AgentProxy(ListeningActor):
         exporter: Exporter,
         on_open: Callable[[BaseException | None], None],
         fleet: FleetAccess,
+        tls: TlsAddresses | None = None,
     ) -> None:
-        super().__init__(loop, addresses, fleet, on_open, self._dispatch)
+        super().__init__(loop, addresses, fleet, on_open, self._dispatch, tls)
         self._agent = agent_ref
         self._router = router
         self._exporter = exporter

@@ -20,9 +20,10 @@ from kernel.address import Address
 
 from .auth.unit_tokens import UnitTokens
 from .auth.users import Access
+from .http.caller import Caller
 from .http.request import Request
 from .large_reads import LargeReads
-from .members import number_of
+from .members import Member, number_of, urls_for
 from .policy import FleetAccess, Policy
 from .settings import ApiSettings
 from .status import CORS
@@ -61,7 +62,8 @@ class Backend:
         self.every = gateway.every
         self.peer = peer
         self.cluster_id = cluster[:16]
-        self.secure = secure
+        #: whether members use TLS, and whether the cluster signs their certificates, so that they join with tokens
+        self.secure, self.signs = secure, secure and fleet is not None
         self.started_ms = int(time.time() * 1000)
         #: These let pages of other web sites read answers; with a fleet, that would let them change things.
         self.cors = CORS if fleet is None else {}
@@ -148,6 +150,12 @@ class Backend:
         if status == 405 and allow:
             headers["Allow"] = allow
         request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", headers)
+
+    def shown(self, members: list[Member], caller: Caller) -> list[Member]:
+        """The members for a listing.  Clients switch to the URLs in it, so hosts list those of the caller's scheme."""
+        if not self._has_fleet:
+            return members
+        return [member._replace(client_urls=urls_for(member, caller.has_tls)) for member in members]
 
     def v2_headers(self, revision: int, raft: tuple[int, int] | None) -> dict[str, str]:
         """etcd v2's headers of an answer about keys."""

@@ -14,6 +14,7 @@ from .grpc.call import GrpcCall
 from .grpc.server import GrpcServer
 from .http.request import Request
 from .http.server import HttpServer
+from .http.tls import TlsAddresses
 from .policy import FleetAccess
 from .v3.messages import STREAMS
 
@@ -31,11 +32,12 @@ class ListeningActor(Actor):
         fleet: FleetAccess | None,
         on_open: Callable[[BaseException | None], None],
         dispatch: Callable[[Request], None],
+        tls: TlsAddresses | None = None,
     ) -> None:
-        """Listens on ``addresses`` and on the Unix sockets of ``fleet``; ``on_open`` gets the outcome."""
+        """Listens on ``addresses``, those of ``tls``, and the sockets of ``fleet``; ``on_open`` gets the outcome."""
         super().__init__()
         self._loop = loop
-        self._addresses = addresses
+        self._addresses = [*((address, None) for address in addresses), *(tls or {}).items()]
         self.fleet = fleet
         self._on_open = on_open
         self._task: asyncio.Task[None] | None = None
@@ -50,10 +52,10 @@ class ListeningActor(Actor):
         self._task = self._loop.create_task(self._listen())
 
     async def _listen(self) -> None:
-        for host, port in self._addresses:
+        for (host, port), tls in self._addresses:
             for attempt in range(20):
                 try:
-                    await self.server.listen(host, port)
+                    await self.server.listen(host, port, tls)
                     break
                 except OSError as error:
                     if attempt == 19 or self.actor_inbox.incarnation == 0:

@@ -62,6 +62,12 @@ def members_of(status: ReplicaStatus, secure: bool) -> list[Member]:
     return out
 
 
+def urls_for(member: Member, has_tls: bool) -> list[str]:
+    """The client URLs for a caller: one with TLS is never sent to a URL without."""
+    same = [url for url in member.client_urls if url.startswith("https:") == has_tls]
+    return same if same or has_tls else member.client_urls
+
+
 def find(members: list[Member], hexadecimal: str) -> Member:
     """The member with this id; raises :class:`MemberError`."""
     for member in members:
@@ -102,9 +108,9 @@ def _refuse_taken(members: list[Member], address: str, but: str = "") -> None:
             )
 
 
-def addition(members: list[Member], urls: list[str], secure: bool) -> ChangeConfig:
+def addition(members: list[Member], urls: list[str], needs_token: bool) -> ChangeConfig:
     """Add a member that will start later; it votes when it has caught up."""
-    if secure:
+    if needs_token:
         raise MemberError(
             403, 9, "a host joins this cluster with a token and gets a certificate: 'argosy cluster token'"
         )

@@ -165,7 +165,8 @@ def cross_site_refusal(fleet: FleetAccess, request: Request) -> str:
     """
     if request.caller.administrator or is_scrape(request):
         return ""
-    return foreign(request.method, request.header("host"), request.header("origin"), fleet.names)
+    names = None if request.caller.has_tls else fleet.names
+    return foreign(request.method, request.header("host"), request.header("origin"), names)
 
 
 def is_command(request: Request) -> bool:

@@ -18,6 +18,7 @@ from . import fleet_api, fleetlock, status, web
 from .backend import Backend
 from .grpc.call import HEALTH, GrpcCall
 from .http.request import Request
+from .http.tls import TlsAddresses
 from .listener import ListeningActor
 from .policy import FleetAccess
 from .settings import ApiSettings
@@ -43,9 +44,10 @@ class Gateway(ListeningActor):
         on_open: Callable[[BaseException | None], None],
         fleet: FleetAccess | None = None,
         settings: ApiSettings = ApiSettings(),
+        tls: TlsAddresses | None = None,
     ) -> None:
         """``fleet``: None if only the store runs: then etcd's rules apply, and there is no fleet API."""
-        super().__init__(loop, addresses, fleet, on_open, self._dispatch)
+        super().__init__(loop, addresses, fleet, on_open, self._dispatch, tls)
         self._exporter = exporter
         self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, settings)
         self._v2_keys = Keys(self.backend, raft_ref)

@@ -11,6 +11,7 @@ from pathlib import Path
 from actors.agent.server import is_known
 from actors.host_actors import LIMIT, HostActors
 from gateway.agent_proxy import AgentProxy
+from gateway.http.tls import ClientTls
 from gateway.policy import FleetAccess
 from gateway.relay import Relay
 from gateway.server import Gateway
@@ -22,7 +23,7 @@ from transport.handshake import AGENT
 from transport.tcp import TcpNet
 
 from .config import HostConfig
-from .listeners import host_names, socket_paths
+from .listeners import host_names, socket_paths, tls_addresses
 from .membership import HostError, Membership
 
 
@@ -39,6 +40,9 @@ class ClientApi:
     #: called if the listeners cannot be opened again after a restart of their actor
     on_fatal: Callable[[BaseException], None]
     settings: ApiSettings = field(default_factory=ApiSettings)
+    tls: ClientTls | None = None
+    #: whether members use TLS with the user's certificates
+    has_peer_tls: bool = False
 
     async def serve(self, actors: HostActors, exporter: Exporter) -> None:
         """Start the actors and wait until they listen; raises :class:`HostError`."""
@@ -49,9 +53,10 @@ class ClientApi:
             actors.control, socket_paths(self.folder), host_names(config), config.locksmith_clients, config.open_keys
         )
         system, raft = actors.system, actors.raft
+        tls = dict.fromkeys(tls_addresses(config), self.tls) if self.tls is not None else {}
         if member.role == AGENT:
             system.spawn(
-                AgentProxy, loop, self.addresses, raft, actors.router, exporter, on_open, fleet, name="gateway"
+                AgentProxy, loop, self.addresses, raft, actors.router, exporter, on_open, fleet, tls, name="gateway"
             )
         else:
             gateway = system.spawn(
@@ -59,12 +64,13 @@ class ClientApi:
                 loop,
                 self.addresses,
                 member.cluster,
-                member.secure,
+                member.secure or self.has_peer_tls,
                 raft,
                 exporter,
                 on_open,
                 fleet if self.has_fleet else None,
                 self.settings,
+                tls,
                 name="gateway",
             )
             system.spawn(

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from typing import Any
 
 from fleet import unit_identity
+from fleet.cluster import server_names
 from fleet.ingress.address import Address
 from fleet.unitfile.syntax import nearest
 from kernel.documents import load_toml
@@ -52,6 +53,17 @@ class HostConfig:
         metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP; repeatable."},
     )
     grpc: str = _option("HOST:PORT for gRPC.")
+    client_tls: list[str] = field(
+        default_factory=list, metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP and gRPC with TLS; repeatable."}
+    )
+    tls_certificate: str = _option("The certificate of these addresses; default: the cluster's authority signs one.")
+    tls_key: str = _option("The key of that certificate.")
+    tls_name: list[str] = field(
+        default_factory=list, metadata={"help": "A name or address by which clients reach these addresses; repeatable."}
+    )
+    tls_client_ca: str = _option("The authorities of clients' certificates, whose common names are etcd's users.")
+    tls_client_required: bool = _option("Whether clients then need a certificate; default: they do.", True)
+    tls_crl: str = _option("A list of revoked certificates of clients.")
     bootstrap: bool = _option("Found a new cluster with this host.", False)
     join: list[str] = field(default_factory=list, metadata={"help": "HOST:PORT[,HOST:PORT...] of the cluster to join."})
     token: str = _option("What 'argosy cluster token' printed.")
@@ -103,6 +115,11 @@ class HostConfig:
         return self.name, self.transport, f"http://{self.client[0]}" if self.client else ""
 
     @property
+    def listeners(self) -> str:
+        """The addresses for HTTP, for people."""
+        return ", ".join((*self.client, *(f"https://{address}" for address in self.client_tls)))
+
+    @property
     def dns_address(self) -> tuple[str, int] | None:
         """The address of ``--dns``."""
         return _dns_server(self.dns) if self.dns else None
@@ -135,7 +152,10 @@ def split_address(text: str, what: str, problems: list[str]) -> tuple[str, int]:
         host, port = split_host_port(text)
     except ValueError:
         host, port = "", 0
-    if not host or not port:
+    if text.startswith("https://") and what in ("--client", "--grpc"):
+        problems.append(f"{what}: {text!r} is not HOST:PORT; --client-tls HOST:PORT serves HTTP and gRPC with TLS")
+        return "", 0
+    if not host or not port or "://" in host:
         problems.append(f"{what}: {text!r} is not HOST:PORT or INTERFACE:PORT")
         return "", 0
     return host, port
@@ -280,6 +300,22 @@ def _check_store(config: HostConfig, problems: list[str]) -> None:
         )
 
 
+def _check_tls(config: HostConfig, problems: list[str]) -> None:
+    for address in config.client_tls:
+        split_address(address, "--client-tls", problems)
+        if address in (*config.client, config.grpc):
+            problems.append(f"--client-tls {address}: --client or --grpc has this address already, without TLS")
+    if not config.client_tls:
+        keys = ("tls_certificate", "tls_key", "tls_name", "tls_client_ca", "tls_crl")
+        problems += [f"--{key.replace('_', '-')}: only with --client-tls ADDR" for key in keys if getattr(config, key)]
+        return
+    if bool(config.tls_certificate) != bool(config.tls_key):
+        problems.append("--tls-certificate and --tls-key must be given together")
+    if config.tls_crl and not config.tls_client_ca:
+        problems.append("--tls-crl: only with --tls-client-ca")
+    problems += [f"--tls-name: {problem}" for problem in server_names.problems(config.tls_name)]
+
+
 def _check_ingress(config: HostConfig, problems: list[str]) -> None:
     for flag, text in (("--ingress-http", config.ingress_http), ("--ingress-https", config.ingress_https)):
         try:
@@ -334,6 +370,7 @@ def _check(config: HostConfig, problems: list[str]) -> None:
         hint = nearest(config.supervisor, SUPERVISORS)
         problems.append(f"--supervisor: {config.supervisor!r} is not one of {', '.join(SUPERVISORS)}{hint}")
     _check_store(config, problems)
+    _check_tls(config, problems)
     _check_ingress(config, problems)
     _check_dns(config, problems)
     if config.bootstrap and config.join:

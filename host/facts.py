@@ -16,7 +16,7 @@ from runners.machine.facts import architecture, os_release, systemd_version, tas
 from runners.slots.loader import running_hash
 
 from .config import HostConfig
-from .listeners import container_endpoint, resolve
+from .listeners import container_endpoint, resolve, tls_url
 from .membership import Membership
 
 logger = logging.getLogger("argosy.host")
@@ -45,7 +45,7 @@ def machine_identity(
         id=membership.machine,
         name=config.name,
         address=config.transport,
-        endpoint=f"http://{join_host_port(*addresses[0])}" if addresses else "",
+        endpoint=f"http://{join_host_port(*addresses[0])}" if addresses else tls_url(config),
         host=config.advertise or resolve(config.transport)[0],
         metadata={**_cloud_labels(), **config.metadata},
         role=membership.role,

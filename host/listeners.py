@@ -6,12 +6,16 @@ import os
 import socket
 from pathlib import Path
 
-from kernel.host_port import is_loopback, join_host_port, split_host_port
+from fleet.cluster import server_names
+from kernel.host_port import host_of, is_loopback, join_host_port, split_host_port
 from runners.machine.interfaces import address_of_interface
+from transport.ca import LOOPBACK_NAMES
 from transport.local import MACHINE_SOCKET, SOCKET_NAME
 
 from .config import HostConfig, split_address
 from .membership import HostError
+
+_EVERY_ADDRESS = ("0.0.0.0", "::")  # noqa: S104 - only compared
 
 
 def resolve(text: str) -> tuple[str, int]:
@@ -45,23 +49,53 @@ def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
         listed.append(("--grpc", config.grpc))
     addresses = []
     for flag, text in listed:
-        host, port = resolve(text)
-        is_local = is_loopback(host) or text.startswith("docker0:")
+        is_local = is_loopback(resolve(text)[0]) or text.startswith("docker0:")
         if not is_local and not config.insecure:
             raise HostError(
                 f"{flag} {text}: the network would reach this address without TLS; use a loopback address "
-                "or docker0, or allow it with --insecure"
+                f"or docker0, or --client-tls {text}, or allow it with --insecure"
             )
-        try:
-            socket.getaddrinfo(host, port)
-        except socket.gaierror:
-            docker = "; 'systemctl start docker' creates it" if host == "docker0" else ""
-            raise HostError(
-                f"{flag} {text}: this machine has no network interface {host}{docker}, and no host has this name; "
-                "'ip address' lists the interfaces"
-            ) from None
-        addresses.append((host, port))
+        addresses.append(_existing(flag, text))
     return addresses
+
+
+def tls_addresses(config: HostConfig) -> list[tuple[str, int]]:
+    """The addresses for HTTP and gRPC with TLS."""
+    return [_existing("--client-tls", text) for text in config.client_tls]
+
+
+def _existing(flag: str, text: str) -> tuple[str, int]:
+    host, port = resolve(text)
+    try:
+        socket.getaddrinfo(host, port)
+    except socket.gaierror:
+        docker = "; 'systemctl start docker' creates it" if host == "docker0" else ""
+        raise HostError(
+            f"{flag} {text}: this machine has no network interface {host}{docker}, and no host has this name; "
+            "'ip address' lists the interfaces"
+        ) from None
+    return host, port
+
+
+def tls_names(config: HostConfig) -> list[str]:
+    """The addresses and names by which clients reach the addresses with TLS, the advertised one first."""
+    listening = [host for host, _ in tls_addresses(config) if host not in _EVERY_ADDRESS]
+    names = (*config.tls_name, *listening, config.advertise, host_of(config.transport), config.name, *LOOPBACK_NAMES)
+    usable = (name for name in names if server_names.is_name(name) and name not in _EVERY_ADDRESS)
+    return list(dict.fromkeys(usable))[: server_names.NAMES_MAX]
+
+
+def tls_url(config: HostConfig) -> str:
+    """The URL that clients with TLS are told; empty if there is none."""
+    if not config.client_tls:
+        return ""
+    return f"https://{join_host_port(tls_names(config)[0], split_host_port(config.client_tls[0])[1])}"
+
+
+def member_of(config: HostConfig) -> tuple[str, str, str]:
+    """This host's entry in the member list, with its URLs without and with TLS."""
+    name, transport, url = config.member
+    return name, transport, ",".join(filter(None, (url, tls_url(config))))
 
 
 def socket_paths(folder: Path) -> tuple[Path, ...]:

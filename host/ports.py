@@ -89,6 +89,10 @@ class HostPorts:
             names=self._names,
         )
 
+    def for_store(self, rng: RealRng, net: TcpNet) -> Ports:
+        """Where only the store runs, peers must not reach the machine's engine, volumes or network."""
+        return Ports(clock=RealClock(), rng=rng, disk=self._disk, net=net, processes=self._processes)
+
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()

@@ -12,6 +12,7 @@ import signal
 import sys
 from collections.abc import Coroutine
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from actors.operator.command import Command
 from actors.ports import Ports
 from actors.replica.messages import Status
 from actors.replica.state import PeerSettings
+from gateway.http.tls import ClientTls
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.ports import DiskError
 from runners.boot import REBOOT
@@ -37,11 +39,12 @@ from transport.tcp import TcpNet
 from .addresses import ask, check_agent, follow_voters, publish_addresses
 from .api import ClientApi, make_exporter
 from .certificates import CertificateKeeper
+from .client_tls import ServerCertificate, client_tls, expiry_metrics
 from .config import HostConfig
 from .data_directory import check_data
 from .facts import VERSION, machine_identity
 from .join import join_cluster
-from .listeners import listen_addresses, published, resolve
+from .listeners import listen_addresses, member_of, published, resolve, tls_names
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .ports import HostPorts, keyring_file
 from .self_check import SelfCheck
@@ -76,6 +79,8 @@ class HostProcess:
         self._keeps_units = False  # for the next host process
         self._keeper: CertificateKeeper | None = None  # None in a cluster without TLS
         self._self_check: SelfCheck | None = None  # None where only the store runs
+        self._client_tls: ClientTls | None = None
+        self._peer_tls = store_only.peer_tls if store_only is not None else None
         self._tasks: list[asyncio.Task[None]] = []
 
     # -- ending ------------------------------------------------------------------------------
@@ -121,6 +126,7 @@ class HostProcess:
     async def start(self) -> None:
         """Open the listeners and start the actors; raises :class:`HostError`."""
         addresses = listen_addresses(self.config)
+        self._client_tls = self._store_only.client_tls if self._store_only else client_tls(self.config, self.folder)
         keyring = None if self._is_agent or self._store_only else keyring_file(self.config, self.folder)
         unsealing = self._loop.run_in_executor(None, keyring.open) if keyring is not None else None
         rng = RealRng()
@@ -139,6 +145,9 @@ class HostProcess:
             problems = self.actors.system.problems
             self._self_check = SelfCheck(problems, self.folder, not self._is_agent, self._certificate_end)
             self._run(self._self_check.run())
+            if self._client_tls is not None and not self.config.tls_certificate:
+                identity, status = IdentityFolder(self.folder / "identity"), partial(ask, self.actors.raft, Status())
+                self._run(ServerCertificate(identity, tls_names(self.config), status, self._ask_control).run())
             await self._serve_clients(addresses)
             self._run(self._exchange_addresses())
         else:  # as etcd: no client is served before this member's addresses are known
@@ -146,26 +155,29 @@ class HostProcess:
 
     async def _open_transport(self, rng: RealRng) -> None:
         member, identity_dir = self.membership, self.folder / "identity"
-        server_tls = client_tls = None
+        listening = dialing = None
         if member.secure:
-            server_tls, client_tls = tls.server_context(identity_dir), tls.client_context(identity_dir)
+            listening, dialing = tls.server_context(identity_dir), tls.client_context(identity_dir)
             self._keeper = CertificateKeeper(
                 IdentityFolder(identity_dir),
                 member.machine,
                 member.role,
-                (server_tls, client_tls),
+                (listening, dialing),
                 lambda: ask(self.actors.raft, Status()),
                 self._ask_control,
                 self._record_changed,
             )
         role = AGENT if self._is_agent else MACHINE
         self.net = TcpNet(
-            self._loop, member.cluster, member.machine, rng.token(), rng.below, server_tls, client_tls, role
+            self._loop, member.cluster, member.machine, rng.token(), rng.below, listening, dialing, role, self._peer_tls
         )
-        try:
-            await self.net.serve(*resolve(self.config.transport))
-        except OSError as error:
-            raise HostError(f"--transport {self.config.transport}: {error.strerror or error}") from None
+        told = self._store_only.peer_addresses if self._store_only is not None else ()
+        for address in told or (self.config.transport,):
+            try:
+                await self.net.serve(*resolve(address))
+            except OSError as error:
+                flag = "--listen-peer-urls" if told else "--transport"
+                raise HostError(f"{flag} {address}: {error.strerror or error}") from None
 
     async def _ask_control(self, machine: str, command: Command) -> Any:
         """Send a command to a machine's control actor, and return its answer."""
@@ -182,6 +194,8 @@ class HostProcess:
     def _ports(self, rng: RealRng, keyring: SealedFile | None) -> Ports:
         """Build the ports that the actors are given."""
         self._host_ports = HostPorts(self.config, self.folder, self.membership, self._reboot)
+        if self._store_only is not None:
+            return self._host_ports.for_store(rng, self.net)
         return self._host_ports.for_actors(rng, self.net, keyring)
 
     def _boot(self, ports: Ports, addresses: list[tuple[str, int]]) -> HostActors:
@@ -206,7 +220,7 @@ class HostProcess:
         """Publish this host's addresses, and save those of the other members."""
         raft, member = self.actors.raft, self.membership
         if not self._is_agent:
-            await publish_addresses(raft, self.folder, member, self.config.member, may_promote=False)
+            await publish_addresses(raft, self.folder, member, member_of(self.config), may_promote=False)
             return
         try:
             await check_agent(raft, member.machine, self.config)
@@ -229,6 +243,10 @@ class HostProcess:
         api = ClientApi(self.config, self.folder, self.membership, addresses, self._store_only is None, self.end)
         if self._store_only is not None:
             api = replace(api, settings=self._store_only.api)
+        api = replace(api, tls=self._client_tls, has_peer_tls=self._peer_tls is not None)
+        certificates = {"client": self._client_tls.files} if self._client_tls is not None else {}
+        certificates |= {"peer": self._peer_tls.server} if self._peer_tls is not None else {}
+        sources.append(partial(expiry_metrics, certificates))
         await api.serve(self.actors, make_exporter(self.actors, self.net, *sources))
 
 
@@ -271,7 +289,7 @@ def serve(config: HostConfig, folder: Path, membership: Membership, store_only: 
         await host.start()
         _write_pid(folder / "host.pid")
         garbage_collector.tune()
-        logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, ", ".join(config.client))
+        logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, config.listeners)
         error = await host.ended
         await host.stop()
         return host.exit_status if error is None else _failed(config, error)

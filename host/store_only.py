@@ -14,9 +14,11 @@ from typing import Any
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import PeerSettings
+from gateway.http.tls import ClientTls
 from gateway.settings import ApiSettings
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
+from transport.peer_tls import PeerTls
 
 from .config import HostConfig
 from .membership import HostError, Membership, write_founding
@@ -32,13 +34,19 @@ class StoreOnly:
     settings: PeerSettings
     urls: str  # the client URLs that this member advertises, separated by commas
     api: ApiSettings = field(default_factory=ApiSettings)
+    #: where it listens for other members; by default at the address that it advertises
+    peer_addresses: tuple[str, ...] = ()
+    peer_tls: PeerTls | None = None
+    client_tls: ClientTls | None = None
 
 
-def found(config: HostConfig, folder: Path, founders: dict[str, str], token: str) -> Membership:
+def found(
+    config: HostConfig, folder: Path, founders: dict[str, str], token: str, tls: PeerTls | None = None
+) -> Membership:
     """Become a founding member of a new cluster; ``founders``: peer addresses by name.  Raises :class:`HostError`."""
     cluster = _digest(token)
     machine = _digest(cluster, config.transport)
-    for status in _statuses_of_others(config, founders):
+    for status in _statuses_of_others(config, founders, tls, []):
         if any(member["id"] == machine and member["seen"] for member in status["members"]):
             raise HostError(
                 f"member {machine} has already been bootstrapped, and {folder} is empty: a member that has "
@@ -51,31 +59,37 @@ def found(config: HostConfig, folder: Path, founders: dict[str, str], token: str
     return membership
 
 
-def join(config: HostConfig, folder: Path, peers: dict[str, str]) -> Membership:
+def join(config: HostConfig, folder: Path, peers: dict[str, str], tls: PeerTls | None = None) -> Membership:
     """Become the member that was added to a running cluster with this host's address.  Raises :class:`HostError`."""
     own = config.transport
-    status = next(_statuses_of_others(config, peers), None)
+    failures: list[str] = []
+    status = next(_statuses_of_others(config, peers, tls, failures), None)
     if status is None:
-        raise HostError("--initial-cluster-state existing: no other member answers")
-    added = [member["id"] for member in status["members"] if member["address"] == own]
+        raise HostError("; ".join(["--initial-cluster-state existing: no other member answers", *failures]))
+    spellings = (own, own.replace("127.0.0.1:", "localhost:"))
+    added = [member["id"] for member in status["members"] if member["address"] in spellings]
     if not added:
-        raise HostError(f"--initial-cluster-state existing: no member was added with the peer URL http://{own}")
-    seeds = {member["id"]: member["address"] for member in status["members"] if member["address"] != own}
+        url = f"{'https' if tls else 'http'}://{own}"
+        raise HostError(f"--initial-cluster-state existing: no member was added with the peer URL {url}")
+    seeds = {member["id"]: member["address"] for member in status["members"] if member["id"] != added[0]}
     membership = Membership(added[0], status["name"], secure=False, wants_vote=True, seeds=seeds)
     membership.save(folder)
     return membership
 
 
-def _statuses_of_others(config: HostConfig, peers: dict[str, str]) -> Iterator[dict[str, Any]]:
-    """Ask the other peers for the cluster's status, one at a time; those that do not answer are skipped."""
+def _statuses_of_others(
+    config: HostConfig, peers: dict[str, str], tls: PeerTls | None, failures: list[str]
+) -> Iterator[dict[str, Any]]:
+    """Ask the other peers for the cluster's status, one at a time; those that do not answer add to ``failures``."""
     for name, address in peers.items():
         if name == config.name:
             continue
         try:
-            client = Client([address], Credentials())
+            client = Client([address], tls.client.context() if tls is not None else Credentials())
             status = client.ask(cluster_verbs.STATUS(), ASK_S)
             client.close()
-        except (ClientTimeout, UnreachableError, RemoteError):
+        except (ClientTimeout, UnreachableError, RemoteError) as error:
+            failures.append(f"{name}: {error}")
             continue
         yield status
 

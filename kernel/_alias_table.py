@@ -338,7 +338,7 @@ NAMES = {
     "cli.deploy_commands:unit_plan": "cli.commands.plan:unit_plan",
     "cli.engine:Engine": "cli.demo.engine:DemoEngine",
     "cli.etcd:ASK_S": "host.store_only:ASK_S",
-    "cli.etcd:address_of": "cli.etcd_flags.member:address_of",
+    "cli.etcd:address_of": "cli.etcd_flags.urls:address_of",
     "cli.etcd:history_of": "cli.etcd_flags.history:history_of",
     "cli.etcd:parse": "cli.etcd_flags.parsing:parse",
     "cli.etcd:peer_settings": "cli.etcd_flags.member:peer_settings",

@@ -86,6 +86,12 @@ CATALOGUE = {
         Metric(
             "gauge", "argosy_certificate_remaining_seconds", "Seconds until a certificate expires.", ("certificate",)
         ),
+        Metric(
+            "gauge",
+            "argosy_tls_remaining_seconds",
+            "Seconds until the certificate for clients, or for peers of the executable etcd, expires.",
+            ("certificate",),
+        ),
         Metric("counter", "argosy_http_requests", "HTTP requests by method.", ("method",)),
         Metric("gauge", "argosy_http_connections", "Open connections of HTTP clients."),
         Metric("counter", "argosy_http_cut_off", "Streams that were closed because their reader was too slow."),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 from dataclasses import dataclass
+from ipaddress import ip_address
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -25,8 +26,24 @@ AUTHORITY_DAYS = 3650
 SUCCESSOR_DAYS = 2 * CERTIFICATE_DAYS + 60
 #: Authorities that are trusted at a time.
 AUTHORITIES_MAX = 8
+#: The names by which every machine reaches itself.
+LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
+#: The role in a certificate for HTTP and gRPC clients to verify; no peer of the transport has it.
+SERVER = "server"
 #: Errors of reading a certificate, a request or a key.
 _UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion)
+#: Strict clients, such as Python's from 3.13 on, require it of an authority.
+_SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 def utc_now() -> datetime.datetime:
@@ -69,6 +86,7 @@ def make_authority(cluster: str, now: datetime.datetime | None = None) -> tuple[
         .not_valid_before(start)
         .not_valid_after(end)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_SIGNS_CERTIFICATES, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
@@ -108,12 +126,52 @@ def sign(
     authority: bytes, authority_key: bytes, request: bytes, common: str, role: str, now: datetime.datetime | None = None
 ) -> bytes:
     """A certificate for the request's key; name and role are the signer's decision."""
+    usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+    return _sign(authority, authority_key, request, _name(common, role), [usages], now)
+
+
+def sign_server(
+    authority: bytes, authority_key: bytes, request: bytes, hosts: list[str], now: datetime.datetime | None = None
+) -> bytes:
+    """A certificate that proves a server to be one of ``hosts``, and is good for nothing else."""
+    extensions = [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), alternative_names(hosts)]
+    return _sign(authority, authority_key, request, _name(SERVER, SERVER), extensions, now)
+
+
+def alternative_names(hosts: list[str]) -> x509.SubjectAlternativeName:
+    """The extension for some IP addresses and host names; raises :class:`IdentityError`."""
+    names: list[x509.GeneralName] = []
+    for host in dict.fromkeys(hosts):
+        try:
+            names.append(x509.IPAddress(ip_address(host)))
+        except ValueError:
+            if not host.isascii():
+                raise IdentityError(f"the host name {host!r} is not in ASCII") from None
+            names.append(x509.DNSName(host))
+    return x509.SubjectAlternativeName(names)
+
+
+def is_of_cluster(certificate: bytes) -> bool:
+    """Whether the authority of some cluster has signed a certificate, by its issuer's name."""
+    issuer = _authorities(certificate)[0].issuer
+    fields = (NameOID.ORGANIZATION_NAME, NameOID.ORGANIZATIONAL_UNIT_NAME)
+    return [name.value for field in fields for name in issuer.get_attributes_for_oid(field)] == ["argosy", "authority"]
+
+
+def _sign(
+    authority: bytes,
+    authority_key: bytes,
+    request: bytes,
+    subject: x509.Name,
+    extensions: list[x509.ExtensionType],
+    now: datetime.datetime | None,
+) -> bytes:
     issuer = x509.load_pem_x509_certificate(authority)
     csr = _load_request(request)
     start, end = _validity(CERTIFICATE_DAYS, now)
-    certificate = (
+    builder = (
         x509.CertificateBuilder()
-        .subject_name(_name(common, role))
+        .subject_name(subject)
         .issuer_name(issuer.subject)
         .public_key(csr.public_key())
         .serial_number(x509.random_serial_number())
@@ -121,15 +179,13 @@ def sign(
         .not_valid_after(min(end, issuer.not_valid_after_utc))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False
-        )
-        .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.public_key()),  # type: ignore[arg-type]
             critical=False,
         )
-        .sign(_load_key(authority_key), hashes.SHA256())
     )
-    return certificate.public_bytes(serialization.Encoding.PEM)
+    for extension in extensions:
+        builder = builder.add_extension(extension, critical=False)
+    return builder.sign(_load_key(authority_key), hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 def issue(authority: bytes, authority_key: bytes, common: str, role: str) -> Identity:

@@ -16,7 +16,6 @@ from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
-from .peer_tls import PeerTls, wrong_host
 from .subjects import subject_of
 from .tls import Identity, identity_of, use
 
@@ -47,7 +46,7 @@ class Client:
     def __init__(
         self,
         endpoints: list[str],
-        credentials: Credentials | Identity | PeerTls,
+        credentials: Credentials | Identity | ssl.SSLContext,
         guest: bool = False,
         machine: tuple[str, str] | None = None,
     ) -> None:
@@ -125,7 +124,7 @@ class Client:
             subject = subject_of(wrapped.getpeercert())
             if subject is None or subject.is_of_cluster:
                 identity = identity_of(wrapped.getpeercert())
-            elif refusal := wrong_host(subject, host):  # a member of the executable etcd
+            elif refusal := subject.wrong_host(host):  # a member of the executable etcd
                 raise ValueError(refusal)
         self._reader = FrameReader()
         self._socket.sendall(frame(self._hello.encode()))
@@ -136,8 +135,8 @@ class Client:
 
     def _context(self) -> ssl.SSLContext | None:
         files = self._credentials
-        if isinstance(files, PeerTls):
-            return files.client.context()
+        if isinstance(files, ssl.SSLContext):
+            return files
         if isinstance(files, Credentials) and files.authority is None and not self._guest:
             return None
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

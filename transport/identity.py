@@ -66,10 +66,18 @@ class IdentityFolder:
     def sign(self, request: bytes, name: str, role: str) -> bytes:
         """A certificate for the key of a signing request; raises :class:`CannotSignError`."""
         now = self._clock()
+        return ca.sign(*self._signer(now), request, name, role, now)
+
+    def sign_server(self, request: bytes, hosts: list[str]) -> bytes:
+        """Likewise, for a server with these addresses and names."""
+        now = self._clock()
+        return ca.sign_server(*self._signer(now), request, hosts, now)
+
+    def _signer(self, now: datetime.datetime) -> tuple[bytes, bytes]:
         signer = ca.signer(self.certificates, self.keys, now)
         if signer is None:
             raise CannotSignError
-        return ca.sign(*signer, request, name, role, now)
+        return signer
 
     def holder(self, certificate: bytes, request: bytes) -> tuple[str, str]:
         """(name, role) of a certificate whose key signed the request; raises :class:`IdentityError`."""

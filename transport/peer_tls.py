@@ -32,7 +32,7 @@ class PeerTls:
         """Why the member that was dialed at ``host`` is not accepted; empty if it is."""
         if subject is None:  # not verified, as configured
             return ""
-        return wrong_host(subject, host) or self.client.refusal(subject)
+        return subject.wrong_host(host) or self.client.refusal(subject)
 
     async def refusal_of_client(self, subject: Subject | None, address: str) -> str:
         """Why a link from an IP address is not accepted; empty if it is."""
@@ -53,12 +53,6 @@ class PeerTls:
             f"a peer connects from {address} with a certificate for {subject.names}; add the address to it, "
             "or pass --peer-skip-client-san-verification"
         )
-
-
-def wrong_host(subject: Subject, host: str) -> str:
-    """Why a certificate is not for the host that was dialed; empty if it is."""
-    is_right = subject.is_for(host) or (host == "127.0.0.1" and subject.is_for("localhost"))  # as which it is stored
-    return "" if is_right else f"the certificate at {host} is for {subject.names}"
 
 
 async def _resolves_to(subject: Subject, address: str) -> bool:

@@ -31,12 +31,19 @@ class Subject:
         label, _, parent = name.partition(".")
         return name in self.dns_names or bool(label and parent and f"*.{parent}" in self.dns_names)
 
+    def wrong_host(self, host: str) -> str:
+        """Why it is not for a host that was dialed; empty if it is.  Members store localhost as 127.0.0.1."""
+        is_right = self.is_for(host) or (host == "127.0.0.1" and self.is_for("localhost"))
+        return "" if is_right else f"the certificate at {host} is for {self.names}"
+
 
 def subject_of(certificate: Any) -> Subject | None:
     """None if the other side has sent no certificate, or it was not verified."""
     if not certificate:
         return None
-    subject, issuer = (dict(pair for part in certificate.get(key, ()) for pair in part) for key in ("subject", "issuer"))
+    subject, issuer = (
+        dict(pair for part in certificate.get(key, ()) for pair in part) for key in ("subject", "issuer")
+    )
     names = certificate.get("subjectAltName", ())
     addresses = (_address(value.strip()) for kind, value in names if kind == "IP Address")
     return Subject(

@@ -451,7 +451,9 @@ class TcpNet:
         except ssl.SSLError as error:
             refusal = f"TLS with {address} failed: {describe(error)}"
         except TimeoutError:
-            refusal = f"TLS with {address}, and looking up the names in its certificate, took over {HANDSHAKE_S_MAX:g} s"
+            refusal = (
+                f"TLS with {address}, and looking up the names in its certificate, took over {HANDSHAKE_S_MAX:g} s"
+            )
         if refusal:
             self._strangers.pop(link, None)
             self.refuse(link, refusal)

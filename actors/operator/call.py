@@ -60,6 +60,9 @@ class Authority(Protocol):
     def sign(self, request: bytes, name: str, role: str) -> bytes:
         """Issue a certificate for a signing request."""
 
+    def sign_server(self, request: bytes, hosts: list[str]) -> bytes:
+        """Issue a certificate for a server with these addresses and names."""
+
     def holder(self, certificate: bytes, request: bytes) -> tuple[str, str]:
         """(name, role) in a certificate that is valid and whose key signed the request."""
 

@@ -34,7 +34,14 @@ from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
 #: The verbs that an agent may send to the control actor of another machine.
-AGENTS_VERBS = ("authority", "certificate.renew", "host.chunks", "image.unused", blob.READ_HERE.name)
+AGENTS_VERBS = (
+    "authority",
+    "certificate.renew",
+    "certificate.server",
+    "host.chunks",
+    "image.unused",
+    blob.READ_HERE.name,
+)
 #: The verbs that a client without a certificate may send.
 GUESTS_VERBS = ("authority", "join")
 #: The groups of commands that answer from the mirrors.

@@ -209,6 +209,7 @@ _ROWS = (
     _define(identity_verbs.AUTHORITY, LOOK, identity.show_authority),
     _define(identity_verbs.AUTHORITY_KEYS, ADMINISTER, identity.show_keys),
     _define(identity_verbs.RENEW, LOOK, identity.renew),
+    _define(identity_verbs.SERVER, ADMINISTER, identity.sign_server),
     # access and secrets
     _define(access_verbs.GRANT, ADMINISTER, access.grant),
     _define(access_verbs.REVOKE, ADMINISTER, access.revoke),

@@ -74,6 +74,15 @@ def cluster_status(session: ClientSession) -> Answer:
     return Answer(status, *parts)
 
 
+@cluster.command("authority")
+@pass_session
+def cluster_authority(session: ClientSession) -> None:
+    """Print the cluster's authority, for clients of addresses with TLS."""
+    from actors.operator.verbs import identity as identity_verbs
+
+    click.echo(session.call(identity_verbs.AUTHORITY())["certificate"].decode(), nl=False)
+
+
 @cluster.command("remove")
 @click.argument("name")
 @click.pass_context

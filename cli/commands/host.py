@@ -61,4 +61,4 @@ def check_config(file: str) -> None:
         config = load(file, {}, warn)
     except ConfigError as error:
         die(str(error), USAGE)
-    click.echo(f"{file}: host {config.name}, transport {config.transport}, HTTP {', '.join(config.client)}")
+    click.echo(f"{file}: host {config.name}, transport {config.transport}, HTTP {config.listeners}")

@@ -42,10 +42,10 @@ def kv_get(session: ClientSession, key: str, stale: bool) -> Answer:
 
 
 def _http_get(session: ClientSession, key: str) -> str:
-    from ..kv.keys import HttpKeys, SourceError
+    from ..kv.keys import SourceError, http_keys
 
     try:
-        values = HttpKeys(session.endpoint).read(key)[1]
+        values = http_keys(session).read(key)[1]
     except SourceError as error:
         die(f"{session.endpoint}: {error}", UNREACHABLE)
     if key not in values:

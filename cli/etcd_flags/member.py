@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from actors.replica.state import TICK_S, PeerSettings
 from brain.raft import Settings
 from host import store_only
 from host.config import HostConfig
 from host.membership import HostError, Membership
-from kernel.host_port import host_of, is_loopback, join_host_port
+from transport.peer_tls import PeerTls
 
+from .urls import CLIENT_FLAGS, address_of, has_peer_tls, listed, own_peer_urls
 from .values import Flag, Flags, Kind
 
 FLAGS = (
@@ -34,34 +34,31 @@ FLAGS = (
 )
 
 
-def address_of(flag: str, url: str) -> str:
-    """``HOST:PORT`` of a URL; raises :class:`HostError`."""
-    try:
-        parts = urlsplit(url)
-        scheme, host, port = parts.scheme, parts.hostname, parts.port
-    except ValueError:
-        scheme, host, port = "", None, None
-    if scheme != "http" or not host or port is None:
-        raise HostError(f"--{flag}: {url!r} is not http://HOST:PORT")
-    return join_host_port("127.0.0.1" if host == "localhost" else host, port)
+def peer_addresses(flags: Flags) -> tuple[str, ...]:
+    """Where this member listens for others; raises :class:`HostError`."""
+    addresses = tuple(dict.fromkeys(address_of("listen-peer-urls", url) for url in own_peer_urls(flags)))
+    if not addresses:
+        raise flags.invalid("listen-peer-urls", "a list of URLs")
+    return addresses
 
 
 def host_config(flags: Flags) -> HostConfig:
     """The member's name, data directory and addresses; raises :class:`HostError`."""
-    listen = address_of("listen-peer-urls", flags.text("listen-peer-urls"))
-    advertised = flags.text("initial-advertise-peer-urls")
-    own = address_of("initial-advertise-peer-urls", advertised) if advertised else listen
-    if not is_loopback(host_of(listen)):
-        raise HostError(
-            f"--listen-peer-urls: {listen} is not on loopback, and these peers have no TLS; "
-            "'argosy start' makes a cluster over a network, with certificates"
-        )
-    clients = [
-        address_of(flag, url) for flag in ("listen-client-urls", "listen-client-http-urls") for url in flags.words(flag)
-    ]
+    advertised = [address_of("initial-advertise-peer-urls", url) for url in flags.words("initial-advertise-peer-urls")]
+    if len(set(advertised)) > 1:
+        raise flags.invalid("initial-advertise-peer-urls", "one URL; a member has one peer URL here")
+    own = advertised[0] if advertised else peer_addresses(flags)[0]
+    has_peer_tls(flags)
     name = flags.text("name")
-    folder = Path(flags.text("data-dir") or f"{name}.etcd").absolute()
-    return HostConfig(name=name, data_dir=str(folder), transport=own, client=clients)
+    return HostConfig(
+        name=name,
+        data_dir=str(Path(flags.text("data-dir") or f"{name}.etcd").absolute()),
+        transport=own,
+        client=[address for flag in CLIENT_FLAGS for address in listed(flags, flag, with_tls=False)],
+        client_tls=[address for flag in CLIENT_FLAGS for address in listed(flags, flag, with_tls=True)],
+        insecure=True,  # as etcd, with a warning
+        private_network=False,
+    )
 
 
 def client_urls(flags: Flags) -> str:
@@ -103,11 +100,12 @@ def founders_of(flags: Flags, own: str) -> dict[str, str]:
             raise HostError(f"--initial-cluster: {name!r} comes twice; a member has one peer URL here")
         founders[name] = address_of("initial-cluster", url)
     if founders.get(own_name) != own:
-        raise HostError(f"--initial-cluster: it has no {own_name}=http://{own}, which this member is told to be")
+        url = f"{'https' if has_peer_tls(flags) else 'http'}://{own}"
+        raise HostError(f"--initial-cluster: it has no {own_name}={url}, which this member is told to be")
     return founders
 
 
-def settle_membership(flags: Flags, config: HostConfig, folder: Path) -> Membership:
+def settle_membership(flags: Flags, config: HostConfig, folder: Path, tls: PeerTls | None = None) -> Membership:
     """This member's identity: from its directory, as a founding member, or as a member that was added."""
     known = Membership.load(folder)
     if known is not None:
@@ -115,7 +113,7 @@ def settle_membership(flags: Flags, config: HostConfig, folder: Path) -> Members
     founders = founders_of(flags, config.transport)
     match flags.text("initial-cluster-state"):
         case "new":
-            return store_only.found(config, folder, founders, flags.text("initial-cluster-token"))
+            return store_only.found(config, folder, founders, flags.text("initial-cluster-token"), tls)
         case "existing":
-            return store_only.join(config, folder, founders)
+            return store_only.join(config, folder, founders, tls)
     raise flags.invalid("initial-cluster-state", "new or existing")

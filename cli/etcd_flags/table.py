@@ -87,13 +87,13 @@ HARMLESS: tuple[Flag, ...] = (
     ),
     *_alike(TEXT, "logger log-package-levels", "there is one logger, with one level"),
     *_alike(TEXT, "warning-apply-duration warning-unary-request-duration", "slow requests show in the metrics"),
+    *tls.HARMLESS,
     *_alike(TEXT, "election-tick-advance min-time", "it is not a flag of etcd"),
 )
 
 #: Accepted only with their defaults.
 REFUSED: tuple[Flag, ...] = (
     *_alike(TEXT, "discovery discovery-srv discovery-token discovery-endpoints", _NO_DISCOVERY),
-    *tls.REFUSED,
 )
 
 FLAGS: dict[str, Flag] = {flag.name: flag for flag in (*EFFECTIVE, *HARMLESS, *REFUSED)}

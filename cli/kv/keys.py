@@ -5,16 +5,18 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import ssl
 from dataclasses import dataclass
 from typing import Any, Protocol
 from urllib.parse import quote, urlsplit
 
 from actors.operator.command import Command
 from actors.operator.verbs import kv as kv_verbs
+from transport import tls
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import ClientSession
+from ..session import USAGE, ClientSession, die
 
 #: Seconds that a long poll waits for changes, and that any other request may take.
 POLL_S, ANSWER_S = 20.0, 10.0
@@ -53,13 +55,31 @@ class KeySource(Protocol):
 
 def keys_of(session: ClientSession) -> KeySource:
     """The keys of the cluster that a session is for."""
-    return HttpKeys(session.endpoint) if session.is_http else TransportKeys(session)
+    return http_keys(session) if session.is_http else TransportKeys(session)
+
+
+def http_keys(session: ClientSession) -> HttpKeys:
+    """The keys at a session's HTTP endpoint.  With TLS, the system's and the context's authorities are trusted."""
+    if not session.endpoint.startswith("https://"):
+        return HttpKeys(session.endpoint)
+    from transport import ca
+
+    context, identity = ssl.create_default_context(), session.identity()
+    try:
+        if identity is not None and ca.is_of_cluster(identity.certificate):  # an operator is not a user
+            context.load_verify_locations(cadata=identity.authority.decode())
+        elif identity is not None:
+            tls.use(context, identity)
+    except (ssl.SSLError, tls.IdentityError, ValueError) as error:
+        die(f"the context's certificates cannot be used: {error}", USAGE)
+    return HttpKeys(session.endpoint, context)
 
 
 class HttpKeys:
     """Through etcd's v2 API, with the token of the unit that this runs in."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, context: ssl.SSLContext | None = None) -> None:
+        self._context = context
         parts = urlsplit(endpoint)
         self._address = (parts.hostname or "127.0.0.1", parts.port or 4001)
         token = os.environ.get("ARGOSY_TOKEN")
@@ -68,6 +88,8 @@ class HttpKeys:
     def _get(self, key: str, query: str, timeout: float) -> tuple[int, dict[str, Any], int]:
         """(status, body, revision); raises ``TimeoutError``."""
         connection = http.client.HTTPConnection(*self._address, timeout=timeout)
+        if self._context is not None:
+            connection = http.client.HTTPSConnection(*self._address, timeout=timeout, context=self._context)
         try:
             connection.request("GET", f"/v2/keys{quote(key.rstrip('/'))}?{query}", headers=self._headers)
             reply = connection.getresponse()

@@ -60,13 +60,14 @@ def _name_of(user: int) -> str:
         return f"uid {user}"
 
 
-def foreign(method: str, host: str, origin: str, names: frozenset[str]) -> str:
+def foreign(method: str, host: str, origin: str, names: frozenset[str] | None) -> str:
     """Why a request is refused that another web site may have sent; empty if it is not.
 
-    ``names``: the names, in lower case, by which clients may call this host besides its addresses.
+    ``names``: the names, in lower case, by which clients may call this host besides its addresses; None with
+    TLS, where a browser has compared the name with the certificate.
     ``host`` is empty for HTTP/1.0 and gRPC, which no browser speaks.
     """
-    if host and not _is_known(host, names):
+    if host and names is not None and not _is_known(host, names):
         return (
             f"Host {host[:100]!r} is not a name of this host: use its address or localhost, "
             "or set the name with --advertise"

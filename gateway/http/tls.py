@@ -4,12 +4,14 @@ The event loop's own TLS would defeat the server's limits: it hides handshakes, 
 transport, cannot close half a connection, and sends no alert to a refused client.  Here everything is encrypted and
 decrypted at once, so the only buffer is that of the socket's transport, as without TLS.
 """
+# ruff: noqa: D102 - the methods of asyncio's protocols and transports
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import ssl
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -44,6 +46,10 @@ class ClientTls:
     names_users: bool = False
     #: when a refusal may be logged again, by the loop's clock
     quiet_until: float = 0.0
+
+
+#: The addresses that have TLS.
+TlsAddresses = Mapping[tuple[str, int], ClientTls]
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):

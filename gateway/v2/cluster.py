@@ -19,7 +19,7 @@ def machines(call: AdminCall, _: list[str]) -> None:
     """``/v2/machines``: every client URL."""
 
     def done(status: ReplicaStatus) -> None:
-        found = members.members_of(status, call.backend.secure)
+        found = call.backend.shown(members.members_of(status, call.backend.secure), call.request.caller)
         urls = sorted(url for member in found for url in member.client_urls)
         call.request.answer(200, ", ".join(urls).encode(), "text/plain; charset=utf-8", call.headers())
 
@@ -30,7 +30,7 @@ def members_get(call: AdminCall, rest: list[str]) -> None:
     """``/v2/members`` and ``/v2/members/leader``."""
 
     def done(status: ReplicaStatus) -> None:
-        found = members.members_of(status, call.backend.secure)
+        found = call.backend.shown(members.members_of(status, call.backend.secure), call.request.caller)
         if rest == ["leader"]:
             if not status.leader:
                 raise HttpError(503, "During election")
@@ -50,7 +50,7 @@ def members_post(call: AdminCall, rest: list[str]) -> None:
         raise HttpError(400, 'a member to add is {"peerURLs": [URL]}')
 
     def add(status: ReplicaStatus) -> None:
-        change = members.addition(members.members_of(status, call.backend.secure), urls, call.backend.secure)
+        change = members.addition(members.members_of(status, call.backend.secure), urls, call.backend.signs)
         new = members.Member(change.member, "", urls, [], True)
         call.ask(change, lambda _: call.reply(_member_json(new), 201))
 

@@ -52,11 +52,12 @@ _NO_FORM: Final = Form("", b"", "")
 
 
 def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
-    """``then(known, user)``: the result of Basic authentication; an anonymous caller is known, with no user."""
+    """``then(known, user)``: the user of a password, else of a certificate; anonymous callers are known."""
     needed = backend.access.state().enabled and not request.caller.administrator
     header = request.header("authorization") if needed else ""
     if not header:
-        then(True, None)
+        certified = request.caller.certified if needed else ""
+        then(True, certified if certified and certified in backend.access.state().users else None)
         return
     given = basic(header)
     if given is None:

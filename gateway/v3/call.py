@@ -38,7 +38,7 @@ class Call:
     # -- the caller ----------------------------------------------------------------------------
 
     def identify(self) -> None:
-        """Find the user by the token; raises for an invalid token, and for none unless the guest role exists."""
+        """Find the user by token, else by certificate; raises for an invalid token, and for neither without guests."""
         state = self.backend.access.state()
         if not state.enabled or self.exchange.caller.administrator:
             return
@@ -49,8 +49,10 @@ class Call:
             self.user = self.backend.access.user_of(token)
             if self.user is None:
                 raise auth_error("invalid auth token")
+        elif (certified := self.exchange.caller.certified) and certified in state.users:
+            self.user = certified
         elif auth.GUEST not in state.roles:
-            raise auth_error("user name is empty")
+            raise auth_error("permission denied" if certified else "user name is empty")
 
     def need(self, what: str, key: bytes, end: bytes | None = None) -> None:
         """Raise unless the caller may read (r) or write (w) the range."""

@@ -37,14 +37,15 @@ def member_list(call: Call, _: Message) -> None:
 
 def _reply_members(call: Call, found: list[members.Member], **fields: object) -> None:
     header = {k: v for k, v in call.header().items() if k != "revision"}
-    call.exchange.answer_document({"header": header, **fields, "members": [_member(m) for m in found]})
+    shown = call.backend.shown(found, call.exchange.caller)
+    call.exchange.answer_document({"header": header, **fields, "members": [_member(m) for m in shown]})
 
 
 def member_add(call: Call, m: Message) -> None:
     """``/cluster/member/add``: the new one votes once it runs and has caught up."""
 
     def add(found: list[members.Member]) -> None:
-        change = members.addition(found, m["peerURLs"], call.backend.secure)
+        change = members.addition(found, m["peerURLs"], call.backend.signs)
         new = members.Member(change.member, "", m["peerURLs"], [], True)
         call.ask(change, lambda _: _reply_members(call, [*found, new], member=_member(new)))
 

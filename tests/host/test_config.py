@@ -55,6 +55,12 @@ FORMS: dict[str, tuple[tuple[str, Any], tuple[str, Any], tuple[Any, Any]]] = {
         ("store-ca", "store-certificate", "store-key", "store-user", "store-password"),
         (('"/a"', "/a"), ("/b", "/b"), ("/c", "/c")),
     ),
+    "client-tls": (('["a:1"]', ["a:1"]), ("b:1,c:1", ["b:1", "c:1"]), (("d:1",), ["d:1"])),
+    "tls-name": (('["a"]', ["a"]), ("b,c", ["b", "c"]), (("d",), ["d"])),
+    "tls-client-required": (("false", False), ("no", False), (False, False)),
+    **dict.fromkeys(
+        ("tls-certificate", "tls-key", "tls-client-ca", "tls-crl"), (('"/a"', "/a"), ("/b", "/b"), ("/c", "/c"))
+    ),
     "supervisor": (('"systemd"', "systemd"), ("auto", "auto"), ("built-in", "built-in")),
     "open-keys": (("false", False), ("no", False), (False, False)),
     **dict.fromkeys(("ingress-http", "ingress-https"), (('":1"', ":1"), ("[::1]:2", "[::1]:2"), (":3", ":3"))),
@@ -73,6 +79,8 @@ WITH = {key: _STORE for key in FORMS if key.startswith("store")} | {
     "store-certificate": {**_STORE, "store-key": "/k"},
     "store-key": {**_STORE, "store-certificate": "/c"},
 }
+_TLS = {"client-tls": "a:1", "tls-certificate": "/c", "tls-key": "/k", "tls-client-ca": "/ca"}
+WITH |= {key: _TLS for key in FORMS if key.startswith("tls-")}
 
 
 @pytest.mark.parametrize("key", FORMS)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from brain.store import Store
+from fleet.cluster import server_names
 from fleet.records import AGENTS, REMOVED, TOKENS, AgentRecord, JoinToken, key_of
 from fleet.version import VERSION
 from kernel._aliases import keep_old_names
@@ -24,7 +25,7 @@ from ...replica.messages import ChangeConfig
 from ..access import granted_in, of_certificate
 from ..arguments import Arguments
 from ..call import Authority, Call
-from ..verbs.identity import CertificateArguments, JoinArguments, TokenArguments
+from ..verbs.identity import CertificateArguments, JoinArguments, ServerArguments, TokenArguments
 
 #: Shortest and longest time that a join token is valid, in seconds.
 TOKEN_S_MIN, TOKEN_S_MAX = 60, 7 * 86400
@@ -161,7 +162,7 @@ async def _welcome(call: Call, token: JoinToken, certificate: bytes) -> Joined:
 # -- certificates --------------------------------------------------------------------------------------
 
 
-def _holder(call: Call, args: CertificateArguments) -> tuple[str, str]:
+def _holder(call: Call, args: CertificateArguments | ServerArguments) -> tuple[str, str]:
     """The (name, role) in a certificate."""
     try:
         return _authority(call).holder(args.certificate, args.request)
@@ -188,6 +189,32 @@ async def renew(call: Call, args: CertificateArguments) -> dict[str, bytes]:
     if not is_known:
         raise BadRequest(f"certificate: {role} {name} was removed from this cluster")
     return {"certificate": authority.sign(args.request, name, role), "authorities": authority.certificates}
+
+
+class ServerCertificate(Struct):
+    """A certificate for HTTP and gRPC, and the names that it is valid for."""
+
+    certificate: bytes
+    names: list[str]
+
+
+async def sign_server(call: Call, args: ServerArguments) -> ServerCertificate:
+    """Sign the certificate with which a machine serves clients; an agent gets only its own names."""
+    machine, role = _holder(call, args)
+    authority = _signing_authority(call)
+    if problems := server_names.problems(args.names):
+        raise BadRequest(f"names: {problems[0]}")
+    admitted = await call.read(lambda store: store.live.get(key_of(AGENTS, machine)))
+    status = await call.status()
+    if role == AGENT and admitted is not None:
+        names = server_names.of_agent(args.names, AgentRecord.load(admitted.value), status.info.values())
+    elif role == MACHINE and (machine in status.voters or machine in status.learners):
+        names = args.names
+    else:
+        raise BadRequest(f"certificate: {role} {machine} is not a machine of this cluster")
+    if not names:
+        raise BadRequest("names: this machine may have none of them")
+    return ServerCertificate(authority.sign_server(args.request, names), names)
 
 
 async def show_keys(call: Call, args: CertificateArguments) -> dict[str, bytes]:

@@ -34,8 +34,17 @@ class CertificateArguments(Arguments, frozen=True):
     request: bytes
 
 
+class ServerArguments(Arguments, frozen=True):
+    """A machine's certificate and signing request, and the addresses and names by which clients reach it."""
+
+    certificate: bytes
+    request: bytes
+    names: list[str]
+
+
 TOKEN = Verb("cluster.token", TokenArguments)
 JOIN = Verb("join", JoinArguments)
 AUTHORITY = Verb("authority", Arguments)
 AUTHORITY_KEYS = Verb("authority.keys", CertificateArguments)
 RENEW = Verb("certificate.renew", CertificateArguments)
+SERVER = Verb("certificate.server", ServerArguments)
