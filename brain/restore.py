@@ -36,11 +36,24 @@ def replay(opened: Opened) -> tuple[Store, Config]:
     return store, config
 
 
-def refound(store: Store, machine: str, info: tuple[str, str, str]) -> tuple[str, bytes]:
-    """(file name, content) of a founding snapshot with this state and ``machine`` as only voter."""
-    store.revision += JUMP
+def jump(store: Store, revisions: int = JUMP) -> None:
+    """Raise the revision, and compact all history."""
+    store.revision += revisions
     store.forget_until(store.revision)
     store.compact_revision = store.revision
     store.hash = zlib.crc32(b"%d" % store.revision, store.hash)
-    config = Config(frozenset({machine}), info=((machine, info),))
-    return snapshot.file_name(0), snapshot.dump(Meta(0, 0, config), store)
+
+
+def founding_meta(config: Config) -> Meta:
+    """The head of a founding snapshot that has data.
+
+    It stands for an entry of the log.  At index 0, a member that joins would be sent the log alone, without the data.
+    """
+    return Meta(1, 1, config)
+
+
+def refound(store: Store, machine: str, info: tuple[str, str, str]) -> tuple[str, bytes]:
+    """(file name, content) of a founding snapshot with this state and ``machine`` as only voter."""
+    jump(store)
+    meta = founding_meta(Config(frozenset({machine}), info=((machine, info),)))
+    return snapshot.file_name(meta.index), snapshot.dump(meta, store)

@@ -17,6 +17,7 @@ from host.data_directory import check_data
 from host.facts import VERSION
 from host.membership import HostError, lock_directory
 from host.process import serve
+from host.repair import force_new_cluster
 from host.store_only import StoreOnly
 from kernel._aliases import keep_old_names
 
@@ -56,6 +57,14 @@ def run(flags: Flags) -> int:
     for warning in flags.warnings:
         logger.warning("%s", warning)
     membership = member.settle_membership(flags, config, folder, peer_tls)
+    if flags.is_on("force-new-cluster") and (recovered := force_new_cluster(folder, membership)):
+        logger.warning(
+            "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "
+            "the old state is in %s",
+            recovered.was,
+            recovered.revision,
+            recovered.aside,
+        )
     mode = replace(mode, settings=replace(settings, seeds=tuple(membership.seeds.items())))
     return serve(config, folder, membership, mode)
 

@@ -1,48 +1,32 @@
-"""Repairs of a stopped host: rebuild its store, or create a new cluster from its state or from a snapshot."""
+"""Repairs of a stopped host: rebuild its store, or create a new cluster from its state."""
 
 from __future__ import annotations
 
 import json
 import os
 import secrets
+import shutil
 import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from actors.replica.messages import ForwardedChange
-from brain import commands, snapshot
+from brain import commands
 from brain.journal import Journal
 from brain.protocol import EXTERNAL, Config
 from brain.restore import refound, replay
 from brain.store import Store, prefix_end
 from brain.wal import DamagedLogError
-from fleet.cluster.keyring import Keyring
-from fleet.records import (
-    ACCESS,
-    AGENTS,
-    ALIVE,
-    LOCKS,
-    MACHINES,
-    ORDERS,
-    PLACES,
-    REBALANCE,
-    SECRETS,
-    STATES,
-    TOKENS,
-    UNITS,
-    UPDATES,
-    key_of,
-    name_in,
-)
-from fleet.unitfile import parser
-from fleet.unitfile.secrets import secret_of
+from fleet.records import AGENTS, ALIVE, LOCKS, MACHINES, ORDERS, PLACES, REBALANCE, STATES, UPDATES, key_of, name_in
+from kernel._aliases import keep_old_names
+from kernel.atomic_file import sync_directory
 from transport import tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 
 from .config import HostConfig
-from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
+from .membership import HostError, Membership, lock_directory
 
 #: Seconds for one step of a membership change, and for all of them.
 STEP_S, CHANGE_S = 3.0, 30.0
@@ -56,16 +40,6 @@ class Recovered:
     was: int  # the last revision of the old cluster that this host knew
     keys: int
     aside: str  # where the old state is
-
-
-@dataclass(frozen=True, slots=True)
-class Restored:
-    """The new cluster of one host, with the state of a snapshot."""
-
-    revision: int
-    keys: int
-    context: str  # an administrator's context file
-    locked: dict[str, list[str]]  # secrets whose keys are missing, each with the units that need it
 
 
 class _ReadOnlyDisk:
@@ -88,11 +62,15 @@ class _ReadOnlyDisk:
         """Nothing is written."""
 
 
-def _set_aside(folder: Path) -> Path:
-    """Rename the old state; nothing is deleted."""
+def _set_aside(folder: Path, replacement: Path | None = None) -> Path:
+    """Rename the old state, and put a replacement or an empty directory in its place; nothing is deleted."""
     aside = folder.with_name(f"raft.{time.strftime('%Y%m%dT%H%M%S')}")
     os.replace(folder, aside)
-    folder.mkdir(mode=0o700)
+    if replacement is None:
+        folder.mkdir(mode=0o700)
+    else:
+        os.replace(replacement, folder)
+    sync_directory(folder.parent)
     return aside
 
 
@@ -136,25 +114,51 @@ def recover(folder: Path, confirm: str) -> Recovered:
     membership = Membership.load(folder)
     if membership is None:
         raise HostError(f"{folder} belongs to no cluster; --data-dir is the directory of a host that is stopped")
+    store, config = _read_state(folder, membership)
+    info = dict(config.info)[membership.machine]
+    if confirm != info[0]:
+        raise HostError(f"--confirm must be the name of this host, {info[0]}, not {confirm!r}")
+    _check_is_lost(folder, membership, config)
+    recovered = _start_over(folder, membership, store, info)
+    os.close(lock)
+    return recovered
+
+
+def force_new_cluster(folder: Path, membership: Membership) -> Recovered | None:
+    """Make a member whose directory is locked the only one, as etcd's flag does; None if it is that already."""
+    store, config = _read_state(folder, membership)
+    if config.everyone == {membership.machine}:
+        return None
+    return _start_over(folder, membership, store, dict(config.info)[membership.machine])
+
+
+def _read_state(folder: Path, membership: Membership) -> tuple[Store, Config]:
     try:
         store, config = replay(Journal(_ReadOnlyDisk(folder / "raft")).open())
     except (DamagedLogError, OSError) as error:
         raise HostError(f"the state cannot be read: {error}") from None
-    info = dict(config.info).get(membership.machine)
-    if info is None:
+    if membership.machine not in dict(config.info):
         raise HostError("this host is not a member in its own log")
-    if confirm != info[0]:
-        raise HostError(f"--confirm must be the name of this host, {info[0]}, not {confirm!r}")
-    _check_is_lost(folder, membership, config)
+    return store, config
+
+
+def _start_over(folder: Path, membership: Membership, store: Store, info: tuple[str, str, str]) -> Recovered:
+    """Found a cluster of this host alone.  The old state stays in place until the new one is on the disk."""
     last_revision = store.revision
-    _forget_machines(store, membership.machine)
+    forget_machines(store, membership.machine)
     name, data = refound(store, membership.machine, info)
-    aside = _set_aside(folder / "raft")
-    tls.write_private(folder / "raft" / name, data)
-    membership.cluster = secrets.token_hex(16)  # members of the old cluster that return are refused
-    membership.seeds, membership.wants_vote = {}, False
-    membership.save(folder)
-    os.close(lock)
+    fresh = folder / "raft.new"
+    try:
+        shutil.rmtree(fresh, ignore_errors=True)
+        fresh.mkdir(mode=0o700)
+        tls.write_private(fresh / name, data)
+        sync_directory(fresh)
+        membership.cluster = secrets.token_hex(16)  # members of the old cluster that return are refused
+        membership.seeds, membership.wants_vote = {}, False
+        membership.save(folder)
+        aside = _set_aside(folder / "raft", fresh)
+    except OSError as error:
+        raise HostError(f"{error.filename}: {error.strerror}") from None
     return Recovered(store.revision, last_revision, len(store.live), str(aside))
 
 
@@ -188,35 +192,7 @@ def _is_reachable(folder: Path, membership: Membership, address: str) -> bool:
     return True
 
 
-def restore(file: Path, config: HostConfig, recovery_key: Path | None = None) -> Restored:
-    """Found a new cluster of one host with the state of a saved snapshot.
-
-    Without the keys of its secrets (``recovery_key``) it starts only units that need none.
-    """
-    folder = Path(config.data_dir).absolute()
-    try:
-        _, store = snapshot.load(str(file), snapshot.unseal(file.read_bytes()))
-    except (DamagedLogError, OSError) as error:
-        raise HostError(f"{error}") from None
-    try:
-        keyring = Keyring(recovery_key.read_text(errors="replace") if recovery_key is not None else "")
-    except ValueError as error:
-        raise HostError(f"--recovery-key {recovery_key}: {error}") from None
-    if (folder / "host.json").exists():
-        raise HostError(f"{folder} belongs to a cluster already; restore makes a new one in an empty directory")
-    lock = lock_directory(folder)
-    membership = found_cluster(config, folder)
-    tls.PrivateFile(keyring_path(folder)).write(keyring.text().encode())
-    for prefix in (TOKENS, ACCESS):  # old tokens must not admit anybody, and roles belong to the old authority
-        store.apply(store.log_time_ms, commands.delete_range(prefix, prefix_end(prefix)))
-    _forget_machines(store, membership.machine)
-    name, data = refound(store, membership.machine, config.member)
-    tls.write_private(folder / "raft" / name, data)
-    os.close(lock)
-    return Restored(store.revision, len(store.live), str(folder / "context.toml"), _locked(store, keyring))
-
-
-def _forget_machines(store: Store, kept: str) -> None:
+def forget_machines(store: Store, kept: str) -> None:
     """Remove all machines except ``kept`` from the state of a cluster that starts over with one host.
 
     The others belong to no cluster now, and join as new machines.  Were they still known, they would count as
@@ -240,18 +216,4 @@ def _forget_machines(store: Store, kept: str) -> None:
     store.apply(now_ms, commands.delete(REBALANCE))
 
 
-def _locked(store: Store, keyring: Keyring) -> dict[str, list[str]]:
-    """Secrets whose keys are missing, also for one of their versions, and the units that need each of them."""
-    stored = store.range(SECRETS, prefix_end(SECRETS))
-    locked = {name_in(SECRETS, key) for key, item in stored if keyring.lacks(item.value)}
-    out: dict[str, list[str]] = {secret_of(name): [] for name in sorted(locked)}
-    for key, item in store.range(UNITS, prefix_end(UNITS)) if out else ():
-        unit = name_in(UNITS, key)
-        try:
-            needed = parser.secret_names(parser.load(unit, json.loads(item.value)["content"])[0])
-        except ValueError:
-            continue  # a timer, or nothing that could be started
-        for name in needed:
-            if name in locked:
-                out[secret_of(name)].append(unit)
-    return out
+keep_old_names(globals())

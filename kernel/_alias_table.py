@@ -363,6 +363,8 @@ NAMES = {
     "cli.main:Commands": "cli.main:RootGroup",
     "cli.overview_commands:LOOK_S": "cli.commands.overview:POLL_S",
     "cli.renewal:LOOK_S": "cli.context_renewal:CHECK_S",
+    "cli.repair:Restored": "host.restore:Restored",
+    "cli.repair:restore": "host.restore:restore",
     "cli.session:Session": "cli.session:ClientSession",
     "cli.show:size": "fleet.sizes:format_size",
     "cli.unit_commands:FOLLOW_S": "cli.commands.logs:FOLLOW_S",

@@ -69,3 +69,12 @@ def write_atomically(
         if error.filename is None:  # write(2) and fsync(2) know only a descriptor
             error.filename = os.fspath(path)
         raise
+
+
+def sync_directory(folder: FilePath) -> None:
+    """Make the names in a directory durable."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(handle)
+    finally:
+        os.close(handle)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import asdict
 from pathlib import Path
 
@@ -42,7 +43,7 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
 
 
 @snapshot.command("restore")
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(exists=True, path_type=Path))
 @click.option("--data-dir", required=True, help="Where the new cluster's first host will keep its state.")
 @click.option("--name", required=True, help="The name of that host.")
 @click.option("--transport", default="127.0.0.1:7001", show_default=True, help="HOST:PORT for other hosts.")
@@ -52,27 +53,59 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="What `argosy secret recovery-key` printed; without it the secrets in FILE cannot be read.",
 )
+@click.option("--initial-advertise-peer-urls", default="", help="Restore for the executable etcd: this member's URL.")
+@click.option("--initial-cluster", default="", help="With it: NAME=URL,... of all members; default: this one alone.")
+@click.option("--initial-cluster-token", default="", help="With it: tells clusters apart.")
+@click.option(
+    "--bump-revision",
+    type=click.IntRange(0, 2**48),
+    default=0,
+    help="Raise the revision by this much and compact the history, so that caches notice an older state.",
+)
+@click.option("--skip-hash-check", is_flag=True, help="Accept a database of etcd without a valid checksum.")
 @answers
 def snapshot_restore(
-    file: Path, data_dir: str, name: str, transport: str, client: tuple[str, ...], recovery_key: Path | None
+    file: Path,
+    data_dir: str,
+    name: str,
+    transport: str,
+    client: tuple[str, ...],
+    recovery_key: Path | None,
+    bump_revision: int,
+    skip_hash_check: bool,
+    **initial: str,
 ) -> Answer:
-    """Create a new cluster of one host from FILE.
+    """Create a new cluster from FILE: a snapshot of Argosy or of etcd, or the data directory of a stopped etcd.
 
-    Other hosts join it with a token.  The revision jumps ahead, so that watches and caches of the old
-    cluster notice.
+    The cluster has one host, which others join with a token.  With the --initial options it consists of the
+    executable etcd, and every member restores the same snapshot.
+
+    etcd's revisions and history are kept.  For a snapshot of Argosy the revision jumps ahead, so that watches and
+    caches of the old cluster notice.
     """
-    from host import repair
     from host.membership import HostError
+    from host.restore import restore
 
-    config = HostConfig(name=name, data_dir=data_dir, transport=transport, client=list(client))
+    from ..etcd_flags.restoring import restore_for_etcd
+
+    flags = {flag.replace("_", "-"): value for flag, value in initial.items() if value}
+    if flags and (client or recovery_key or transport != HostConfig().transport):
+        raise click.UsageError("--transport, --client and --recovery-key are for a host, --initial-* for etcd")
     try:
-        restored = repair.restore(file, config, recovery_key)
+        if flags:
+            flags = {"name": name, "data-dir": data_dir, **flags}
+            restored, command = restore_for_etcd(file, flags, skip_hash_check, bump_revision)
+        else:
+            config = HostConfig(name=name, data_dir=data_dir, transport=transport, client=list(client))
+            restored = restore(file, config, recovery_key, skip_hash_check=skip_hash_check, bump=bump_revision)
+            command = ["argosy", "start", "--data-dir", data_dir, "--name", name, "--transport", transport]
+            command += [word for address in client for word in ("--client", address)]
     except HostError as error:
         die(str(error), FAILED)
-    addresses = "".join(f" --client {address}" for address in client)
     lines = [
         f"{data_dir}: {restored.keys} keys at revision {restored.revision}; start it with",
-        f"  argosy start --data-dir {data_dir} --name {name} --transport {transport}{addresses}",
+        f"  {shlex.join(command)}",
+        *restored.notes,
     ]
     for secret, units in restored.locked.items():
         needed = f"; these units cannot start without it: {', '.join(units)}" if units else ""

@@ -21,6 +21,7 @@ from brain import auth
 from brain.auth import AuthState
 from brain.store import Store
 
+from .bcrypt_hashes import is_bcrypt, verify_bcrypt
 from .password_queue import PasswordQueue, Run
 
 logger = logging.getLogger("argosy.access")
@@ -43,6 +44,8 @@ def hash_password(password: str) -> str:
 
 def verify_password(password: str, stored: str) -> bool:
     """Whether it is the password; costs 50 ms, so never on the loop."""
+    if is_bcrypt(stored):
+        return verify_bcrypt(password, stored)
     kind, _, rest = stored.partition("$")
     salt, _, digest = rest.partition("$")
     has_password = kind == "scrypt"  # a user without a password takes as long, so timing reveals nothing

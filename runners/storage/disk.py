@@ -19,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from kernel.atomic_file import sync_directory
 from kernel.ports import Disk, DiskError, Operations
 
 Done = Callable[[DiskError | None], None]
@@ -166,7 +167,7 @@ class RealDisk(Disk):
         elif verb == "keep":
             self._optional.discard(operation[1])
         elif verb == "sync_dir":
-            _sync_folder(self._folder)
+            sync_directory(self._folder)
         else:
             raise AssertionError(f"no disk operation {verb!r}")
 
@@ -193,11 +194,3 @@ def _write_all(handle: int, data: bytes, offset: int) -> None:
         written = os.pwrite(handle, view, offset)
         view = view[written:]
         offset += written
-
-
-def _sync_folder(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

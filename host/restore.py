@@ -1,0 +1,178 @@
+"""Fills the data directory of a new cluster's member from a snapshot: of a host, or of the executable ``etcd``.
+
+A failure leaves the directory as it was.  After a crash it is marked, so that nothing starts on half of it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from brain import auth, commands, snapshot
+from brain.image import Image
+from brain.restore import JUMP, founding_meta, jump
+from brain.store import Store, prefix_end
+from fleet.cluster.keyring import Keyring
+from fleet.records import ACCESS, SECRETS, TOKENS, UNITS, name_in
+from fleet.unitfile import parser
+from fleet.unitfile.secrets import secret_of
+from kernel.atomic_file import AtomicFile, sync_directory
+from transport import tls
+
+from .config import HostConfig
+from .data_directory import RESTORING
+from .etcd_data.directory import IMPORTED, fingerprint, member_folder
+from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
+from .repair import forget_machines
+from .snapshot_source import Source, read_source
+
+#: What a restore writes into the directory.
+_WRITTEN = ("host.json", "raft", "identity", "context.toml", "network", IMPORTED)
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """A member of a new cluster, with the state of a snapshot."""
+
+    revision: int
+    keys: int
+    context: str  # an administrator's context file; empty for the executable ``etcd``
+    locked: dict[str, list[str]]  # secrets whose keys are missing, each with the units that need it
+    cluster: str = ""
+    notes: list[str] = field(default_factory=list)
+
+
+def restore(
+    file: Path, config: HostConfig, recovery_key: Path | None = None, *, skip_hash_check: bool = False, bump: int = 0
+) -> Restored:
+    """Found a new cluster of one host with the state of a snapshot; raises :class:`HostError`.
+
+    Without the keys of its secrets (``recovery_key``) it starts only units that need none.
+    """
+    folder = Path(config.data_dir).absolute()
+    source = read_source(file, skip_hash_check=skip_hash_check)
+    store = source.store
+    try:
+        keyring = Keyring(recovery_key.read_text(errors="replace") if recovery_key is not None else "")
+    except ValueError as error:
+        raise HostError(f"--recovery-key {recovery_key}: {error}") from None
+    with _filling(folder, source):
+        membership = found_cluster(config, folder)
+        tls.PrivateFile(keyring_path(folder)).write(keyring.text().encode())
+        for prefix in (TOKENS, ACCESS):  # old tokens must not admit anybody, and roles belong to the old authority
+            store.apply(store.log_time_ms, commands.delete_range(prefix, prefix_end(prefix)))
+        forget_machines(store, membership.machine)
+        _install(folder, source, bump)
+    context, locked = str(folder / "context.toml"), _locked(store, keyring)
+    return Restored(store.revision, _count(source), context, locked, membership.cluster, source.notes)
+
+
+def restore_member(source: Source, folder: Path, found: Callable[[str], Membership], bump: int = 0) -> Restored:
+    """Make a founding member of the executable ``etcd``; raises :class:`HostError`.
+
+    ``found(state)`` founds it with an empty store.  The cluster's id must depend on ``state``, so that members with
+    different data refuse each other.
+    """
+    with _filling(folder, source):
+        membership = found(f"{source.digest}+{bump}")
+        _install(folder, source, bump)
+    return Restored(source.store.revision, _count(source), "", {}, membership.cluster, source.notes)
+
+
+def _count(source: Source) -> int:
+    """The number of keys, without the one that holds etcd's users."""
+    return len(source.store.live) - (source.is_of_etcd and auth.KEY in source.store.live)
+
+
+def _install(folder: Path, source: Source, bump: int) -> None:
+    """Replace the empty founding snapshot.  The revision of etcd's state stays, unless it is bumped."""
+    if bump or not source.is_of_etcd:
+        jump(source.store, bump or JUMP)
+    empty = folder / "raft" / snapshot.file_name(0)
+    meta = founding_meta(snapshot.head(str(empty), empty.read_bytes()).config)
+    with AtomicFile(folder / "raft" / snapshot.file_name(meta.index), mode=0o600, sync=True) as file:
+        file.writelines(snapshot.pieces(meta, Image(source.store)))
+    empty.unlink()
+    sync_directory(folder / "raft")
+
+
+@contextmanager
+def _filling(folder: Path, source: Source) -> Iterator[None]:
+    """Lock and mark a directory while it is filled, and remove what was written if that fails."""
+    try:
+        _check_is_free(folder, source)
+        made = [path for path in (folder / "lock", folder) if not path.exists()]
+        lock = lock_directory(folder)
+        try:
+            _check_is_free(folder, source)  # again, now that nobody else can change it
+            with _marked(folder):
+                yield
+                if source.member is not None and member_folder(folder) is not None:
+                    tls.write_private(folder / IMPORTED, fingerprint(source.member))
+        except BaseException:
+            for path in made:
+                with suppress(OSError):
+                    path.rmdir() if path.is_dir() else path.unlink()
+            raise
+        finally:
+            os.close(lock)
+    except OSError as error:
+        raise HostError(f"{error.filename or folder}: {error.strerror}; nothing was restored") from None
+
+
+@contextmanager
+def _marked(folder: Path) -> Iterator[None]:
+    mark = folder / RESTORING
+    if mark.exists():
+        _remove(folder, ["host.json", "raft"])
+    new = [name for name in _WRITTEN if name == "raft" or not (folder / name).exists()]
+    mark.touch()
+    try:
+        sync_directory(folder)
+        yield
+        sync_directory(folder)
+    except BaseException:
+        _remove(folder, [*new, RESTORING])
+        raise
+    mark.unlink()
+    sync_directory(folder)
+
+
+def _remove(folder: Path, names: list[str]) -> None:
+    for name in names:
+        if (folder / name).is_dir():
+            shutil.rmtree(folder / name)
+        else:
+            (folder / name).unlink(missing_ok=True)
+
+
+def _check_is_free(folder: Path, source: Source) -> None:
+    """Only etcd's own directory may be filled although it has data, and only with that data."""
+    has_state = (folder / "host.json").exists() or any((folder / "raft").glob("*"))
+    if has_state and not (folder / RESTORING).exists():
+        raise HostError(f"{folder} belongs to a cluster already; restore makes a new one in an empty directory")
+    member = member_folder(folder)
+    if member is not None and (source.member is None or not member.samefile(source.member)):
+        raise HostError(f"{member} has data of etcd; restore makes a new cluster in an empty directory")
+
+
+def _locked(store: Store, keyring: Keyring) -> dict[str, list[str]]:
+    """Secrets whose keys are missing, also for one of their versions, and the units that need each of them."""
+    stored = store.range(SECRETS, prefix_end(SECRETS))
+    locked = {name_in(SECRETS, key) for key, item in stored if keyring.lacks(item.value)}
+    out: dict[str, list[str]] = {secret_of(name): [] for name in sorted(locked)}
+    for key, item in store.range(UNITS, prefix_end(UNITS)) if out else ():
+        unit = name_in(UNITS, key)
+        try:
+            needed = parser.secret_names(parser.load(unit, json.loads(item.value)["content"])[0])
+        except ValueError:
+            continue  # a timer, or nothing that could be started
+        for name in needed:
+            if name in locked:
+                out[secret_of(name)].append(unit)
+    return out
