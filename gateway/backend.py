@@ -29,6 +29,7 @@ from .settings import ApiSettings
 from .status import CORS
 from .subscriptions import Turns, WatchSubscriptions
 from .v3.encoding import Form, lean
+from .v3.leaderless import LeaderlessStreams
 from .v3.queues import Queues
 
 logger = logging.getLogger("argosy.gateway")
@@ -67,13 +68,14 @@ class Backend:
         self.started_ms = int(time.time() * 1000)
         #: These let pages of other web sites read answers; with a fleet, that would let them change things.
         self.cors = CORS if fleet is None else {}
-        self.access = Access(self.store, self._run_password_check, time.time)
+        self.access = Access(self.store, self._run_password_check, time.time, settings.token_s)
         self.unit_tokens = UnitTokens(self.store)
         self.policy = Policy(fleet, self.access, self.unit_tokens)
         self.turns = Turns(self.after, loop.time)
         self.subscriptions: WatchSubscriptions = WatchSubscriptions(self)
         self.large_reads = LargeReads(self.turns)
         self.queues = Queues(self)
+        self.leaderless = LeaderlessStreams(self.after, self.has_leader)
         #: The number of v3 watches on each connection.
         self.watches: Counter[object] = Counter()
 
@@ -106,6 +108,10 @@ class Backend:
     def quarantine(self) -> str:
         """Why that copy must not be served; empty if it may."""
         return self.replica().quarantine
+
+    def has_leader(self) -> bool:
+        """Whether this member knows a leader."""
+        return bool(self.replica().raft.leader)
 
     def raft_position(self) -> tuple[int, int]:
         """The current Raft index and term, for headers."""

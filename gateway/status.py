@@ -11,7 +11,8 @@ from kernel.address import Address
 from .http.request import Request
 from .v2.convert import dumps
 
-ETCD_VERSION = {"etcdserver": "3.4.23", "etcdcluster": "3.4.0"}
+#: Clients switch features on by it; see docs/decisions/40-etcd-version.md before you change it.
+ETCD_VERSION = {"etcdserver": "3.5.33", "etcdcluster": "3.5.0"}
 CORS = {
     "Access-Control-Allow-Headers": "accept, content-type, authorization",
     "Access-Control-Allow-Methods": "POST, GET, OPTIONS, PUT, DELETE",

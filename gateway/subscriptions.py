@@ -221,6 +221,7 @@ class WatchSubscriptions:
 
     def join(self, subscription: WatchSubscription, key: tuple[bytes, bytes | None]) -> _Range:
         """Deliver live events of a range to a subscription."""
+        is_first = not self._ranges
         found = self._ranges.get(key)
         if found is None:
             self._next += 1
@@ -228,7 +229,8 @@ class WatchSubscriptions:
             self._hub.add(self._next, *key)
         found.subscriptions[subscription] = None
         if self._store_watch is None and not self._events:
-            self._received_up_to = self._source.store().revision
+            if is_first:  # otherwise the others are in the middle of the history
+                self._received_up_to = self._source.store().revision
             self._subscribe()
         return found
 
@@ -252,6 +254,7 @@ class WatchSubscriptions:
         self._received_up_to = min(self.delivered_up_to, self._store.revision)
         self._events.clear()
         self._bytes = 0
+        self._store_watch = None
         early, self._early = self._early, []
         for subscription in early:
             subscription.open()
@@ -281,7 +284,7 @@ class WatchSubscriptions:
         """The store refused the watch: each subscription continues from history by itself."""
         for joined in list(self._ranges.values()):
             for subscription in list(joined.subscriptions):
-                subscription.read_history(self._received_up_to + 1)
+                subscription.read_history(subscription.delivered_up_to + 1)
 
     def receive(self, store_watch: _StoreWatch, events: list[Event]) -> bool:
         """Receive events; False ends the store's watch."""

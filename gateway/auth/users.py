@@ -2,7 +2,8 @@
 
 A password costs 50 ms of a thread once; what was verified is remembered as a keyed digest
 for as long as the user's entry stays as it is.  Tokens are signed with a secret of the
-cluster, so every host accepts what any host gave out.
+cluster, so every host accepts what any host gave out.  A host also accepts a token beyond its
+end for as long as it is used there.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import binascii
 import hashlib
 import hmac
 import logging
+import math
 import os
 from collections import OrderedDict
 from collections.abc import Callable
@@ -26,8 +28,10 @@ from .password_queue import PasswordQueue, Run
 
 logger = logging.getLogger("argosy.access")
 
-#: Seconds that a token is valid for.
+#: Seconds that a token is valid for after it was issued or last used.
 TOKEN_S: Final = 300
+#: Tokens whose last use is remembered; beyond that, the one that was used longest ago is forgotten.
+TOKENS_MAX: Final = 100_000
 #: Verified credentials remembered.
 VERIFIED_MAX: Final = 10_000
 #: Longest password, in bytes.
@@ -72,11 +76,15 @@ def basic(header: str) -> tuple[str, str] | None:
 class Access:
     """Looks up users in this host's replica and verifies passwords in a separate thread."""
 
-    def __init__(self, store: Callable[[], Store], run: Run, now: Callable[[], float]) -> None:
+    def __init__(
+        self, store: Callable[[], Store], run: Run, now: Callable[[], float], token_s: float = TOKEN_S
+    ) -> None:
         """``store``: this host's copy; ``run(work, then)``: runs work in a thread, then calls back on the loop."""
         self._store = store
         self.queue = PasswordQueue(run)
         self._now = now
+        self._token_s = token_s
+        self._used: OrderedDict[str, float] = OrderedDict()  # signature of a token -> its last use, oldest first
         self._mod = -1
         self._state = AuthState()
         self._key = os.urandom(32)
@@ -158,7 +166,7 @@ class Access:
 
     def token(self, user: str) -> str:
         """A token for a user whose password was right."""
-        text = f"{int(self._now()) + TOKEN_S}.{self._entry(user)}.{user}"
+        text = f"{math.ceil(self._now() + self._token_s)}.{self._entry(user)}.{user}"
         return f"{base64.urlsafe_b64encode(text.encode()).decode().rstrip('=')}.{self._sign(text)}"
 
     def user_of(self, token: str) -> str | None:
@@ -173,7 +181,18 @@ class Access:
         expires, _, rest = text.partition(".")
         entry, _, user = rest.partition(".")
         known = user in self.state().users and entry == self._entry(user)
-        return user if known and int(expires) >= self._now() else None
+        return user if known and self._renew(signature, int(expires)) else None
+
+    def _renew(self, signature: str, expires: int) -> bool:
+        """Note the use of a token; False if it has expired."""
+        now, used = self._now(), self._used
+        if expires < now and used.get(signature, -math.inf) + self._token_s < now:
+            return False
+        used[signature] = now
+        used.move_to_end(signature)
+        while len(used) > TOKENS_MAX or next(iter(used.values())) + self._token_s < now:
+            used.popitem(last=False)
+        return True
 
     def _entry(self, user: str) -> str:
         """A fingerprint of the user's password hash; a token is invalid once it changes."""

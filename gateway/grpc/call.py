@@ -136,8 +136,6 @@ class GrpcCall(Exchange):
         self._request_ended = True
         if self._frames.partial:
             self.cancel(Grpc.INTERNAL, "the request ends within a message")
-        elif self.method.path == "/watch":  # etcd ends a watch stream when the client closes its half
-            self.cancel(Grpc.OK, "")
         elif self.client_streams:
             self._wake()
         elif not self._frames.count:
@@ -160,6 +158,10 @@ class GrpcCall(Exchange):
     @property
     def path(self) -> str:
         return f"/v3{self.method.path}"
+
+    @property
+    def needs_leader(self) -> bool:
+        return self._stream.headers.get(b"hasleader") == b"true"
 
     def message(self) -> Message:
         message = self.next_message()
@@ -267,7 +269,6 @@ class GrpcCall(Exchange):
         self._finish(error.grpc, str(error))
 
     def cancel(self, code: int, text: str) -> None:
-        """End the call with this status, and tell its handler to stop."""
         if not self._done:
             self._finish(code, text)
             if self._on_close is not None:

@@ -19,6 +19,7 @@ from ..forwarding import Forwarding
 from ..relay import RelayOpen
 from ..status import EXCLUDE_MACHINE
 from ..v3.convert import V3Error
+from ..v3.json_gateway import HAS_LEADER
 from ..v3.messages import STREAMED
 from .call import HEALTH, GrpcCall
 
@@ -52,6 +53,8 @@ class ForwardedCall(Forwarding):
         call = self._call
         call.on_close(self._close)
         headers = [[b"authorization", call.authorization.encode("latin-1")]] if call.authorization else []
+        if call.needs_leader:
+            headers.append([HAS_LEADER.encode(), b"true"])
         if call.method is HEALTH:  # the voter's own disk says nothing about this machine
             self._open(RelayOpen("GET", HEALTH.path, EXCLUDE_MACHINE, headers, b"", False, True))
         elif call.client_streams:

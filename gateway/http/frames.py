@@ -26,6 +26,7 @@ END_HEADERS: Final = 4
 PADDED: Final = 8
 WITH_PRIORITY: Final = 32
 #: Settings that matter here.
+HEADER_TABLE_SIZE: Final = 1
 ENABLE_PUSH: Final = 2
 MAX_CONCURRENT_STREAMS: Final = 3
 INITIAL_WINDOW_SIZE: Final = 4

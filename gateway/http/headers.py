@@ -20,6 +20,8 @@ Headers = list[tuple[bytes, bytes]]
 
 #: Bytes of the headers of one request.
 HEADERS_BYTES_MAX: Final = 64 * 1024
+#: A dynamic table size update to 0 (RFC 7541, section 6.3), which is within every limit that a client can set.
+NO_TABLE: Final = b"\x20"
 #: What each header counts besides its name and value (RFC 9113, section 6.5.2).
 _FIELD_BYTES: Final = 32
 #: Blocks that are remembered of one connection, and the bytes of each.

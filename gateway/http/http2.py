@@ -17,7 +17,7 @@ from .budget import Bytes, Deadlines
 from .caller import Caller, client_of
 from .clients import Client
 from .frames import Code, Http2Error, frame
-from .headers import HEADERS_BYTES_MAX, HeaderDecoder, Headers, encode
+from .headers import HEADERS_BYTES_MAX, NO_TABLE, HeaderDecoder, Headers, encode
 from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream
 
 #: Streams that a client may have open on one connection.
@@ -81,6 +81,7 @@ class Http2(Link):
         self._credit, self._credit_at = CREDIT_MAX, self._loop.time()
         self._left_in_turn = 0  # frames
         self._decoder = HeaderDecoder()
+        self._owes_table_size = False  # the next header block must begin with it (RFC 9113, section 4.3.1)
         self._head = bytearray()  # of a request whose headers continue in another frame
         self._head_of = self._head_flags = self._head_bytes = 0  # its stream and flags, and what its frames take
         self._last = 0  # the newest stream of the client
@@ -371,6 +372,7 @@ class Http2(Link):
             given = frames.read_settings(payload)
             self._payload_max = given.get(frames.MAX_FRAME_SIZE, self._payload_max)
             self._send(frame(frames.SETTINGS, frames.ACK, 0, b""))
+            self._owes_table_size |= frames.HEADER_TABLE_SIZE in given
             window = given.get(frames.INITIAL_WINDOW_SIZE, self._first_window)
             grown, self._first_window = window - self._first_window, window
             if grown:
@@ -382,11 +384,17 @@ class Http2(Link):
     def send_headers(self, stream: Stream, headers: Headers, end: bool) -> None:
         """Headers or trailers."""
         self._credit += CREDIT_PER_MESSAGE
-        self._send(frames.header_frames(stream.number, encode(headers), end, self._payload_max))
+        self._send(frames.header_frames(stream.number, self._encode(headers), end, self._payload_max))
         if end:
             if not stream.is_whole:  # the client need not send the rest (RFC 9113, section 8.1)
                 self._send(frame(frames.RST_STREAM, 0, stream.number, Code.NO_ERROR.to_bytes(4)))
             self._forget(stream)
+
+    def _encode(self, headers: Headers) -> bytes:
+        if not self._owes_table_size:
+            return encode(headers)
+        self._owes_table_size = False
+        return NO_TABLE + encode(headers)
 
     def send_at_once(self, stream: Stream, headers: Headers, data: bytes, trailers: Headers) -> bool:
         """Send a whole answer if it is short and the client takes it now."""
@@ -398,7 +406,7 @@ class Http2(Link):
         self._credit += 3 * CREDIT_PER_MESSAGE  # as much as in parts
         number = stream.number
         self._send(
-            frame(frames.HEADERS, frames.END_HEADERS, number, encode(headers))
+            frame(frames.HEADERS, frames.END_HEADERS, number, self._encode(headers))
             + frame(frames.DATA, 0, number, data)
             + frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, number, encode(trailers))
         )

@@ -62,6 +62,29 @@ class Call:
         if what == auth.WRITE and policy.protects_lock(self.exchange, key, end):
             raise _denied(LOCKSMITH)
 
+    @property
+    def is_restricted(self) -> bool:
+        """Whether the caller has only the permissions of roles other than root."""
+        return not (self.backend.access.is_root(self.user) or self.exchange.caller.administrator)
+
+    def need_keys(self, what: str, keys: list[bytes]) -> None:
+        """Raise unless the caller may read (r) or write (w) each of these sorted keys.
+
+        Most are covered by one permission, so the range that they span is tried first.
+        """
+        if len(keys) == 1:
+            self.need(what, keys[0])
+        elif keys and not self.backend.policy.allows(self.exchange, self.user, what, keys[0], keys[-1] + b"\0"):
+            middle = len(keys) // 2
+            self.need_keys(what, keys[:middle])
+            self.need_keys(what, keys[middle:])
+
+    def need_lease(self, lease: int) -> None:
+        """Raise if roles restrict the caller, and a key that it may not write is attached to the lease."""
+        held = self.backend.store().leases.get(lease) if lease and self.is_restricted else None
+        if held is not None:
+            self.need_keys(auth.WRITE, sorted(held.keys))
+
     def need_token(self) -> None:
         """Raise for an anonymous caller where keys are closed; this also covers leases and compaction."""
         if not self.backend.policy.needs_token(self.exchange, self.user):
@@ -123,6 +146,10 @@ class Call:
     def query(self, function: Callable[[Store], object], then: Then, serializable: bool = False) -> None:
         """Read the store, linearizable by default."""
         self.ask(Query(function, not serializable, REQUEST_S_MAX), then)
+
+    def when_current(self, then: Callable[[], None]) -> None:
+        """Call ``then`` once this member has applied everything that was committed before the call."""
+        self.query(lambda store: None, lambda _: then())
 
 
 def _denied(reason: str) -> V3Error:

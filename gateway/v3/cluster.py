@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections import deque
 from collections.abc import Callable
 from typing import Any
@@ -21,7 +22,10 @@ from .call import Call
 from .convert import V3Error
 from .encoding import b64, lean
 from .exchange import Message
-from .messages import ALARM_ACTION
+from .messages import ALARM, ALARM_ACTION, DOWNGRADE_ACTION
+
+#: Seconds between two checks whether the leadership was transferred, and their number.
+TRANSFER_CHECK_S, TRANSFER_CHECKS_MAX = 0.02, 250
 
 # -- members --------------------------------------------------------------------------------------
 
@@ -30,8 +34,15 @@ def _with_members(call: Call, then: Callable[[list[members.Member]], None]) -> N
     call.ask(Status(), lambda status: then(members.members_of(status, call.backend.secure)))
 
 
-def member_list(call: Call, _: Message) -> None:
+def member_list(call: Call, m: Message) -> None:
     """``/cluster/member/list``."""
+    if m["linearizable"]:
+        call.when_current(lambda: _list_members(call))
+    else:
+        _list_members(call)
+
+
+def _list_members(call: Call) -> None:
     _with_members(call, lambda found: _reply_members(call, found))
 
 
@@ -60,7 +71,7 @@ def _change_member(
             member = members.find(found, f"{m['ID']:016x}")
         except MemberError:
             raise convert.refusal("missing") from None
-        call.ask(change(found, member), lambda _: member_list(call, {}))
+        call.ask(change(found, member), lambda _: _list_members(call))
 
     _with_members(call, go)
 
@@ -76,14 +87,8 @@ def member_update(call: Call, m: Message) -> None:
 
 
 def member_promote(call: Call, m: Message) -> None:
-    """``/cluster/member/promote``."""
-
-    def change(_: list[members.Member], member: members.Member) -> ChangeConfig:
-        if not member.learner:
-            raise V3Error(Grpc.FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
-        return ChangeConfig("promote", member.id)
-
-    _change_member(call, m, change)
+    """``/cluster/member/promote``; it also succeeds for a voter, because learners may have promoted themselves."""
+    _change_member(call, m, lambda _, member: ChangeConfig("promote", member.id))
 
 
 # -- maintenance ----------------------------------------------------------------------------------
@@ -93,7 +98,8 @@ def status(call: Call, _: Message) -> None:
     """``/maintenance/status``."""
 
     def done(s: ReplicaStatus) -> None:
-        errors = _alarms(s)
+        errors = [] if s.leader else [convert.SENTENCES["no_leader"]]
+        errors += [f"memberID:{members.number_of(s.id)} alarm:{name} " for name in _alarms(s)]
         call.reply(
             s.revision,
             **lean(
@@ -104,8 +110,9 @@ def status(call: Call, _: Message) -> None:
                 raftTerm=s.term,
                 raftAppliedIndex=s.applied_index,
                 errors=errors,
-                dbSizeInUse=s.bytes_live,
+                dbSizeInUse=s.bytes,
                 isLearner=s.id in s.learners,
+                dbSizeQuota=s.quota_bytes,
             ),
         )
 
@@ -121,8 +128,8 @@ def alarm(call: Call, m: Message) -> None:
 
     def done(s: ReplicaStatus) -> None:
         mine = lean(memberID=members.number_of(s.id))
-        alarms = [{**mine, "alarm": name} for name in _alarms(s)]
-        call.exchange.answer_document(lean(alarms=alarms if m["action"] == 0 else []))
+        alarms = [{**mine, "alarm": name} for name in _alarms(s) if ALARM.name(m["alarm"]) in ("NONE", name)]
+        call.reply(**lean(alarms=alarms if m["action"] == 0 else []))
 
     call.ask(Status(), done)
 
@@ -150,13 +157,15 @@ def hash_kv(call: Call, m: Message) -> None:
         return store.revision, digest, store.compact_revision
 
     def done(found: tuple[int, int, int]) -> None:
-        call.reply(found[0], hash=found[1], **lean(compact_revision=found[2]))
+        revision, digest, compacted = found
+        hashed = m["revision"] if m["revision"] > 0 else revision
+        call.reply(revision, hash=digest, **lean(compact_revision=compacted or -1, hash_revision=hashed))
 
     call.query(read, done, serializable=True)
 
 
 def transfer_leadership(call: Call, m: Message) -> None:
-    """``/maintenance/transfer-leadership``, which only the leader accepts."""
+    """``/maintenance/transfer-leadership``, which only the leader accepts; answered once the target leads."""
 
     def done(s: ReplicaStatus) -> None:
         if s.leader != s.id:
@@ -165,9 +174,26 @@ def transfer_leadership(call: Call, m: Message) -> None:
         if not target:
             raise V3Error(Grpc.FAILED_PRECONDITION, "etcdserver: bad leader transferee")
         call.backend.tell(TransferLeadership(target[0]))
-        call.reply()
+        wait_for(target[0], TRANSFER_CHECKS_MAX)
+
+    def wait_for(leader: str, checks: int) -> None:
+        if call.backend.replica().raft.leader == leader:
+            call.exchange.answer_document({})
+        elif checks:
+            call.backend.after(TRANSFER_CHECK_S, lambda: wait_for(leader, checks - 1))
+        else:
+            call.exchange.refuse(V3Error(Grpc.UNKNOWN, "etcdserver: request timed out, leader transfer took too long"))
 
     call.ask(Status(), done)
+
+
+def downgrade(call: Call, m: Message) -> None:
+    """``/maintenance/downgrade``: no version of etcd can read this store, so there is none to downgrade to."""
+    if DOWNGRADE_ACTION.name(m["action"]) == "CANCEL":
+        raise V3Error(Grpc.FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
+    if not re.fullmatch(r"[0-9]+\.[0-9]+(\.[0-9]+)?", m["version"]):
+        raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: wrong downgrade target version format")
+    raise V3Error(Grpc.INVALID_ARGUMENT, "etcdserver: invalid downgrade target version")
 
 
 def snapshot(call: Call, _: Message) -> None:

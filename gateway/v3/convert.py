@@ -62,6 +62,7 @@ STATUS: dict[int, int] = {
 _AUTH_CODES: Final = {
     "user name is empty": Grpc.INVALID_ARGUMENT,
     "role name is empty": Grpc.INVALID_ARGUMENT,
+    "permission not given": Grpc.INVALID_ARGUMENT,
     "invalid auth management": Grpc.INVALID_ARGUMENT,
     "authentication failed, invalid user ID or password": Grpc.INVALID_ARGUMENT,
     "permission denied": Grpc.PERMISSION_DENIED,
@@ -234,6 +235,17 @@ def needs_of_txn(m: dict[str, Any]) -> list[tuple[str, bytes, bytes | None]]:
             if asked["prev_kv"]:
                 needs.append((auth.READ, asked["key"], end))
     return needs
+
+
+def leases_of_txn(m: dict[str, Any]) -> set[int]:
+    """The leases that a transaction may attach keys to."""
+    leases: set[int] = set()
+    for op in m["success"] + m["failure"]:
+        if op["request_txn"] is not None:
+            leases |= leases_of_txn(op["request_txn"])
+        elif op["request_put"] is not None:
+            leases.add(op["request_put"]["lease"])
+    return leases
 
 
 # -- answers ---------------------------------------------------------------------------------------

@@ -38,6 +38,11 @@ class Exchange(ABC):
     def path(self) -> str:
         """The method's path at the JSON gateway, by which logs name it."""
 
+    @property
+    @abstractmethod
+    def needs_leader(self) -> bool:
+        """Whether the client wants an error instead of waiting while this member has no leader."""
+
     # -- the request ---------------------------------------------------------------------------
 
     @abstractmethod
@@ -119,6 +124,10 @@ class Exchange(ABC):
     @abstractmethod
     def refuse(self, error: V3Error) -> None:
         """End the call with an error."""
+
+    @abstractmethod
+    def cancel(self, code: int, text: str) -> None:
+        """End the call with this status, and tell its handler to stop."""
 
     @abstractmethod
     def on_close(self, action: Callable[[], None] | None) -> None:

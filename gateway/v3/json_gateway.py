@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from kernel.errors import Grpc
 
@@ -17,6 +17,9 @@ from .exchange import Document, Exchange, Message
 from .messages import BY_PATH, STREAMS, Method
 from .request import ALIASES, V3Request
 from .splitter import Splitter
+
+#: The header that stands for the gRPC metadata ``hasleader``.
+HAS_LEADER: Final = "grpc-metadata-hasleader"
 
 
 class JsonGateway:
@@ -57,10 +60,15 @@ class JsonExchange(Exchange):
         self._error_headers = error_headers
         self._splitter: Splitter | None = None  # of an open body
         self._ended = False  # the open body
+        self._is_gone = False  # the client
 
     @property
     def path(self) -> str:
         return self._request.path
+
+    @property
+    def needs_leader(self) -> bool:
+        return self._request.header(HAS_LEADER) == "true"
 
     def message(self) -> Message:
         messages = self._read_body()
@@ -154,15 +162,27 @@ class JsonExchange(Exchange):
         status = convert.STATUS.get(error.grpc, 500)
         if self.streaming:
             last = {"grpc_code": error.grpc, "http_code": status, "message": text, "http_status": REASONS[status]}
-            self._request.chunk(body({"error": last}) + b"\n")
+            self._request.chunk(body({"error": {**last, "code": error.grpc}}) + b"\n")
             self._request.end()
         else:
             answer = {"error": text, "message": text, "code": error.grpc}
             self._request.answer(status, body(answer), headers=self._error_headers)
 
+    def cancel(self, code: int, text: str) -> None:
+        if not self.done:
+            closed, self._request.on_close = self._request.on_close, None
+            self.refuse(V3Error(code, text))
+            if closed is not None:
+                closed()
+
     def on_close(self, action: Callable[[], None] | None) -> None:
-        self._request.on_close = action
+        def closed() -> None:
+            self._is_gone = True
+            if action is not None:
+                action()
+
+        self._request.on_close = closed
 
     @property
     def done(self) -> bool:
-        return self._request.done
+        return self._is_gone or self._request.done

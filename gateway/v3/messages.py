@@ -3,7 +3,7 @@
 A message is its fields by name, each with its number and its kind.  A kind is ``bytes``,
 ``str``, ``bool``, ``int`` (64 bits), :class:`Unsigned`, :class:`Small`, an :class:`Enum`, the
 name of another message, or :class:`Many` of one of these.  Names, numbers and kinds are those
-of etcd's public protocol, versions 3.4 and 3.5.
+of etcd's public protocol, versions 3.4 to 3.6.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ EVENT = Enum(("PUT", "DELETE"))
 PERMISSION = Enum(("READ", "WRITE", "READWRITE"))
 ALARM_ACTION = Enum(("GET", "ACTIVATE", "DEACTIVATE"))
 ALARM = Enum(("NONE", "NOSPACE", "CORRUPT"))
+DOWNGRADE_ACTION = Enum(("VALIDATE", "ENABLE", "CANCEL"))
 SERVING = Enum(("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"))
 
 Fields = dict[str, tuple[int, Any]]
@@ -176,6 +177,7 @@ MESSAGES: dict[str, Fields] = {
         "clientURLs": (4, Many(str)),
         "isLearner": (5, bool),
     },
+    "MemberListRequest": {"linearizable": (1, bool)},
     "MemberAddRequest": {"peerURLs": (1, Many(str)), "isLearner": (2, bool)},
     "MemberAddResponse": {**_HEADER, "member": (2, "Member"), "members": (3, Many("Member"))},
     "MemberRequest": {"ID": (1, Unsigned), "peerURLs": (2, Many(str))},
@@ -195,20 +197,23 @@ MESSAGES: dict[str, Fields] = {
         "errors": (8, Many(str)),
         "dbSizeInUse": (9, int),
         "isLearner": (10, bool),
+        "dbSizeQuota": (12, int),
     },
     "HashResponse": {**_HEADER, "hash": (2, Small)},
     "HashKVRequest": {"revision": (1, int)},
-    "HashKVResponse": {**_HEADER, "hash": (2, Small), "compact_revision": (3, int)},
+    "HashKVResponse": {**_HEADER, "hash": (2, Small), "compact_revision": (3, int), "hash_revision": (4, int)},
     "SnapshotResponse": {**_HEADER, "remaining_bytes": (2, Unsigned), "blob": (3, bytes)},
     "MoveLeaderRequest": {"targetID": (1, Unsigned)},
+    "DowngradeRequest": {"action": (1, DOWNGRADE_ACTION), "version": (2, str)},
+    "DowngradeResponse": {**_HEADER, "version": (2, str)},
     # users and roles
     "Permission": {"permType": (1, PERMISSION), "key": (2, bytes), "range_end": (3, bytes)},
     "AuthStatusResponse": {**_HEADER, "enabled": (2, bool), "authRevision": (3, Unsigned)},
     "AuthenticateRequest": {"name": (1, str), "password": (2, str)},
     "AuthenticateResponse": {**_HEADER, "token": (2, str)},
     "UserOptions": {"no_password": (1, bool)},
-    "UserRequest": {"name": (1, str), "password": (2, str), "options": (3, "UserOptions")},
-    "UserPasswordRequest": {"name": (1, str), "password": (2, str)},
+    "UserRequest": {"name": (1, str), "password": (2, str), "options": (3, "UserOptions"), "hashedPassword": (4, str)},
+    "UserPasswordRequest": {"name": (1, str), "password": (2, str), "hashedPassword": (3, str)},
     "UserGetResponse": {**_HEADER, "roles": (2, Many(str))},
     "UserListResponse": {**_HEADER, "users": (2, Many(str))},
     "UserGrantRequest": {"user": (1, str), "role": (2, str)},
@@ -271,7 +276,7 @@ SERVICES: dict[str, dict[str, Method]] = {
         "LeaseLeases": Method("/lease/leases", "Empty", "LeaseLeasesResponse"),
     },
     "etcdserverpb.Cluster": {
-        "MemberList": Method("/cluster/member/list", "Empty", "Members"),
+        "MemberList": Method("/cluster/member/list", "MemberListRequest", "Members"),
         "MemberAdd": Method("/cluster/member/add", "MemberAddRequest", "MemberAddResponse"),
         "MemberRemove": Method("/cluster/member/remove", "MemberRequest", "Members"),
         "MemberUpdate": Method("/cluster/member/update", "MemberRequest", "Members"),
@@ -285,6 +290,7 @@ SERVICES: dict[str, dict[str, Method]] = {
         "HashKV": Method("/maintenance/hashkv", "HashKVRequest", "HashKVResponse"),
         "Snapshot": Method("/maintenance/snapshot", "Empty", "SnapshotResponse"),
         "MoveLeader": Method("/maintenance/transfer-leadership", "MoveLeaderRequest", "Done"),
+        "Downgrade": Method("/maintenance/downgrade", "DowngradeRequest", "DowngradeResponse"),
     },
     "etcdserverpb.Auth": {
         "AuthEnable": Method("/auth/enable", "Empty", "Done"),
@@ -321,5 +327,7 @@ SERVICES: dict[str, dict[str, Method]] = {
 BY_PATH: dict[str, Method] = {method.path: method for service in SERVICES.values() for method in service.values()}
 #: Paths that take several messages in one request.
 STREAMS = frozenset({"/watch", "/lease/keepalive"})
+#: Paths whose answers go on until the client ends them.
+ENDLESS = STREAMS | {"/election/observe"}
 #: Paths that give several messages in one answer.
-STREAMED = STREAMS | {"/maintenance/snapshot", "/election/observe"}
+STREAMED = ENDLESS | {"/maintenance/snapshot"}

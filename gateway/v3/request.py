@@ -25,7 +25,7 @@ from .convert import V3Error, auth_error
 from .encoding import b64, lean, read
 from .exchange import Message
 from .large_range import LargeRange
-from .messages import STREAMS
+from .messages import ENDLESS, STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages
 from .watch import WatchStream
@@ -38,6 +38,8 @@ class V3Request(Call):
         """Answer the call; ``path`` is that of its method below ``/v3``."""
         try:
             request = self._messages() if path in STREAMS else self.exchange.message()
+            if self.exchange.needs_leader:
+                self._need_leader(path)
             self._authorize(path)
             PATHS[path](self, request)
         except MemberError as of_members:
@@ -48,6 +50,12 @@ class V3Request(Call):
     def _messages(self) -> Messages:
         given = self.exchange.all_messages()
         return OpenMessages(self.exchange, self.backend.after) if given is None else Messages(given)
+
+    def _need_leader(self, path: str) -> None:
+        if not self.backend.has_leader():
+            raise convert.refusal("no_leader")
+        if path in ENDLESS:
+            self.backend.leaderless.add(self.exchange)
 
     def _authorize(self, path: str) -> None:
         if path not in V3_ANONYMOUS:
@@ -84,6 +92,7 @@ class V3Request(Call):
         command = convert.put_of(m)
         key = commands.key_of(command)
         self.need(auth.WRITE, key)
+        self.need_lease(m["lease"])
         if m["prev_kv"]:
             self.need(auth.READ, key)
 
@@ -115,6 +124,9 @@ class V3Request(Call):
         txn = TxnView(convert.txn_of(m))
         for need in convert.needs_of_txn(m):
             self.need(*need)
+        if self.is_restricted:
+            for lease in convert.leases_of_txn(m):
+                self.need_lease(lease)
 
         def done(result: Any) -> None:
             revision = result["revision"]
@@ -122,7 +134,7 @@ class V3Request(Call):
 
         compares, success, failure = txn.compares, txn.success, txn.failure
         if kv.is_read(success) and kv.is_read(failure):
-            self.query(lambda store: kv.read_txn(store, compares, success, failure, True), done)
+            self.query(lambda store: kv.read_txn(store, compares, success, failure, True), done, _is_serializable(m))
         else:
             self.propose(commands.client_txn(compares, success, failure), done, grows=_has_put(txn))
 
@@ -134,7 +146,7 @@ class V3Request(Call):
                 raise convert.refusal("compacted")
             self.reply()
 
-        if self.backend.policy.needs_token(self.exchange, self.user):
+        if self.is_restricted or self.backend.policy.needs_token(self.exchange, self.user):
             self.need(auth.WRITE, b"\0", b"")  # the history of all keys
         if m["revision"]:
             self.propose(commands.compact(m["revision"]), lambda _: self.reply())
@@ -208,10 +220,16 @@ class V3Request(Call):
     def lease_leases(self, _: Message) -> None:
         """``/lease/leases``."""
 
-        def read_store(store: Store) -> list[int]:
-            return [lease for lease in sorted(store.leases) if not store.is_own_lease(lease)]
+        def read_store(store: Store) -> tuple[list[int], list[bytes]]:
+            leases = [lease for lease in sorted(store.leases) if not store.is_own_lease(lease)]
+            checked = leases if self.is_restricted else []
+            return leases, sorted([key for lease in checked for key in store.leases[lease].keys])
 
-        self.query(read_store, lambda found: self.reply(**lean(leases=[lean(ID=lease) for lease in found])))
+        def done(found: tuple[list[int], list[bytes]]) -> None:
+            self.need_keys(auth.READ, found[1])
+            self.reply(**lean(leases=[lean(ID=lease) for lease in found[0]]))
+
+        self.query(read_store, done)
 
     # -- watching ------------------------------------------------------------------------------
 
@@ -251,6 +269,7 @@ class V3Request(Call):
             {**read("PutRequest", {}), "key": leader["key"], "value": m["value"], "lease": leader["lease"]}
         )
         self.need(auth.WRITE, leader["key"])
+        self.need_lease(leader["lease"])
 
         def done(result: Any) -> None:
             if not result["succeeded"]:
@@ -289,6 +308,12 @@ class V3Request(Call):
 def _lease_keys(store: Store, lease: int) -> list[bytes]:
     held = store.leases.get(lease)
     return sorted(held.keys) if held is not None else []
+
+
+def _is_serializable(txn: Message) -> bool:
+    """Whether a transaction has operations, and all of them are ranges that may be stale."""
+    ranges = [operation["request_range"] for operation in txn["success"] + txn["failure"]]
+    return bool(ranges) and all(asked is not None and asked["serializable"] for asked in ranges)
 
 
 def _has_put(txn: TxnView) -> bool:
@@ -332,6 +357,7 @@ PATHS: Final[dict[str, Callable[..., None]]] = {
     "/maintenance/hashkv": cluster.hash_kv,
     "/maintenance/snapshot": cluster.snapshot,
     "/maintenance/transfer-leadership": cluster.transfer_leadership,
+    "/maintenance/downgrade": cluster.downgrade,
     "/auth/enable": users.auth_enable,
     "/auth/disable": users.auth_disable,
     "/auth/status": users.auth_status,
@@ -350,7 +376,7 @@ PATHS: Final[dict[str, Callable[..., None]]] = {
     "/auth/role/grant": users.role_grant,
     "/auth/role/revoke": users.role_revoke,
 }
-#: Older spellings that etcd 3.4 still takes.
+#: Older spellings that etcd still takes.
 ALIASES: Final = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
 PATHS.update({alias: PATHS[path] for alias, path in ALIASES.items()})
 

@@ -44,6 +44,7 @@ class Campaign:
         call = self._call
         prefix = self._name + b"/"
         call.need(auth.WRITE, prefix, prefix_end(prefix))
+        call.need_lease(self.lease)
         if self.lease < 0:
             raise convert.refusal("lease_not_found")
         call.exchange.on_close(self._gone)

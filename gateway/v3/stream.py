@@ -138,13 +138,16 @@ class KeepAlives:
         exchange.hold(self._asking or exchange.full or self._messages.resting)
 
     def _ask(self, batch: list[Message]) -> None:
+        store = self._call.backend.store()
+        revision = store.revision  # a later one might be that of the lease's end
+        leases = [m["ID"] if m["ID"] > 0 and not store.is_own_lease(m["ID"]) else 0 for m in batch]
         try:
             self._call.identify()  # a token may have ended while the stream was open
+            for lease in set(leases):
+                self._call.need_lease(lease)
         except V3Error as error:
             self._call.exchange.refuse(error)
             return
-        own = self._call.backend.store().is_own_lease
-        leases = [m["ID"] if m["ID"] > 0 and not own(m["ID"]) else 0 for m in batch]
         self._asking = True
 
         def done(answer: dict[str, int]) -> None:
@@ -152,7 +155,7 @@ class KeepAlives:
             self._call.exchange.begin()
             for m, lease in zip(batch, leases, strict=True):
                 ttl = answer.get(str(lease), 0) // 1000
-                self._call.send(**lean(ID=m["ID"], TTL=ttl))
+                self._call.send(revision, **lean(ID=m["ID"], TTL=ttl))
             self._proceed()
 
         self._call.ask(KeepAlive(leases), done)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
+from functools import wraps
 
 from brain import commands
 from brain.commands import AuthChange
@@ -22,9 +23,23 @@ def _commit(call: Call, change: AuthChange) -> None:
     call.propose(commands.auth(change), lambda _: call.reply())
 
 
+def _current(handler: Callable[[Call, Message], None]) -> Callable[[Call, Message], None]:
+    """Let a handler see every change of users and roles that was made before the call, through whichever member."""
+
+    @wraps(handler)
+    def delayed(call: Call, m: Message) -> None:
+        call.when_current(lambda: handler(call, m))
+
+    return delayed
+
+
+@_current
 def auth_enable(call: Call, _: Message) -> None:
-    """``/auth/enable``."""
-    _commit(call, commands.auth_enable(secrets.token_hex(32), guest=False))
+    """``/auth/enable``; if authentication is on already, tokens stay valid."""
+    if call.backend.access.state().enabled:
+        call.reply()
+    else:
+        _commit(call, commands.auth_enable(secrets.token_hex(32), guest=False))
 
 
 def auth_disable(call: Call, _: Message) -> None:
@@ -32,12 +47,14 @@ def auth_disable(call: Call, _: Message) -> None:
     _commit(call, commands.auth_disable())
 
 
+@_current
 def auth_status(call: Call, _: Message) -> None:
     """``/auth/status``."""
     state = call.backend.access.state()
     call.reply(**lean(enabled=state.enabled, authRevision=state.revision))
 
 
+@_current
 def authenticate(call: Call, m: Message) -> None:
     """``/auth/authenticate``: a token for name and password."""
     if not call.backend.access.state().enabled:
@@ -86,16 +103,18 @@ def user_delete(call: Call, m: Message) -> None:
     _commit(call, commands.user_delete(m["name"]))
 
 
+@_current
 def user_get(call: Call, m: Message) -> None:
     """``/auth/user/get``."""
+    if call.user != m["name"]:
+        call.need_right(Right.USERS)
     user = call.backend.access.state().users.get(m["name"])
     if user is None:
         raise auth_error("user name not found")
-    if call.user != m["name"]:
-        call.need_right(Right.USERS)
     call.reply(**lean(roles=list(user.roles)))
 
 
+@_current
 def user_list(call: Call, _: Message) -> None:
     """``/auth/user/list``."""
     call.reply(**lean(users=sorted(call.backend.access.state().users)))
@@ -121,6 +140,7 @@ def role_delete(call: Call, m: Message) -> None:
     _commit(call, commands.role_delete(m["role"]))
 
 
+@_current
 def role_get(call: Call, m: Message) -> None:
     """``/auth/role/get``."""
     if m["role"] not in call.backend.access.roles(call.user):
@@ -128,9 +148,10 @@ def role_get(call: Call, m: Message) -> None:
     grants = call.backend.access.state().roles.get(m["role"])
     if grants is None:
         raise auth_error("role name not found")
-    call.reply(**lean(perm=[convert.grant_answer(grant) for grant in grants]))
+    call.reply(**lean(perm=[convert.grant_answer(grant) for grant in sorted(grants, key=lambda grant: grant[1])]))
 
 
+@_current
 def role_list(call: Call, _: Message) -> None:
     """``/auth/role/list``."""
     call.reply(**lean(roles=sorted(call.backend.access.state().roles)))
@@ -140,11 +161,14 @@ def role_grant(call: Call, m: Message) -> None:
     """``/auth/role/grant``."""
     perm = m["perm"]
     if perm is None:
-        raise auth_error("permission is not given")
+        raise auth_error("permission not given")
     right = {"READ": "r", "WRITE": "w", "READWRITE": "rw"}.get(PERMISSION.name(perm["permType"]))
     if right is None:
         raise V3Error(Grpc.INVALID_ARGUMENT, f"permType must be one of {', '.join(PERMISSION.names)}")
-    _commit(call, commands.role_grant(m["name"], right, perm["key"], convert.end_of(perm["range_end"])))
+    key, end = perm["key"], convert.end_of(perm["range_end"])
+    if (end is None and not key) or (end and end <= key):  # a range without keys
+        raise auth_error("invalid auth management")
+    _commit(call, commands.role_grant(m["name"], right, key, end))
 
 
 def role_revoke(call: Call, m: Message) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from brain import auth
@@ -14,10 +13,9 @@ from .call import Call
 from .convert import V3Error
 from .encoding import lean
 from .exchange import Message
+from .progress import NO_WATCH, Progress
 from .stream import Messages
 
-#: Seconds between two progress notifications to a watch that asked for them and has no events.
-PROGRESS_S = 600.0
 #: Watches on one connection; the gateway's limit is ``subscriptions.GATEWAY_WATCHES_MAX``.
 CONNECTION_WATCHES_MAX = 5_000
 #: Bytes of events in one message of a watch that takes fragments.
@@ -35,15 +33,19 @@ class _Watch:
         self._no_put, self._no_delete = 0 in asked["filters"], 1 in asked["filters"]
         self._prev = asked["prev_kv"]
         self._fragment = asked["fragment"]
-        self.progress = asked["progress_notify"]
-        self._quiet = True
-        self.subscription = WatchSubscription(
-            stream.backend, self._key, self._end, max(0, asked["start_revision"]), self
-        )
+        self._start = asked["start_revision"]
+        self._has_sent = False  # an event
+        self.wants_progress: bool = asked["progress_notify"]
+        self.is_created = False
+        self.is_quiet = True
+        self.position = 0
+        self.subscription = WatchSubscription(stream.backend, self._key, self._end, self._start, self)
 
     def watching(self, revision: int) -> None:
-        """Report that the watch was created."""
-        self._stream.send(self.ident, revision, created=True)
+        """Report that the watch was created; one without a start gets the events after the reported revision."""
+        self.is_created = True
+        self.position = self.subscription.next - 1
+        self._stream.send(self.ident, revision if self._start else self.position, created=True)
         self._stream.creation_ended()
 
     def take(self, batch: Batch) -> bool:
@@ -52,8 +54,9 @@ class _Watch:
         form = (self._no_put, self._no_delete, self._prev, begins, type(self._stream.exchange))
         shown = batch.once(form, lambda: self._show(batch, begins))
         if shown:
-            self._quiet = False
-            self._send(shown, batch.events[-1].revision)
+            self.is_quiet, self._has_sent = False, True
+            self.position = batch.events[-1].revision
+            self._send(shown, self.position)
         return not self._stream.full
 
     def _show(self, batch: Batch, begins: int) -> list[bytes]:
@@ -80,25 +83,21 @@ class _Watch:
         self._stream.send(self.ident, revision, events=pieces[-1])
 
     def lost(self, error: BaseException) -> None:
-        """Cancel the watch because its revision was compacted, and name the first one that is left."""
-        store = self._stream.backend.store()
-        if code_of(error) != "compacted":
-            text = str(convert.error_of(error))
-            self._stream.send(self.ident, store.revision, canceled=True, cancel_reason=text)
-        else:
-            if not self.subscription.next or self._quiet:  # etcd creates a watch before it reads the history
-                self._stream.send(self.ident, store.revision, created=True)
+        """Cancel the watch; if its revision was compacted, name the first one that is left."""
+        stream, store = self._stream, self._stream.backend.store()
+        if code_of(error) == "compacted":
+            if not self.is_created:  # etcd creates a watch before it reads the history
+                stream.send(self.ident, store.revision, created=True)
             lag = f"the watcher lagged behind at revision {self.subscription.next}: read again, then watch from there"
-            behind = "" if self._quiet else lag
-            self._stream.send(self.ident, 0, canceled=True, compact_revision=store.first_revision, cancel_reason=behind)
-        self._stream.forget(self.ident)
-        self._stream.creation_ended()
-
-    def notify_progress(self) -> None:
-        """Send a progress notification if no event was sent for a while."""
-        if self._quiet:
-            self._stream.send(self.ident, self.subscription.delivered_up_to)
-        self._quiet = True
+            reason = lag if self._has_sent else ""
+            stream.send(self.ident, 0, canceled=True, compact_revision=store.first_revision, cancel_reason=reason)
+        elif self.is_created:
+            stream.send(self.ident, store.revision, canceled=True, cancel_reason=str(convert.error_of(error)))
+        else:
+            stream.refuse_creation(str(convert.error_of(error)))
+        stream.forget(self.ident)
+        if not self.is_created:
+            stream.creation_ended()
 
 
 class WatchStream:
@@ -114,9 +113,7 @@ class WatchStream:
         self._next = 0
         self._creating = False
         self._closed = False
-        self._reports = 0  # that were asked for and not sent
-        self._notifying: list[_Watch] = []
-        self._stop: Callable[[], None] = lambda: None
+        self._progress = Progress(self.backend, self._watches, self.send, lambda: self.full)
 
     def start(self) -> None:
         """Create, cancel and report as the messages ask; raises :class:`V3Error` for what may not be watched."""
@@ -162,22 +159,7 @@ class WatchStream:
         elif m["cancel_request"] is not None:
             self._cancel(m["cancel_request"]["watch_id"])
         elif m["progress_request"] is not None:
-            self._report()
-
-    def _report(self) -> None:
-        """The revision that every watch of this stream has reached."""
-        if not self._reports:
-            self.backend.after(0, self._send_reports)
-        self._reports += 1
-
-    def _send_reports(self) -> None:
-        reports, self._reports = self._reports, 0
-        if self._closed:
-            return
-        delivered = [watch.subscription.delivered_up_to for watch in self._watches.values()]
-        revision = min(delivered, default=self.backend.store().revision)
-        for _ in range(reports):
-            self._call.send(revision, watch_id="-1")
+            self._progress.request()
 
     def creation_ended(self) -> None:
         """The watch that was being created has an outcome."""
@@ -189,36 +171,15 @@ class WatchStream:
         """One message."""
         self.exchange.send({"header": self._call.header(revision), **lean(watch_id=ident, **fields)}, events)
 
+    def refuse_creation(self, reason: str) -> None:
+        """Answer a request for a watch that is not created."""
+        self.send(NO_WATCH, self.backend.store().revision, created=True, canceled=True, cancel_reason=reason)
+
     def _create(self, asked: Message) -> None:
+        if refusal := self._refusal(asked):
+            self.refuse_creation(refusal)
+            return
         ident = asked["watch_id"]
-        if ident in self._watches and ident:
-            self.send(
-                ident,
-                self.backend.store().revision,
-                created=True,
-                canceled=True,
-                cancel_reason="mvcc: duplicate watch ID provided on the WatchStream",
-            )
-            return
-        try:
-            self._call.identify()  # a token may have ended while the stream was open
-            self._need(asked)
-        except V3Error as error:
-            self.send(-1, self.backend.store().revision, created=True, canceled=True, cancel_reason=error.reason)
-            return
-        end = convert.end_of(asked["range_end"])
-        if end and end <= asked["key"]:
-            self.send(
-                -1,
-                self.backend.store().revision,
-                created=True,
-                canceled=True,
-                cancel_reason="mvcc: watcher range is empty",
-            )
-            return
-        if refusal := self._refusal():
-            self.send(ident, self.backend.store().revision, created=True, canceled=True, cancel_reason=refusal)
-            return
         if not ident:
             while self._next in self._watches:
                 self._next += 1
@@ -226,14 +187,25 @@ class WatchStream:
             self._next += 1
         watch = self._watches[ident] = _Watch(self, ident, asked)
         self.backend.watches[self._link] += 1
-        if watch.progress:
-            self._stop()
-            self._stop = self.backend.every(PROGRESS_S, self._notify_progress).cancel
+        if watch.wants_progress:
+            self._progress.notify_periodically()
         self._creating = True
         watch.subscription.open()
 
-    def _refusal(self) -> str:
-        """Why there may not be another watch; empty if there may."""
+    def _refusal(self, asked: Message) -> str:
+        """Why a watch cannot be created; empty if it can."""
+        if asked["start_revision"] < 0:
+            return convert.SENTENCES["compacted"]
+        try:
+            self._call.identify()  # a token may have ended while the stream was open
+            self._need(asked)
+        except V3Error as error:
+            return error.reason
+        end = convert.end_of(asked["range_end"])
+        if end and end <= asked["key"]:
+            return "mvcc: watcher range is empty"
+        if asked["watch_id"] and asked["watch_id"] in self._watches:
+            return "mvcc: duplicate watch ID provided on the WatchStream"
         if self.backend.watches[self._link] >= CONNECTION_WATCHES_MAX:
             return f"connection_watches_max: this connection has {CONNECTION_WATCHES_MAX} watches already"
         if len(self.backend.subscriptions) >= GATEWAY_WATCHES_MAX:
@@ -256,29 +228,17 @@ class WatchStream:
         """A watch has ended; the stream stays open for others, and for the client to close."""
         if self._watches.pop(ident, None) is not None:
             self._left(1)
-        if not self._watches:
-            self._stop()
-
-    def _notify_progress(self) -> None:
-        self._notifying = [watch for watch in self._watches.values() if watch.progress]
-        self.backend.turns.add(self)
-
-    def step(self) -> bool:
-        """Send a progress notification to a watch."""
-        if self._notifying and not self._closed:
-            watch = self._notifying.pop()
-            if self._watches.get(watch.ident) is watch:
-                watch.notify_progress()
-        return bool(self._notifying) and not self._closed
+        self._progress.forget(ident)
 
     def _drained(self) -> None:
         for watch in list(self._watches.values()):
             watch.subscription.resume()
+        self._progress.resume()
         self._next_request()
 
     def _close(self) -> None:
         self._closed = True
-        self._stop()
+        self._progress.close()
         for watch in self._watches.values():
             watch.subscription.close()
         self._left(len(self._watches))

@@ -94,7 +94,6 @@ ACCEPTED: tuple[Accepted, ...] = (
         "json: |invalid character |unexpected |unknown value |illegal base64 |EOF$",
     ),
     Accepted("etcd tells the streams of a key twice when it goes", r"told twice\[", "stream=true", ()),
-    Accepted("a call of etcd 3.5, and useful", "", "^POST /v3/auth/status ", (V3("auth/status"),)),
     Accepted(
         "in a transaction, a key may not be put when all keys from a lower one on are deleted; etcd overlooks that",
         "",

@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from .. import real_etcd
 from . import compare
 from .lines import with_indexes
 from .servers import Pair, Server, debian_program, plain_variables
@@ -37,7 +38,7 @@ class Etcdctl:
         self.server = server
         self.folder = folder
         self.base = self.revision()
-        self._program = debian_program("etcdctl")
+        self._program = debian_program("etcdctl") if self.api == "2" else real_etcd.program("etcdctl")
 
     def revision(self) -> int:
         """The store's current index."""

@@ -1,4 +1,4 @@
-"""Runs Debian's etcd and ours side by side, for the differential tests.
+"""Runs Debian's etcd and ours side by side, for the differential tests: 3.4 for the v2 API, and 3.5 for v3.
 
 ``ARGOSY_TEST_ETCD=/usr/bin/etcd`` puts the real one on both sides. Then nothing may differ, which validates the
 tests themselves.
@@ -23,6 +23,7 @@ import pytest
 
 from cli.provision import local_cluster
 
+from .. import real_etcd
 from ..answers import Answer
 from ..real.cluster import port_offset
 from ..waiting import wait_until
@@ -259,21 +260,30 @@ class Pair:
 
 
 @pytest.fixture(scope="session")
-def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Debian's etcd, one member, and ours, three."""
-    theirs, ours = debian_program("etcd"), etcd_under_test()
-    with (
-        running(theirs, 1, tmp_path_factory.mktemp("theirs")) as one,
-        running(ours, OUR_MEMBERS, tmp_path_factory.mktemp("ours")) as other,
-    ):
-        yield Pair(one, other)
+def _ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    with running(etcd_under_test(), OUR_MEMBERS, tmp_path_factory.mktemp("ours")) as server:
+        yield server
+
+
+@pytest.fixture(scope="session")
+def pair(_ours: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """etcd 3.4, one member, and ours, three."""
+    with running(debian_program("etcd"), 1, tmp_path_factory.mktemp("theirs")) as theirs:
+        yield Pair(theirs, _ours)
+
+
+@pytest.fixture(scope="session")
+def pair_v3(_ours: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """The same with etcd 3.5."""
+    with running(real_etcd.program("etcd"), 1, tmp_path_factory.mktemp("theirs")) as theirs:
+        yield Pair(theirs, _ours)
 
 
 @pytest.fixture(autouse=True)
 def _nothing_is_left(request: pytest.FixtureRequest) -> Iterator[None]:
     """Delete leftover keys: one that expires later would use an index of another test."""
+    pairs = [request.getfixturevalue(name) for name in ("pair", "pair_v3") if name in request.fixturenames]
     yield
-    if "pair" in request.fixturenames:
-        for server in request.getfixturevalue("pair"):
-            for node in server.ask("GET", "/v2/keys/").json()["node"].get("nodes", ()):
-                server.ask("DELETE", f"/v2/keys{quote(node['key'])}?recursive=true")
+    for server in {server for both in pairs for server in both}:
+        for node in server.ask("GET", "/v2/keys/").json()["node"].get("nodes", ()):
+            server.ask("DELETE", f"/v2/keys{quote(node['key'])}?recursive=true")

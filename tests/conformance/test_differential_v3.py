@@ -301,6 +301,6 @@ EXAMPLES_V3 = st.builds(
 
 @settings(FUZZ, max_examples=250)
 @given(steps=EXAMPLES_V3)
-def test_v3_answers_are_etcds(pair: Pair, steps: list[V3]) -> None:
+def test_v3_answers_are_etcds(pair_v3: Pair, steps: list[V3]) -> None:
     """Ranges, puts, deletions, nested transactions, compaction, leases, watches, wrong bodies."""
-    same(*play_v3(pair, steps))
+    same(*play_v3(pair_v3, steps))

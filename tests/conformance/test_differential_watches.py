@@ -167,22 +167,22 @@ def _watched(world: World, creation: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("more", [{}, {"prev_kv": True, "filters": ["NODELETE"]}], ids=["all", "puts with what was"])
-def test_v3_watches_match_etcd(pair: Pair, more: dict[str, Any]) -> None:
+def test_v3_watches_match_etcd(pair_v3: Pair, more: dict[str, Any]) -> None:
     """Puts, a transaction, a range deletion, a revoked lease and an expired one."""
-    _told_alike(pair, V3, "POST /v3/watch", lambda world: _watched(world, ALL_KEYS | more))
+    _told_alike(pair_v3, V3, "POST /v3/watch", lambda world: _watched(world, ALL_KEYS | more))
 
 
 @pytest.mark.parametrize("start", [1, 2, 3, 4])
-def test_v3_history_is_compacted_like_etcd(pair: Pair, start: int) -> None:
+def test_v3_history_is_compacted_like_etcd(pair_v3: Pair, start: int) -> None:
     """Watches and reads from just before, at and after the revision that was compacted."""
     steps = [PUT_A, PUT_A, PUT_A, PUT_B, V3("kv/compaction", {"revision": Rev(2)})]
     for key in (b"a", b"b"):
         steps.append(V3("kv/range", {"key": Key(key), "revision": Rev(start)}))
         steps.append(V3("watch", {"create_request": {"key": Key(key), "start_revision": Rev(start), "prev_kv": True}}))
-    same(*play_v3(pair, steps))
+    same(*play_v3(pair_v3, steps))
 
 
 @pytest.mark.parametrize("end", [b"a", b"b"])
-def test_v3_watches_of_an_empty_range_end_at_once(pair: Pair, end: bytes) -> None:
+def test_v3_watches_of_an_empty_range_end_at_once(pair_v3: Pair, end: bytes) -> None:
     """A range that ends where it starts, or before."""
-    same(*play_v3(pair, [PUT_A, V3("watch", {"create_request": {"key": Key(b"b"), "range_end": Key(end)}})]))
+    same(*play_v3(pair_v3, [PUT_A, V3("watch", {"create_request": {"key": Key(b"b"), "range_end": Key(end)}})]))

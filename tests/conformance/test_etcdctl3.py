@@ -202,9 +202,9 @@ AUTH = """
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_etcdctl3_cannot_tell_us_from_etcd(pair: Pair, name: str) -> None:
+def test_etcdctl3_cannot_tell_us_from_etcd(pair_v3: Pair, name: str) -> None:
     """Every command of a scenario, one after the other."""
-    found = list(differing(*both(pair, name, Etcdctl3), lines(SCENARIOS[name])))
+    found = list(differing(*both(pair_v3, name, Etcdctl3), lines(SCENARIOS[name])))
     assert not found, "\n" + "\n".join(found)
 
 
@@ -219,10 +219,10 @@ def test_etcdctl3_cannot_tell_us_from_etcd(pair: Pair, name: str) -> None:
     ],
     ids=["key", "json", "prefix", "from a revision", "exec"],
 )
-def test_etcdctl3_watches_live(pair: Pair, watch: str, acts: list[str]) -> None:
+def test_etcdctl3_watches_live(pair_v3: Pair, watch: str, acts: list[str]) -> None:
     """A watch that is open when something happens."""
     told = []
-    for etcdctl in both(pair, "live", Etcdctl3):
+    for etcdctl in both(pair_v3, "live", Etcdctl3):
         assert isinstance(etcdctl, Etcdctl3)
         told.append(_watched(etcdctl, watch, acts))
     assert told[0] == told[1] != ""
@@ -263,17 +263,17 @@ def _watches(etcdctl: Etcdctl3) -> int:
     return found
 
 
-def test_etcdctl3_saves_a_snapshot(pair: Pair, tmp_path: Path) -> None:
+def test_etcdctl3_saves_a_snapshot(pair_v3: Pair, tmp_path: Path) -> None:
     """etcdctl expects a checksum at the end, and discards a snapshot without one."""
-    for etcdctl in both(pair, "snapshot", Etcdctl3):
+    for etcdctl in both(pair_v3, "snapshot", Etcdctl3):
         etcdctl.run("put @/a 1")
         saved = etcdctl.run(f"snapshot save {tmp_path}/{etcdctl.server.client_ports[0]}.snap")
         assert saved.status == 0 and saved.stdout.startswith("Snapshot saved at"), saved
 
 
-def test_etcdctl3_with_authentication(pair: Pair) -> None:
+def test_etcdctl3_with_authentication(pair_v3: Pair) -> None:
     """Users, roles and permissions. It runs last, because the other tests need authentication off."""
-    theirs, ours = both(pair, "auth", Etcdctl3)
+    theirs, ours = both(pair_v3, "auth", Etcdctl3)
     for etcdctl in (theirs, ours):  # etcd keeps v2 and v3 users apart; ours has one set
         for user in etcdctl.server.ask("GET", "/v2/auth/users").json()["users"] or ():
             etcdctl.server.ask("DELETE", f"/v2/auth/users/{user['user']}")

@@ -178,7 +178,9 @@ def test_one_password_too_many_is_refused_by_v2_and_v3(passwords: list[bytes]) -
         identify(backend, request, lambda known, _: None)
     assert refused == [429]
 
-    call = SimpleNamespace(backend=backend, exchange=SimpleNamespace(client="b", refuse=refused.append))
+    call = SimpleNamespace(
+        backend=backend, exchange=SimpleNamespace(client="b", refuse=refused.append), when_current=lambda then: then()
+    )
     for number in range(CHECKS_PER_CLIENT_MAX + 1):
         authenticate(call, {"name": "root", "password": f"wrong {number}"})  # type: ignore[arg-type]
     assert [(error.grpc, STATUS[error.grpc]) for error in refused[1:]] == [(8, 429)]

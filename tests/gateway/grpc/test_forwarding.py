@@ -112,3 +112,11 @@ async def test_the_end_of_a_request_stream_is_forwarded(server: Server) -> None:
     await until(lambda: RelayBody(5, b"", False) in voters.asked, "the end of the request")
     await voters.answer(voters.asked.index(RelayMore(5, 20_000)), [5, CHUNKED + chunk(b""), True])
     assert await client.outcome() == (b"", Grpc.OK, "")
+
+
+@with_server
+async def test_the_voter_learns_that_a_call_requires_a_leader(server: Server) -> None:
+    voters, client = Voters(server), GrpcClient(server)
+    await client.call(WATCH, b"", end=False, hasleader="true")
+    await until(lambda: voters.asked, "the request")
+    assert voters.asked[0].headers == [[b"grpc-metadata-hasleader", b"true"]]

@@ -8,6 +8,7 @@ from itertools import pairwise
 import h2.config
 import h2.connection
 import h2.events
+import h2.settings
 import pytest
 from hyperframe.frame import (
     ContinuationFrame,
@@ -344,3 +345,25 @@ async def test_unread_bytes_of_reset_streams_return_to_the_connection_window(ser
         client.flush()
     client.request("/last")
     await until(lambda: server.streams and server.streams[-1].headers[b":path"] == b"/last", "the last request")
+
+
+@pytest.mark.parametrize("size", [0, 100])
+@pytest.mark.parametrize("at_once", [False, True])
+@with_server
+async def test_a_smaller_header_table_is_acknowledged_in_the_next_block(
+    server: Server, size: int, at_once: bool
+) -> None:
+    """RFC 9113, section 4.3.1; a client that follows it closes the connection otherwise."""
+    client = Client(server)
+    await client.connect()
+    await client.until(h2.events.SettingsAcknowledged)
+    client.h2.update_settings({h2.settings.SettingCodes.HEADER_TABLE_SIZE: size})
+    for number in range(2):
+        client.request()
+        await until(lambda: len(server.streams) > number, "the request")
+        if at_once:
+            server.streams[number].answer([(b":status", b"200")], b"body", [(b"last", b"1")])
+        else:
+            server.streams[number].begin([(b":status", b"200")], True)
+        await client.until(h2.events.StreamEnded)
+    assert client.h2.decoder.max_allowed_table_size == size >= client.h2.decoder.header_table_size

@@ -23,6 +23,8 @@ class Call:
         self.backend = backend
         self.exchange = SimpleNamespace(done=False, on_close=lambda action: None)
 
+    def need_lease(self, lease: int) -> None: ...
+
     def need(self, *_: object) -> None: ...
 
     def propose(self, command: list[Any], then: Callable[[Any], None], grows: bool = False) -> None:

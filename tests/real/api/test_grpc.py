@@ -199,8 +199,8 @@ def test_a_refused_stream_keeps_the_connection_open(cluster: Cluster) -> None:
         one.put("/k", "2")
 
 
-def test_a_stream_carries_several_watches_and_either_side_can_end_it(cluster: Cluster) -> None:
-    """Watches are created and canceled one by one; an invalid one is canceled; a half-close ends the stream."""
+def test_a_stream_carries_several_watches_until_it_is_canceled(cluster: Cluster) -> None:
+    """Watches are created and canceled one by one; an invalid one is canceled; a half-close ends none."""
     with client(f"127.0.0.1:{grpc_port(cluster, 3)}") as one, client(f"127.0.0.1:{grpc_port(cluster, 1)}") as other:
         create = {"create_request": {"key": b64("/watch/"), "range_end": b64("/watch0")}}
         with watching(one, create, {"create_request": {"key": b64("z"), "range_end": b64("a")}}) as (said, ask):
@@ -213,12 +213,13 @@ def test_a_stream_carries_several_watches_and_either_side_can_end_it(cluster: Cl
             assert said.get(timeout=CALL_S)["watch_id"] == -1
             ask({"cancel_request": {"watch_id": 0}})
             assert said.get(timeout=CALL_S)["canceled"]
-            ask(None)
-            assert said.get(timeout=CALL_S) is None
         wait_until("no watch to be open", lambda: watches(cluster, 3) == 0)
-        with watching(one, create) as (said, _):
+        with watching(one, create) as (said, ask):
+            ask(None)
             assert said.get(timeout=CALL_S)["created"]
-            wait_until("the watch to be open", lambda: watches(cluster, 3) == 1)
+            for value in "23":
+                other.put("/watch/a", value)
+                assert text(said.get(timeout=CALL_S)["events"][0]["kv"]["value"]) == value
         wait_until("a watch that was hung up on to be gone", lambda: watches(cluster, 3) == 0)
 
 

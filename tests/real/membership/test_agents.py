@@ -104,7 +104,7 @@ def test_the_gateway_of_an_agent_answers_like_a_voters(hosts: AgentHosts) -> Non
         assert answer.status == 201 and json.loads(answer.read())["node"]["value"] == str(number)
     socket_before = connection.sock
     connection.request("GET", "/version")
-    assert json.loads(connection.getresponse().read())["etcdserver"] == "3.4.23"
+    assert json.loads(connection.getresponse().read())["etcdserver"] == "3.5.33"
     assert connection.sock is socket_before, "the connection was not kept"
     connection.close()
     big = "x" * 900_000

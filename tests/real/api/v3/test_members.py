@@ -34,6 +34,7 @@ def test_a_member_is_added_joins_is_promoted_and_removed(peers: Peers) -> None:
     assert member()["isLearner"]
     peers.start(3, existing=True)
     wait_until("the member to vote", lambda: member().get("clientURLs") and not member().get("isLearner"))
+    peers.did(0, "cluster/member/promote", {"ID": added["ID"]})  # a runbook's last step, which comes too late here
     wait_until("its client port to be open", partial(peers.is_healthy, 3))
     assert peers.did(3, "kv/range", {"key": b64("member/before")})["kvs"][0]["mod_revision"] == str(before)
     with peers.watch(3, create("member/")) as watch:
@@ -123,7 +124,8 @@ def test_only_the_leader_transfers_leadership_and_only_to_a_voter(peers: Peers) 
     stranger = peers.v3(leader, "maintenance/transfer-leadership", {"targetID": "1"})
     assert (stranger.status, stranger.json()["error"]) == (412, "etcdserver: bad leader transferee")
     assert peers.leader() == leader
-    peers.move_leadership(leader, follower)
+    peers.did(leader, "maintenance/transfer-leadership", {"targetID": mine})
+    assert peers.status(leader)["leader"] == mine, "the answer waits for the transfer"
 
 
 @pytest.mark.parametrize("path", ["/v2/members", "/v3/cluster/member/add"])

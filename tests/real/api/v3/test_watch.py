@@ -35,7 +35,7 @@ def test_several_watches_on_one_stream(peers: Peers) -> None:
         while len(got.get("7", [])) < 4 or len(got.get("1", [])) < 3:
             message = watch.message()
             got.setdefault(message.get("watch_id", "0"), []).extend(message.get("events", []))
-    assert {h.get("watch_id", "0") for h in heads if h.get("canceled")} == {"7", "2"}
+    assert {h.get("watch_id", "0") for h in heads if h.get("canceled")} == {"-1", "2"}
     assert "2" not in got
     assert [e.get("type", "PUT") for e in got["7"]] == ["PUT", "PUT", "DELETE", "PUT"]
     assert [text(e["prev_kv"]["value"]) for e in got["7"][1:3]] == ["1", "2"]
