@@ -17,8 +17,8 @@ scrape_configs:
 
     # Real hosts: name the HTTP listener of each (its 'client' address) instead of the above.
     # It must be bound to an address that Prometheus reaches; on any other than a
-    # loopback or docker0 address it needs TLS in front of it, or 'insecure = true'.  /metrics
-    # is served under any host name.
+    # loopback or docker0 address use 'client-tls' with 'scheme: https' and a tls_config here, or
+    # 'insecure = true'.  /metrics is served under any host name.
     #
     #   static_configs:
     #     - targets: ["node1.example:4001", "node2.example:4001", "node3.example:4001"]

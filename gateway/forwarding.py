@@ -12,7 +12,7 @@ from collections.abc import Callable
 from transport.router import BULK, Router
 
 from .http.request import Request
-from .relay import WAIT_S_MAX, RelayBody, RelayClose, RelayMore, RelayOpen
+from .relay import FORWARDED_TLS, WAIT_S_MAX, RelayBody, RelayClose, RelayMore, RelayOpen
 
 #: Seconds beyond its wait that a voter may take for an answer.
 GRACE_S = 3.0
@@ -27,13 +27,16 @@ _NOT_FORWARDED = frozenset(
 class Forwarding(ABC):
     """One request on its way to a voter and back; subclasses talk to the client."""
 
-    def __init__(self, router: Router, voters: list[str]) -> None:
+    def __init__(self, router: Router, voters: list[str], has_tls: bool) -> None:
         """``voters``: their ids, in the order in which they are tried."""
+        self._has_tls = has_tls
         self._router = router
         self._voters = voters[:TRIES_MAX]
         self._number = 0  # the voter's number of the request; 0 until it has accepted it
 
     def _open(self, opening: RelayOpen) -> None:
+        if self._has_tls:
+            opening.headers.append(list(FORWARDED_TLS))
         if self._voters:
             self._ask(opening)
         else:
@@ -106,7 +109,7 @@ class ForwardedRequest(Forwarding):
     """An HTTP/1.1 request; the client gets the voter's response unchanged."""
 
     def __init__(self, router: Router, voters: list[str], request: Request) -> None:
-        super().__init__(router, voters)
+        super().__init__(router, voters, request.caller.has_tls)
         self._request = request
 
     def start(self) -> None:

@@ -30,6 +30,8 @@ RELAYED_MAX, RELAYED_EACH_MAX = 20_000, 2_000
 PIECE_BYTES_MAX = 4 * 1024 * 1024
 #: Longest wait for the next piece, and after how many seconds without a poll a request is canceled.
 WAIT_S_MAX, ABANDONED_S = 20.0, 40.0
+#: The header of a request that has reached the agent with TLS.  It selects URLs in answers, and gives no rights.
+FORWARDED_TLS = (b"x-forwarded-proto", b"https")
 
 
 class RelayError(ArgosyError):
@@ -220,6 +222,7 @@ class Relay(Actor):
         headers = {name: value for name, value in pairs if name != b"host"}
         self._number += 1
         relayed = self._open[self._number] = _RelayedConnection(self, self._server().bytes, agent, self._number)
+        relayed.caller = Caller(has_tls=FORWARDED_TLS in pairs)
         relayed.used = self.now()
         request = relayed.request
         request.take_over(*strings, headers, message.body, bool(message.is_open), bool(message.keep_alive))

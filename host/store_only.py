@@ -25,6 +25,8 @@ from .membership import HostError, Membership, write_founding
 
 #: Seconds that a starting member waits for the answer of another one.
 ASK_S = 1.0
+#: The same for a member that was added, which cannot start without an answer.
+JOIN_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +48,7 @@ def found(
     """Become a founding member of a new cluster; ``founders``: peer addresses by name.  Raises :class:`HostError`."""
     cluster = _digest(token)
     machine = _digest(cluster, config.transport)
-    for status in _statuses_of_others(config, founders, tls, []):
+    for status in _statuses_of_others(config, founders, tls, [], ASK_S):
         if any(member["id"] == machine and member["seen"] for member in status["members"]):
             raise HostError(
                 f"member {machine} has already been bootstrapped, and {folder} is empty: a member that has "
@@ -63,7 +65,7 @@ def join(config: HostConfig, folder: Path, peers: dict[str, str], tls: PeerTls |
     """Become the member that was added to a running cluster with this host's address.  Raises :class:`HostError`."""
     own = config.transport
     failures: list[str] = []
-    status = next(_statuses_of_others(config, peers, tls, failures), None)
+    status = next(_statuses_of_others(config, peers, tls, failures, JOIN_S), None)
     if status is None:
         raise HostError("; ".join(["--initial-cluster-state existing: no other member answers", *failures]))
     spellings = (own, own.replace("127.0.0.1:", "localhost:"))
@@ -78,7 +80,7 @@ def join(config: HostConfig, folder: Path, peers: dict[str, str], tls: PeerTls |
 
 
 def _statuses_of_others(
-    config: HostConfig, peers: dict[str, str], tls: PeerTls | None, failures: list[str]
+    config: HostConfig, peers: dict[str, str], tls: PeerTls | None, failures: list[str], seconds: float
 ) -> Iterator[dict[str, Any]]:
     """Ask the other peers for the cluster's status, one at a time; those that do not answer add to ``failures``."""
     for name, address in peers.items():
@@ -86,7 +88,7 @@ def _statuses_of_others(
             continue
         try:
             client = Client([address], tls.client.context() if tls is not None else Credentials())
-            status = client.ask(cluster_verbs.STATUS(), ASK_S)
+            status = client.ask(cluster_verbs.STATUS(), seconds)
             client.close()
         except (ClientTimeout, UnreachableError, RemoteError) as error:
             failures.append(f"{name}: {error}")

@@ -12,7 +12,7 @@ from host.config import HostConfig
 from host.membership import HostError, Membership
 from transport.peer_tls import PeerTls
 
-from .urls import CLIENT_FLAGS, address_of, has_peer_tls, listed, own_peer_urls
+from .urls import CLIENT_FLAGS, address_of, has_peer_tls, listed, listening, own_peer_urls
 from .values import Flag, Flags, Kind
 
 FLAGS = (
@@ -36,7 +36,7 @@ FLAGS = (
 
 def peer_addresses(flags: Flags) -> tuple[str, ...]:
     """Where this member listens for others; raises :class:`HostError`."""
-    addresses = tuple(dict.fromkeys(address_of("listen-peer-urls", url) for url in own_peer_urls(flags)))
+    addresses = tuple(listening("listen-peer-urls", own_peer_urls(flags)))
     if not addresses:
         raise flags.invalid("listen-peer-urls", "a list of URLs")
     return addresses

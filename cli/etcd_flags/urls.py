@@ -31,7 +31,14 @@ def has_tls(url: str) -> bool:
 
 def listed(flags: Flags, flag: str, with_tls: bool) -> list[str]:
     """The addresses of a flag's https:// or http:// URLs, each once; raises :class:`HostError`."""
-    return list(dict.fromkeys(address_of(flag, url) for url in flags.words(flag) if has_tls(url) == with_tls))
+    return listening(flag, [url for url in flags.words(flag) if has_tls(url) == with_tls])
+
+
+def listening(flag: str, urls: list[str]) -> list[str]:
+    """The addresses to bind for some URLs; as in Go, ``[::]`` includes IPv4.  Raises :class:`HostError`."""
+    addresses = [address_of(flag, url) for url in urls]
+    addresses += [address.replace("[::]", "0.0.0.0") for address in addresses]  # noqa: S104 - as told
+    return list(dict.fromkeys(addresses))
 
 
 def own_peer_urls(flags: Flags) -> list[str]:

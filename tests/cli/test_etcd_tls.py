@@ -89,6 +89,12 @@ def test_urls_without_tls_use_no_certificates_and_say_so() -> None:
     assert (clients, peers, len(flags.warnings)) == (None, None, 2)
 
 
+def test_every_address_of_ipv6_includes_those_of_ipv4() -> None:
+    flags = read("--listen-client-urls=http://[::]:1 --listen-peer-urls=http://[::]:2")[0]
+    assert member.host_config(flags).client == ["[::]:1", "0.0.0.0:1"]
+    assert member.peer_addresses(flags) == ("[::]:2", "0.0.0.0:2")
+
+
 def test_a_member_listens_at_its_advertised_url_unless_it_is_told() -> None:
     advertised = "--initial-advertise-peer-urls=http://localhost:7001"
     assert member.peer_addresses(read(advertised)[0]) == ("127.0.0.1:7001",)

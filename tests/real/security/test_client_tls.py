@@ -104,9 +104,10 @@ def test_an_agent_gets_no_certificate_for_a_voters_name(hosts: SecureHosts) -> N
 def test_clients_are_told_the_urls_of_their_own_scheme(hosts: SecureHosts) -> None:
     names = ("store.example.test", "127.0.0.1", "127.0.0.1")
     secure = sorted(f"https://{name}:{hosts.tls_port(number)}" for number, name in enumerate(names, 1))
-    wait_until("all URLs", lambda: hosts.get(FOUNDER, "/v2/machines").text.split(", ") == secure)
-    listed = json.loads(hosts.etcdctl(FOUNDER, "member", "list", "-w", "json"))["members"]
-    assert sorted(url for member in listed for url in member["clientURLs"]) == secure
+    wait_until("all URLs", lambda: hosts.get(AGENT, "/v2/machines").text.split(", ") == secure)
+    for number in (FOUNDER, AGENT):
+        listed = json.loads(hosts.etcdctl(number, "member", "list", "-w", "json"))["members"]
+        assert sorted(url for member in listed for url in member["clientURLs"]) == secure
     plain = request(hosts.port(FOUNDER), "GET", "/v2/machines").text
     assert plain.split(", ") == [f"http://127.0.0.1:{hosts.port(number)}" for number in (1, 2, 3)]
 
