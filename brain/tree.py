@@ -10,7 +10,7 @@ from __future__ import annotations
 import heapq
 from typing import Any, Final
 
-from .keyspace import TREE_DEPTH_MAX, Dir, Keyspace, StoreError
+from .keyspace import TREE_DEPTH_MAX, Dir, Keyspace, StoreError, count_between
 from .records import Item, Node, Outcome, TreeNote
 
 #: Most keys of a directory that are listed without yielding to other work.
@@ -77,9 +77,12 @@ def get(store: Keyspace, path: str, recursive: bool = False, sort: bool = False)
 
 def is_large(store: Keyspace, path: str) -> bool:
     """Whether a directory is too large to list without interruption."""
-    low, high = bounds(path)
-    count = store.live.bisect_left(high) - store.live.bisect_left(low)
-    return bool(count > KEYS_AT_ONCE_MAX) and (path == "/" or path.encode() not in store.live)
+    return count_below(store, path) > KEYS_AT_ONCE_MAX and (path == "/" or path.encode() not in store.live)
+
+
+def count_below(store: Keyspace, path: str) -> int:
+    """The number of keys below a directory, on all levels."""
+    return count_between(store.live, *bounds(path))
 
 
 def bounds(path: str) -> tuple[bytes, bytes]:

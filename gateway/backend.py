@@ -20,9 +20,10 @@ from kernel.address import Address
 
 from .auth.unit_tokens import UnitTokens
 from .auth.users import Access
+from .http.budget import Bytes
 from .http.caller import Caller
 from .http.request import Request
-from .large_reads import LargeReads
+from .large_reads import Gateway, LargeReads
 from .members import Member, number_of, urls_for
 from .policy import FleetAccess, Policy
 from .settings import ApiSettings
@@ -51,6 +52,7 @@ class Backend:
         cluster: str,
         secure: bool,
         fleet: FleetAccess | None,
+        held: Bytes,
         settings: ApiSettings = ApiSettings(),
     ) -> None:
         """``gateway``: the actor whose timers handlers use; ``fleet``: None if only the store runs."""
@@ -73,7 +75,7 @@ class Backend:
         self.policy = Policy(fleet, self.access, self.unit_tokens)
         self.turns = Turns(self.after, loop.time)
         self.subscriptions: WatchSubscriptions = WatchSubscriptions(self)
-        self.large_reads = LargeReads(self.turns)
+        self.large_reads = LargeReads(Gateway(self.turns, self.store, loop.time, self.after, held.cut_off))
         self.queues = Queues(self)
         self.leaderless = LeaderlessStreams(self.after, self.has_leader)
         #: The number of v3 watches on each connection.

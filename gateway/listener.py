@@ -78,7 +78,7 @@ class ListeningActor(Actor):
         for method, count in requests.items():
             yield Sample("argosy_http_requests", count, (method,))
         yield Sample("argosy_http_connections", len(self.server.connections))
-        yield Sample("argosy_http_cut_off", self.server.cut_off)
+        yield Sample("argosy_http_cut_off", self.server.bytes.cut_offs)
         for call, count in self.grpc.started.items():
             yield Sample("grpc_server_started", count, call)
         for outcome, count in self.grpc.handled.items():

@@ -19,7 +19,14 @@ from transport.router import FromAgent
 
 from .http.budget import GATEWAY_BYTES_MAX, Bytes
 from .http.caller import Caller
-from .http.connection import BODY_BYTES_MAX, HEAD_BYTES_MAX, STREAM_BYTES_FULL, STREAM_BYTES_MAX, UNREAD_BYTES_MAX
+from .http.connection import (
+    BODY_BYTES_MAX,
+    HEAD_BYTES_MAX,
+    STREAM_BYTES_FULL,
+    STREAM_BYTES_MAX,
+    TOO_SLOW,
+    UNREAD_BYTES_MAX,
+)
 from .http.http2 import HEADERS_MAX
 from .http.request import Request
 from .http.server import HttpServer
@@ -117,6 +124,7 @@ class _RelayedConnection:
         if self.is_over:
             return False
         if len(self.waiting) > STREAM_BYTES_MAX:
+            self.bytes.cut_off(self.client, TOO_SLOW)
             self._relay.drop(self)
             return False
         self.waiting += data
@@ -291,6 +299,7 @@ class Relay(Actor):
         relayed.bytes.add(relayed.client, kept - relayed.counted)
         relayed.counted = kept
         if relayed.bytes.is_spent(relayed.client, kept):
+            relayed.bytes.cut_off(relayed.client)
             self.drop(relayed)
             return False
         return True
@@ -298,4 +307,5 @@ class Relay(Actor):
     def _drop_abandoned(self) -> None:
         for relayed in list(self._open.values()):
             if relayed.asker is None and self.now() - relayed.used > ABANDONED_S:
+                relayed.bytes.cut_off(relayed.client, f"abandoned_s: it has not asked for more in {ABANDONED_S:g} s")
                 self.drop(relayed)

@@ -49,7 +49,7 @@ class Gateway(ListeningActor):
         """``fleet``: None if only the store runs: then etcd's rules apply, and there is no fleet API."""
         super().__init__(loop, addresses, fleet, on_open, self._dispatch, tls)
         self._exporter = exporter
-        self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, settings)
+        self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, self.server.bytes, settings)
         self._v2_keys = Keys(self.backend, raft_ref)
         self._v3_json = JsonGateway(self.backend)
         self._fleet_api: fleet_api.FleetApi | None = None

@@ -13,6 +13,8 @@ from google.protobuf.message import Message as Protobuf
 
 from kernel.errors import Grpc
 
+from ..http.frames import Code
+from ..http.large_body import Body
 from ..http.stream import KEPT_BYTES_MAX, STREAM_WINDOW, Stream
 from ..v3 import convert
 from ..v3.convert import V3Error
@@ -222,8 +224,25 @@ class GrpcCall(Exchange):
     def encode_items(self, field: str, items: list[Document]) -> bytes:
         return self._encode({field: items})
 
-    def answer_range(self, header: Document, kvs: list[bytes], rest: Document) -> None:
-        self._answer(b"".join([self._encode({"header": header, **rest}), *kvs]))
+    def large_body(self) -> Body:
+        return self
+
+    @property
+    def protobuf_answer(self) -> str:
+        return self.method.response
+
+    def write(self, data: bytes) -> None:
+        """Send bytes of messages, with their prefixes."""
+        if self._done:
+            return
+        if not self._head_sent:
+            self._head_sent = True
+            self._stream.begin(HEAD)
+        self._stream.write(data)
+
+    def abort(self) -> None:
+        """Reset the stream: trailers would wait behind what the client does not read."""
+        self._stream.cancel(Code.ENHANCE_YOUR_CALM)
 
     def _encode(self, document: Document) -> bytes:
         """Some fields of the answer; in protobuf, concatenated parts of a message are that message."""
@@ -247,10 +266,7 @@ class GrpcCall(Exchange):
         if self._done:
             return False
         message = self._encode(document)
-        if not self._head_sent:
-            self._head_sent = True
-            self._stream.begin(HEAD)
-        self._stream.write(framed(b"".join([message, *events]) if events else message))
+        self.write(framed(b"".join([message, *events]) if events else message))
         return not self._done
 
     @property

@@ -1,7 +1,8 @@
 """Forwards a gRPC call from an agent to a voter.
 
 The relay carries HTTP/1.1 only, also to voters of the previous release.  So an agent is a client of the voter's JSON
-gateway: it sends the call's messages as JSON, and turns the response into messages and a status.
+gateway: it sends the call's messages as JSON, and turns the response into messages and a status.  It passes
+on a large answer as it arrives, if the voter's version can send that as protobuf.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from ..forwarding import Forwarding
 from ..relay import RelayOpen
 from ..status import EXCLUDE_MACHINE
 from ..v3.convert import V3Error
+from ..v3.exchange import GRPC_TYPE
 from ..v3.json_gateway import HAS_LEADER
 from ..v3.messages import STREAMED
 from .call import HEALTH, GrpcCall
@@ -46,6 +48,7 @@ class ForwardedCall(Forwarding):
         self._parser = httptools.HttpResponseParser(self)
         self._status = 0
         self._body = bytearray()  # of the response; of a stream, its unfinished line
+        self._is_protobuf = False  # a large answer, which needs no conversion
         self._is_complete = False  # the response
 
     def start(self) -> None:
@@ -64,6 +67,7 @@ class ForwardedCall(Forwarding):
         else:
             body = self._take_messages()
             if not call.done:
+                headers.append([b"accept", GRPC_TYPE.encode()])
                 self._open(RelayOpen("POST", call.path, "", headers, body, False, True))
 
     # -- to the voter --------------------------------------------------------------------------
@@ -103,10 +107,15 @@ class ForwardedCall(Forwarding):
             self._call.answer_health(self._status == 200)
         elif self._status != 200:
             self._call.refuse(self._error())
-        elif self._call.method.path in STREAMED:
+        elif self._is_protobuf or self._call.method.path in STREAMED:
             self._call.end()
         else:
             self._call.answer_document(json.loads(self._body))
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        """Called by the parser."""
+        if name.lower() == b"content-type":
+            self._is_protobuf = value == GRPC_TYPE.encode()
 
     def on_headers_complete(self) -> None:
         """Called by the parser."""
@@ -114,6 +123,9 @@ class ForwardedCall(Forwarding):
 
     def on_body(self, body: bytes) -> None:
         """Called by the parser; a stream has one line for each message."""
+        if self._is_protobuf:
+            self._call.write(body)
+            return
         self._body += body
         if self._status != 200 or self._call.method.path not in STREAMED:
             return

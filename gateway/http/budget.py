@@ -5,11 +5,15 @@ Everything here costs the same however many connections are open.
 
 from __future__ import annotations
 
+import logging
+import time
 from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final, Generic, TypeVar
 
 from kernel._aliases import keep_old_names
+
+logger = logging.getLogger("argosy.http")
 
 T = TypeVar("T")
 
@@ -20,6 +24,8 @@ SMALL_BYTES: Final = 16 * 1024
 #: One address may use this multiple of what is still free: alone it gets 94 % of everything, and one that
 #: takes all it can get leaves the rest to others (dynamic thresholds, Choudhury and Hahne 1998).
 SHARE: Final = 16
+#: Clients that were cut off which the log names within a minute.
+LOGGED_PER_MINUTE: Final = 100
 
 
 class Shares:
@@ -45,6 +51,22 @@ class Shares:
 
 class Bytes(Shares):
     """The bytes that the gateway buffers for its clients."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.cut_offs = 0
+        self._minute = self._logged = 0
+
+    def cut_off(self, client: str, reason: str = "") -> None:
+        """Log and count that a client does not get all of an answer; by default because these bytes are spent."""
+        self.cut_offs += 1
+        minute = int(time.monotonic() // 60)
+        self._minute, self._logged = minute, self._logged + 1 if minute == self._minute else 1
+        if self._logged <= LOGGED_PER_MINUTE:
+            reason = reason or f"gateway_bytes_max: {GATEWAY_BYTES_MAX} bytes are buffered for clients"
+            logger.warning("an answer to %s was cut off: %s", client or "a local client", reason)
+        if self._logged == LOGGED_PER_MINUTE:
+            logger.warning("further answers that are cut off in this minute are only counted, in argosy_http_cut_off")
 
     def is_spent(self, client: str, own: int) -> bool:
         """Whether a client of this address that has ``own`` bytes here may not have more."""

@@ -82,7 +82,6 @@ class Clients:
         #: Connections of each address.
         self.clients = Shares()
         self._unflushed: list[Http1Client] = []
-        self.cut_off = 0
         self.bytes = Bytes()
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)

@@ -15,7 +15,7 @@ import httptools
 
 from .budget import GATEWAY_BYTES_MAX, SMALL_BYTES, Deadlines
 from .caller import Caller, caller_of, client_of
-from .clients import BODY_BYTES_LEAST, BODY_S_MAX, HEAD_S_MAX, Clients
+from .clients import BODY_BYTES_LEAST, BODY_S_MAX, HEAD_S_MAX, LEAVE_S_MAX, Clients
 from .frames import PREFACE
 from .http2 import HEADERS_MAX, Http2
 from .request import HttpError, Request
@@ -34,6 +34,7 @@ PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
 STREAM_BYTES_FULL: Final = 1024 * 1024
 STREAM_BYTES_MAX: Final = 64 * 1024 * 1024
+TOO_SLOW: Final = f"stream_bytes_max: it has not read {STREAM_BYTES_MAX} bytes"
 #: Bytes of an open body that may wait until the handler takes them.
 UNREAD_BYTES_MAX: Final = 1024 * 1024
 #: Seconds in which a client may read the answer to a request that it is still sending.
@@ -246,6 +247,8 @@ class Connection(asyncio.Protocol):
             self._left_bytes = left
             self._clients.leaving.begin(self, self._loop.time())
         else:
+            if left:
+                self._clients.bytes.cut_off(self.client, f"leave_s_max: it has read nothing in {LEAVE_S_MAX:g} s")
             self._transport.abort()
 
     def expire(self) -> None:
@@ -275,7 +278,7 @@ class Connection(asyncio.Protocol):
         self._is_behind = True
         self._count()
         if self._clients.bytes.is_spent(self.client, self._transport.get_write_buffer_size()):
-            self._clients.cut_off += 1
+            self._clients.bytes.cut_off(self.client)
             self._loop.call_soon(self._transport.abort)
 
     def resume_writing(self) -> None:
@@ -310,6 +313,7 @@ class Connection(asyncio.Protocol):
         if active is not None and active.on_close is not None:
             active.on_close()
         if active is not None and active.begun:  # an error cannot be sent in the middle of another answer
+            self._clients.bytes.cut_off(self.client, text)
             self.close()
             return
         request = Request(self)
@@ -453,7 +457,7 @@ class Connection(asyncio.Protocol):
             return False
         unsent = self._transport.get_write_buffer_size()
         if unsent > STREAM_BYTES_MAX or self._clients.bytes.is_spent(self.client, unsent):
-            self._clients.cut_off += 1
+            self._clients.bytes.cut_off(self.client, TOO_SLOW if unsent > STREAM_BYTES_MAX else "")
             self._transport.abort()
             return False
         self._send(data)

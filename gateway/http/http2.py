@@ -18,7 +18,7 @@ from .caller import Caller, client_of
 from .clients import Client
 from .frames import Code, Http2Error, frame
 from .headers import HEADERS_BYTES_MAX, NO_TABLE, HeaderDecoder, Headers, encode
-from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream
+from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream, too_slow
 
 #: Streams that a client may have open on one connection.
 STREAMS_MAX: Final = 10_000
@@ -166,6 +166,7 @@ class Http2(Link):
             self.bytes.add(self.client, kept - self._counted)
             self._counted = kept
         if stays and self.bytes.is_spent(self.client, stays):
+            self.bytes.cut_off(self.client)
             self._loop.call_soon(self._transport.abort)
 
     def _refuse(self, code: int) -> None:
@@ -497,6 +498,7 @@ class Http2(Link):
         if not data or self._refused or self._transport.is_closing():
             return
         if self._transport.get_write_buffer_size() > WAITING_BYTES_MAX:  # it asks and does not read
+            self.bytes.cut_off(self.client, too_slow())
             self._transport.abort()
             return
         self._transport.write(data)

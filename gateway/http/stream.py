@@ -21,6 +21,11 @@ WAITING_BYTES_FULL, WAITING_BYTES_MAX = 1024 * 1024, 64 * 1024 * 1024
 KEPT_BYTES_MAX = 64 * 1024 * 1024
 
 
+def too_slow() -> str:
+    """Why a client that does not read is cut off."""
+    return f"waiting_bytes_max: it has not read {WAITING_BYTES_MAX} bytes"
+
+
 class Handler(Protocol):
     """What answers one stream; every call comes on the loop's thread."""
 
@@ -135,7 +140,9 @@ class Stream:
     def write(self, data: bytes) -> None:
         """Send bytes of the body at the client's pace; a client that is too slow is disconnected."""
         connection = self._connection
-        if self.waiting > WAITING_BYTES_MAX or connection.bytes.is_spent(connection.client, self.waiting + len(data)):
+        is_slow = self.waiting > WAITING_BYTES_MAX
+        if not self.closed and (is_slow or connection.bytes.is_spent(connection.client, self.waiting + len(data))):
+            connection.bytes.cut_off(connection.client, too_slow() if is_slow else "")
             self.cancel(Code.ENHANCE_YOUR_CALM)
         if not self.closed:
             self._out.append(memoryview(data))

@@ -219,6 +219,10 @@ def _escaped(text: str) -> bytes:
     return text.encode("utf-8", "replace") + b"\n"
 
 
+#: The fields of a node that follow its children.
+_INDEXES: Final = ("modifiedIndex", "createdIndex")
+
+
 def node_json(node: Node, now_ms: int) -> dict[str, Any]:
     """A node in etcd's order of fields; empty ones are left out, a value never is."""
     out: dict[str, Any] = {}
@@ -285,9 +289,29 @@ def get_body(node: Node, log_time_ms: Callable[[], int]) -> bytes:
 
 
 def large_body(node: Node, now_ms: int) -> bytes:
-    """The same for a large directory, in a thread: the encoder in C would let no other thread run."""
-    encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
-    return _escaped("".join(encoder.iterencode({"action": "get", "node": node_json(node, now_ms)})))
+    """All of :func:`listing_parts` at once."""
+    return b"".join(listing_parts(node, now_ms))
+
+
+def listing_parts(node: Node, now_ms: int) -> Iterator[bytes]:
+    """The answer to a GET of a large directory, node by node."""
+    yield b'{"action":"get","node":'
+    yield from _node_parts(node, now_ms, b"")
+    yield b"}\n"
+
+
+def _node_parts(node: Node, now_ms: int, before: bytes) -> Iterator[bytes]:
+    if node.value is not None and not node.expires:
+        yield before + _file_json(node)
+    elif not node.nodes:
+        yield before + dumps(node_json(node, now_ms))[:-1]
+    else:
+        fields = node_json(msgspec.structs.replace(node, nodes=None), now_ms)
+        indexes = [b',"%b":%d' % (name.encode(), fields.pop(name)) for name in _INDEXES if name in fields]
+        yield b'%b%b,"nodes":[' % (before, dumps(fields)[: -len(b"}\n")])
+        for position, child in enumerate(node.nodes):
+            yield from _node_parts(child, now_ms, b"," if position else b"")
+        yield b"]%b}" % b"".join(indexes)
 
 
 def _file_json(node: Node) -> bytes:

@@ -28,7 +28,7 @@ from ..policy import CLOSED, LOCKSMITH
 from ..subscriptions import Batch, WatchSubscription
 from . import convert
 from .convert import Form, FormError
-from .large_listing import LargeListing
+from .large_listing import LargeListing, is_large
 
 logger = logging.getLogger("argosy.gateway")
 
@@ -241,8 +241,8 @@ class KeysRequest:
         self.keys.count("gets", error)
         if error is not None:
             self.fail(error)
-        elif found is None:
-            self.backend.large_reads.add(LargeListing(self, self.path))
+        elif found is None or (found[1].nodes and is_large(found[1])):
+            self.backend.large_reads.add(LargeListing(self, self.path, found))
         else:
             revision, node = found
             body = convert.get_body(node, self.backend.log_time_ms)

@@ -1,18 +1,25 @@
-"""Recursive listings of many keys: read in steps between other work, and encoded in a thread."""
+"""Large directories: read in steps between other work, made a tree in a thread, and sent at the client's pace."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Generator
+from contextlib import closing
 from typing import Protocol
 
 from brain import tree
 from brain.image import View
 from brain.kv import Pair
+from brain.records import Node
 
+from .. import large_reads
 from ..backend import Backend
+from ..http.large_body import HttpBody
 from ..http.request import Request
-from ..large_reads import KEYS_PER_STEP
-from .convert import large_body
+from ..large_reads import KEYS_PER_STEP, PIECE_BYTES, LargeRead, Steps
+from .convert import listing_parts
+
+#: Memory of a node besides its path, and what it adds to an answer besides its path and value.
+NODE_BYTES, FIELDS_BYTES = 140, 60
 
 
 class ListingRequest(Protocol):
@@ -28,47 +35,72 @@ class ListingRequest(Protocol):
         """Answer with an error."""
 
 
-class LargeListing:
-    """One answer to ``GET /v2/keys`` with ``recursive``."""
+def is_large(node: Node) -> bool:
+    """Whether a directory that was read at once is too large to be encoded at once."""
+    return bool(node.nodes) and _bytes_of(node) > large_reads.AT_ONCE_BYTES_MAX
 
-    def __init__(self, asked: ListingRequest, path: str) -> None:
+
+def _bytes_of(node: Node) -> int:
+    return FIELDS_BYTES + len(node.path) + len(node.value or b"") + sum(map(_bytes_of, node.nodes or ()))
+
+
+class LargeListing(LargeRead):
+    """One answer to ``GET /v2/keys``."""
+
+    def __init__(self, asked: ListingRequest, path: str, found: tuple[int, Node] | None = None) -> None:
+        """``found``: a revision and the directory, if that was read already; otherwise it is listed recursively."""
+        store = asked.backend.store()
+        nodes = len(found[1].nodes or ()) if found else tree.count_below(store, path)
+        body = HttpBody(asked.request, lambda: asked.head(self.revision))
+        super().__init__(body, nodes * NODE_BYTES, found[0] if found else store.revision)
+        self.held = nodes * NODE_BYTES if found else 0
         self._asked = asked
         self._path = path
-        self._hung_up = False
-        asked.request.on_close = self._gone
+        self._node = found[1] if found else None
 
-    def _gone(self) -> None:
-        self._hung_up = True
+    def steps(self, wake: Callable[[], None]) -> Steps:
+        """Read the directory, then send it."""
+        node = self._node or (yield from self._read(wake))
+        self.unsent = self.unsent or _bytes_of(node)
+        ready: list[bytes] = []
+        size = 0
+        for part in listing_parts(node, self._asked.backend.log_time_ms()):
+            ready.append(part)
+            size += len(part)
+            if size >= PIECE_BYTES or len(ready) >= KEYS_PER_STEP:
+                self.send(b"".join(ready))
+                ready, size = [], 0
+                yield False
+        if ready:
+            self.send(b"".join(ready))
 
-    def steps(self) -> Iterator[None]:
-        """Read the keys, then hand them to the thread."""
-        if self._hung_up:
-            return
+    def _read(self, wake: Callable[[], None]) -> Generator[bool, None, Node]:
         backend = self._asked.backend
         store = tree.frozen(backend.store(), self._path)
-        view = View(backend.store(), *tree.bounds(self._path))
+        self.revision = store.revision
         pairs: list[Pair] = []
-        try:
-            while some := view.read(KEYS_PER_STEP):
+        with closing(View(backend.store(), *tree.bounds(self._path))) as view:
+            while not view.is_over:
+                some = view.step(KEYS_PER_STEP)
                 pairs += some
-                yield
-                if self._hung_up:
-                    return
-        finally:
-            view.close()
-        head, now_ms = self._asked.head(store.revision), backend.log_time_ms()
+                self.unsent += sum(len(item.value) for _, item in some)
+                yield False
+        made: list[Node | None] = []
 
-        def work() -> bytes:
+        def work() -> Node:
             store.live.update(pairs)
-            return large_body(tree.get(store, self._path, True), now_ms)
+            return tree.get(store, self._path, True)
 
-        def done(body: bytes | None) -> None:
-            if body is None:
-                self.fail(RuntimeError("the thread has failed"))
-            else:
-                self._asked.request.answer_with(200, head, body)
+        def done(node: Node | None) -> None:
+            made.append(node)
+            wake()
 
         backend.run_listing(work, done)
+        while not made:
+            yield True
+        if made[0] is None:
+            raise RuntimeError("the thread has failed")
+        return made[0]
 
     def fail(self, error: Exception) -> None:
         """Answer with an error."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from brain import auth, commands
@@ -263,10 +263,19 @@ def pair_answer(key: bytes, item: Item, keys_only: bool = False, form: Form = le
     )
 
 
-def range_answer(found: Found, keys_only: bool, form: Form = lean) -> dict[str, Any]:
+#: Makes the field of an answer that lists pairs, with or without their values; by default :func:`pair_answer` does.
+Listing = Callable[[list[Pair], bool], object] | None
+
+
+def _listed(pairs: list[Pair], keys_only: bool, form: Form, listing: Listing) -> object:
+    if listing is not None:
+        return listing(pairs, keys_only)
+    return [pair_answer(key, item, keys_only, form) for key, item in pairs]
+
+
+def range_answer(found: Found, keys_only: bool, form: Form = lean, listing: Listing = None) -> dict[str, Any]:
     """What a range found."""
-    pairs = [pair_answer(key, item, keys_only, form) for key, item in found.items]
-    return form(kvs=pairs, more=found.more, count=found.count)
+    return form(kvs=_listed(found.items, keys_only, form, listing), more=found.more, count=found.count)
 
 
 def prev_answer(key: bytes, prev: Item | None, wanted: bool, form: Form) -> dict[str, Any]:
@@ -274,18 +283,20 @@ def prev_answer(key: bytes, prev: Item | None, wanted: bool, form: Form) -> dict
     return form(prev_kv=pair_answer(key, prev, form=form) if wanted and prev is not None else None)
 
 
-def delete_answer(prevs: list[Pair], wanted: bool, form: Form) -> dict[str, Any]:
+def delete_answer(prevs: list[Pair], wanted: bool, form: Form, listing: Listing = None) -> dict[str, Any]:
     """What a deletion removed."""
-    return form(deleted=len(prevs), prev_kvs=[pair_answer(k, item, form=form) for k, item in prevs] if wanted else [])
+    return form(deleted=len(prevs), prev_kvs=_listed(prevs, False, form, listing) if wanted else [])
 
 
-def txn_answer(asked: dict[str, Any], result: dict[str, Any], revision: int, form: Form) -> dict[str, Any]:
+def txn_answer(
+    asked: dict[str, Any], result: dict[str, Any], revision: int, form: Form, listing: Listing = None
+) -> dict[str, Any]:
     """The branch that was taken, operation by operation.
 
     Each answer's header has the revision as of that operation: the transaction's own one from
     its first write on, the one before it until then.
     """
-    return _branch(asked, result, [revision - _wrote(asked, result)], revision, form)
+    return _branch(asked, result, [revision - _wrote(asked, result)], revision, form, listing)
 
 
 def _taken(asked: dict[str, Any], result: dict[str, Any]) -> Iterator[tuple[dict[str, Any], Any]]:
@@ -301,24 +312,28 @@ def _wrote(asked: dict[str, Any], result: dict[str, Any]) -> bool:
     return False
 
 
-def _branch(asked: dict[str, Any], result: dict[str, Any], at: list[int], revision: int, form: Form) -> dict[str, Any]:
+def _branch(
+    asked: dict[str, Any], result: dict[str, Any], at: list[int], revision: int, form: Form, listing: Listing
+) -> dict[str, Any]:
     """``at``: the revision so far, in a list because the levels below move it as well."""
     responses: list[dict[str, Any]] = []
     for op, got in _taken(asked, result):
         if op["request_txn"] is not None:
-            responses.append({"response_txn": {"header": {}, **_branch(op["request_txn"], got, at, revision, form)}})
+            nested = _branch(op["request_txn"], got, at, revision, form, listing)
+            responses.append({"response_txn": {"header": {}, **nested}})
             continue
         if op["request_put"] is not None or (op["request_delete_range"] is not None and got):
             at[0] = revision
         header = {"header": form(revision=at[0])}
         if op["request_range"] is not None:
-            answer = {"response_range": {**header, **range_answer(got, op["request_range"]["keys_only"], form)}}
+            keys_only = op["request_range"]["keys_only"]
+            answer = {"response_range": {**header, **range_answer(got, keys_only, form, listing)}}
         elif op["request_put"] is not None:
             put = op["request_put"]
             answer = {"response_put": {**header, **prev_answer(put["key"], got, put["prev_kv"], form)}}
         else:
             wanted = op["request_delete_range"]["prev_kv"]
-            answer = {"response_delete_range": {**header, **delete_answer(got, wanted, form)}}
+            answer = {"response_delete_range": {**header, **delete_answer(got, wanted, form, listing)}}
         responses.append(answer)
     return form(succeeded=result["succeeded"], responses=responses)
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from ..http.caller import Caller
+from ..http.large_body import Body
 from .convert import V3Error
 from .encoding import Form
 
@@ -14,6 +15,8 @@ from .encoding import Form
 Message = dict[str, Any]
 #: An answer or a part of one in the JSON gateway's spelling, as :func:`~gateway.v3.encoding.lean` builds it.
 Document = dict[str, Any]
+#: The media type of messages of gRPC.
+GRPC_TYPE: Final = "application/grpc"
 
 
 class Exchange(ABC):
@@ -88,8 +91,13 @@ class Exchange(ABC):
         """Encode items of a repeated field of the answer; every exchange of the same class can send the result."""
 
     @abstractmethod
-    def answer_range(self, header: Document, kvs: list[bytes], rest: Document) -> None:
-        """Answer a range whose ``kvs`` are results of :meth:`encode_items`; ``rest``: the fields that follow them."""
+    def large_body(self) -> Body:
+        """Takes an answer in pieces, instead of the methods above."""
+
+    @property
+    @abstractmethod
+    def protobuf_answer(self) -> str:
+        """The name of the answer's message if those pieces are a message of gRPC; empty if they are JSON."""
 
     # -- a stream of answers -------------------------------------------------------------------
 

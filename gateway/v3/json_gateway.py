@@ -8,12 +8,13 @@ from typing import Any, Final
 from kernel.errors import Grpc
 
 from ..backend import Backend
+from ..http.large_body import Body, HttpBody
 from ..http.request import REASONS, Request
 from ..v2.convert import dumps
 from . import convert
 from .convert import V3Error
 from .encoding import BadMessage, body, documents, lean, line, read
-from .exchange import Document, Exchange, Message
+from .exchange import GRPC_TYPE, Document, Exchange, Message
 from .messages import BY_PATH, STREAMS, Method
 from .request import ALIASES, V3Request
 from .splitter import Splitter
@@ -127,13 +128,15 @@ class JsonExchange(Exchange):
     def encode_items(self, field: str, items: list[Document]) -> bytes:
         return dumps(items)[1 : -len(b"]\n")]
 
-    def answer_range(self, header: Document, kvs: list[bytes], rest: Document) -> None:
-        fields = [body({"header": header})[1:-1]]
-        if kvs:
-            fields.append(b'"kvs":[%b]' % b",".join(kvs))
-        if rest:
-            fields.append(body(rest)[1:-1])
-        self._request.answer(200, b"{%b}" % b",".join(fields), headers=self._headers)
+    def large_body(self) -> Body:
+        headers = {**self._headers, "Content-Type": GRPC_TYPE if self.protobuf_answer else "application/json"}
+        head = "".join([f"{name}: {value}\r\n" for name, value in headers.items()]).encode("latin-1")
+        return HttpBody(self._request, lambda: head)
+
+    @property
+    def protobuf_answer(self) -> str:
+        """An agent asks for this: it could not convert JSON without holding all of it."""
+        return self._method.response if self._request.header("accept") == GRPC_TYPE else ""
 
     def begin(self) -> None:
         self._request.begin(self._headers)

@@ -24,7 +24,7 @@ from .call import Call, Then
 from .convert import V3Error, auth_error
 from .encoding import b64, lean, read
 from .exchange import Message
-from .large_range import LargeRange
+from .large_range import LargeAnswer, LargeRange, deferred, is_large, is_large_txn
 from .messages import ENDLESS, STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages
@@ -80,7 +80,10 @@ class V3Request(Call):
 
         def done(answer: tuple[int, Found | None]) -> None:
             revision, found = answer
-            if found is not None:
+            if found is not None and end is not None and is_large(found.items, m["keys_only"]):
+                fields = convert.range_answer(found, m["keys_only"], lean, deferred)
+                self.backend.large_reads.add(LargeAnswer(self, revision, fields, options.revision or revision))
+            elif found is not None:
                 self.respond(revision, convert.range_answer(found, m["keys_only"], self.exchange.form))
             elif end is not None:
                 self.backend.large_reads.add(LargeRange(self, key, end, options, m["keys_only"]))
@@ -108,7 +111,12 @@ class V3Request(Call):
             self.need(auth.READ, key, end)
 
         def done(result: Any) -> None:
-            self.respond(result["revision"], convert.delete_answer(result["prevs"], m["prev_kv"], self.exchange.form))
+            revision, prevs = result["revision"], result["prevs"]
+            if m["prev_kv"] and is_large(prevs):
+                fields = convert.delete_answer(prevs, True, lean, deferred)
+                self.backend.large_reads.add(LargeAnswer(self, revision, fields, revision - 1))
+            else:
+                self.respond(revision, convert.delete_answer(prevs, m["prev_kv"], self.exchange.form))
 
         self._delete(key, end, done)
 
@@ -130,7 +138,11 @@ class V3Request(Call):
 
         def done(result: Any) -> None:
             revision = result["revision"]
-            self.respond(revision, convert.txn_answer(m, result, revision, self.exchange.form))
+            if is_large_txn(result["responses"]):
+                fields = convert.txn_answer(m, result, revision, lean, deferred)
+                self.backend.large_reads.add(LargeAnswer(self, revision, fields))
+            else:
+                self.respond(revision, convert.txn_answer(m, result, revision, self.exchange.form))
 
         compares, success, failure = txn.compares, txn.success, txn.failure
         if kv.is_read(success) and kv.is_read(failure):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
+import h2.events
 import pytest
 
 from gateway.grpc.forwarding import ForwardedCall
@@ -60,10 +61,21 @@ async def test_a_put_is_a_request_to_the_json_gateway(server: Server, answer: by
     voters, client = Voters(server), GrpcClient(server)
     await client.call(PUT, message("PutRequest", key=b"k"), token="t")
     await voters.answer(0, [1, answer, True])
-    assert voters.asked == [
-        RelayOpen("POST", "/v3/kv/put", "", [[b"authorization", b"t"]], b'{"key":"aw=="}', False, True)
-    ]
+    headers = [[b"authorization", b"t"], [b"accept", b"application/grpc"]]
+    assert voters.asked == [RelayOpen("POST", "/v3/kv/put", "", headers, b'{"key":"aw=="}', False, True)]
     assert await client.outcome() == outcome
+
+
+@with_server
+async def test_a_large_answer_is_passed_on_as_it_arrives(server: Server) -> None:
+    voters, client = Voters(server), GrpcClient(server)
+    await client.call("/etcdserverpb.KV/Range", message("RangeRequest", key=b"k"))
+    answer = message("RangeResponse", count=7)
+    head = CHUNKED.replace(b"OK\r\n", b"OK\r\nContent-Type: application/grpc\r\n")
+    await voters.answer(0, [1, head + chunk(answer[:3]), False])
+    assert (await client.until(h2.events.DataReceived)).data == answer[:3]
+    await voters.answer(1, [1, chunk(answer[3:]) + chunk(b""), True])
+    assert await client.outcome() == (answer[3:], 0, "")
 
 
 @with_server
