@@ -14,6 +14,7 @@ import uvloop
 from cryptography.hazmat.primitives import serialization
 
 from transport.peer_tls import PeerTls
+from transport.self_signed import keep_self_signed
 from transport.subjects import Subject
 from transport.tcp import CONTROL
 from transport.tls import IdentityError
@@ -142,6 +143,14 @@ def test_peers_need_certificates_for_their_addresses(authority: Authority) -> No
     assert outcome(good, peer_of(authority, elsewhere)) == "the certificate at 127.0.0.1 is for 192.0.2.1"
     assert "connects from 127.0.0.1 with a certificate for 192.0.2.1" in outcome(peer_of(authority, elsewhere), good)
     assert outcome(peer_of(authority, elsewhere), replace(good, checks_addresses=False)) == ""
+
+
+def test_self_signed_peers_reach_each_other(tmp_path: Path) -> None:
+    def peer(name: str) -> PeerTls:
+        settings = TlsSettings(*keep_self_signed(tmp_path / name, [name], 1))
+        return PeerTls(UserTls(settings), UserTls(replace(settings, is_lenient=True), False))
+
+    assert outcome(peer("a"), peer("b")) == ""
 
 
 def test_a_client_of_the_same_authority_is_no_peer(authority: Authority) -> None:

@@ -6,12 +6,17 @@ import json
 import ssl
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
 
+from actors.operator.verbs import identity as identity_verbs
+from transport import ca
+from transport.client import Client, Credentials, UnreachableError
 from transport.context import Context
+from transport.errors import RemoteError
 from transport.tls import Identity
 
 from ... import real_etcd
@@ -99,6 +104,21 @@ def test_an_agent_gets_no_certificate_for_a_voters_name(hosts: SecureHosts) -> N
 
     assert (is_for_the_name(FOUNDER), is_for_the_name(AGENT)) == (True, False)
     assert "not valid for store.example.test" in (hosts.folder / "h4.log").read_text()
+
+
+def test_operators_get_no_servers_certificate_and_a_servers_opens_no_link(hosts: SecureHosts) -> None:
+    operator = Context.load(hosts.folder / "h1" / "context.toml").identity
+    assert operator is not None
+    proof, _ = ca.make_request(operator.key)
+    command = identity_verbs.SERVER(certificate=operator.certificate, request=proof, names=["localhost"])
+    with (
+        closing(Client([hosts.address(FOUNDER)], operator)) as client,
+        pytest.raises(RemoteError, match="not a machine"),
+    ):
+        client.ask(command, PATIENCE_S)
+    files = Credentials(*(hosts.folder / "h1/identity" / name for name in ("ca.crt", "server.crt", "host.key")))
+    with pytest.raises(UnreachableError):
+        Client([hosts.address(FOUNDER)], files).ask(identity_verbs.AUTHORITY(), PATIENCE_S)
 
 
 def test_clients_are_told_the_urls_of_their_own_scheme(hosts: SecureHosts) -> None:
