@@ -28,6 +28,7 @@ PUT: Final = "put"
 DELETE: Final = "delete"
 RANGE: Final = "range"
 TXN: Final = "txn"
+LONG_TXN: Final = "long_txn"
 COMPACT: Final = "compact"
 HISTORY: Final = "history"
 LEASE_GRANT: Final = "lease_grant"
@@ -107,6 +108,13 @@ def txn(compares: Iterable[Compare], success: Iterable[Operation], failure: Iter
 def client_txn(compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation] = ()) -> Command:
     """:func:`txn` for a client of the etcd APIs: it neither sees nor changes Argosy's own keys."""
     return Command([TXN, [*compares], [*success], [*failure], True])
+
+
+def long_txn(
+    compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation], operations_max: int
+) -> Command:
+    """:func:`client_txn` with a higher limit of operations.  Version 0.2.0 does not know this command."""
+    return Command([LONG_TXN, [*compares], [*success], [*failure], True, operations_max])
 
 
 def compare(key: bytes, target: Target, operator: Operator, operand: bytes | int) -> Compare:

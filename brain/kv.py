@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
@@ -233,20 +234,30 @@ def _erase(store: Keyspace, key: bytes, end: bytes | None, outer: bool) -> list[
 
 
 def txn(
-    store: Keyspace, compares: list[Compare], success: list[Operation], failure: list[Operation], outer: bool = False
+    store: Keyspace,
+    compares: list[Compare],
+    success: list[Operation],
+    failure: list[Operation],
+    outer: bool = False,
+    operations_max: int = TXN_OPERATIONS_MAX,
 ) -> dict[str, Any]:
     """Run ``success`` if all ``compares`` hold, else ``failure``, in one revision."""
-    check_txn(compares, success, failure)
+    check_txn(compares, success, failure, operations_max)
     branch = _decide(store, compares, success, failure, outer)
     responses = _run(store, branch, outer)
     return {"succeeded": branch.succeeded, "revision": store.commit(), "responses": responses}
 
 
 def read_txn(
-    store: Keyspace, compares: list[Compare], success: list[Operation], failure: list[Operation], outer: bool
+    store: Keyspace,
+    compares: list[Compare],
+    success: list[Operation],
+    failure: list[Operation],
+    outer: bool,
+    operations_max: int = TXN_OPERATIONS_MAX,
 ) -> dict[str, Any]:
     """Run a read-only transaction on the current state; see :func:`is_read`."""
-    check_txn(compares, success, failure)
+    check_txn(compares, success, failure, operations_max)
     branch = _decide(store, compares, success, failure, outer)
     return {"succeeded": branch.succeeded, "revision": store.revision, "responses": _run(store, branch, outer)}
 
@@ -339,13 +350,39 @@ def _holds(item: Item | None, compare: CompareView) -> bool:
     return bool(actual > operand) if operator == ">" else bool(actual < operand)
 
 
-def check_txn(compares: list[Compare], success: list[Operation], failure: list[Operation], depth: int = 1) -> int:
-    """Raise :class:`StoreError` for too many operations, or one key that is written twice.
+def check_txn(
+    compares: list[Compare],
+    success: list[Operation],
+    failure: list[Operation],
+    operations_max: int = TXN_OPERATIONS_MAX,
+) -> None:
+    """Raise :class:`StoreError` for too many operations, or one key that is written twice."""
+    _count_steps(compares, success, failure, operations_max, 1)
+    for branch in (success, failure):
+        if branch:
+            _writes(branch)
 
-    Returns how many operations there are on all levels.
-    """
-    if max(len(compares), len(success), len(failure)) > TXN_OPERATIONS_MAX:
-        raise StoreError("too_many_operations", f"a transaction holds at most {TXN_OPERATIONS_MAX} operations")
+
+def is_within(transaction: TxnView, operations_max: int) -> bool:
+    """Whether a transaction has few enough operations for this limit."""
+    try:
+        _count_steps(transaction.compares, transaction.success, transaction.failure, operations_max, 1)
+    except StoreError:
+        return False
+    return True
+
+
+def total_max(operations_max: int) -> int:
+    """The limit for all levels together, if this is the limit for one."""
+    return max(TXN_TOTAL_MAX, operations_max * TXN_TOTAL_MAX // TXN_OPERATIONS_MAX)
+
+
+def _count_steps(
+    compares: list[Compare], success: list[Operation], failure: list[Operation], most: int, depth: int
+) -> int:
+    """The operations and comparisons on all levels; raises if there are too many."""
+    if max(len(compares), len(success), len(failure)) > most:
+        raise StoreError("too_many_operations", f"a transaction holds at most {most} operations")
     if depth > TXN_DEPTH_MAX:
         raise StoreError("too_many_operations", f"transactions nest at most {TXN_DEPTH_MAX} deep")
     total = len(compares) + len(success) + len(failure)
@@ -353,21 +390,40 @@ def check_txn(compares: list[Compare], success: list[Operation], failure: list[O
         for step in branch:
             if name_of(step) == TXN:
                 nested = TxnView(step)
-                total += check_txn(nested.compares, nested.success, nested.failure, depth + 1)
-    if total > TXN_TOTAL_MAX:
-        raise StoreError("too_many_operations", f"a transaction holds at most {TXN_TOTAL_MAX} on all levels")
-    if depth == 1:
-        for branch in (success, failure):
-            if branch:
-                _writes(branch)
+                total += _count_steps(nested.compares, nested.success, nested.failure, most, depth + 1)
+    if total > TXN_TOTAL_MAX and total > total_max(most):
+        raise StoreError("too_many_operations", f"a transaction holds at most {total_max(most)} on all levels")
     return total
 
 
 _Ranges = list[tuple[bytes, bytes | None]]
 
 
-def _covers(ranges: _Ranges, key: bytes) -> bool:
-    return any(k == key if end is None else k <= key and (not end or key < end) for k, end in ranges)
+class _Deleted:
+    """Ranges that a transaction deletes, merged and sorted, so that long transactions are checked in n log n."""
+
+    def __init__(self, ranges: _Ranges) -> None:
+        self._starts: list[bytes] = []
+        self._ends: list[bytes] = []
+        self._all_from: bytes | None = None
+        self.add(ranges)
+
+    def add(self, ranges: _Ranges) -> None:
+        for key, given in ranges:
+            end = key + b"\0" if given is None else given
+            if not end:
+                self._all_from = key if self._all_from is None else min(key, self._all_from)
+            elif key < end:
+                first, last = bisect_left(self._ends, key), bisect_right(self._starts, end)
+                self._starts[first:last] = [min([key, *self._starts[first:last]])]
+                self._ends[first:last] = [max([end, *self._ends[first:last]])]
+
+    def covers(self, key: bytes) -> bool:
+        at = bisect_right(self._starts, key) - 1
+        return (at >= 0 and key < self._ends[at]) or (self._all_from is not None and key >= self._all_from)
+
+
+_NOTHING_DELETED: Final = _Deleted([])
 
 
 def _written_twice() -> StoreError:
@@ -389,6 +445,7 @@ def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
         elif name == TXN:
             transactions.append(TxnView(step))
     puts: set[bytes] = set()
+    covered = _Deleted(deletions) if deletions or transactions else _NOTHING_DELETED
     for nested in transactions:
         either: set[bytes] = set()
         ranges: _Ranges = []
@@ -396,14 +453,15 @@ def _writes(steps: list[Operation]) -> tuple[set[bytes], _Ranges]:
             if not branch:
                 continue
             below, deleted = _writes(branch)
-            if any(key in puts or _covers(deletions, key) for key in below):
+            if any(key in puts or covered.covers(key) for key in below):
                 raise _written_twice()
             either |= below
             ranges += deleted
         puts |= either
         deletions += ranges
+        covered.add(ranges)
     for key in keys:
-        if key in puts or (deletions and _covers(deletions, key)):
+        if key in puts or (deletions and covered.covers(key)):
             raise _written_twice()
         puts.add(key)
     return puts, deletions

@@ -117,6 +117,7 @@ COMMANDS: dict[str, CommandHandler] = {
     commands.PUT: CommandHandler(kv.put, (data, optional(data), optional(number)), 1),
     commands.DELETE: CommandHandler(kv.delete, (data, optional(data), flag), 2),
     commands.TXN: CommandHandler(kv.txn, (each(compare), each(step), each(step), flag), 1),
+    commands.LONG_TXN: CommandHandler(kv.txn, (each(compare), each(step), each(step), flag, number)),
     commands.LEASE_GRANT: CommandHandler(kv.grant_lease, (number, whole)),
     commands.LEASE_EXTEND: CommandHandler(kv.extend_leases, (each(number), whole)),
     commands.LEASE_REVOKE: CommandHandler(kv.revoke_leases, (each(number), flag), 1),

@@ -46,8 +46,10 @@ def run(flags: Flags) -> int:
     """Run a member until it is stopped; returns the exit status, raises :class:`HostError`."""
     logs.open_log(flags)
     config = member.host_config(flags)
-    settings = history.with_retention(flags, member.peer_settings(flags))
-    mode = StoreOnly(settings, member.client_urls(flags), api.api_settings(flags))
+    limits = api.api_settings(flags)
+    settings = api.with_room(history.with_retention(flags, member.peer_settings(flags)), limits)
+    mode = StoreOnly(settings, member.client_urls(flags), limits, metrics_addresses=api.metrics_addresses(flags))
+    is_forced = flags.is_on("force-new-cluster")
     folder = Path(config.data_dir)
     check_data(folder, restore_options(flags), flags.text("wal-dir"))
     lock_directory(folder)
@@ -57,7 +59,7 @@ def run(flags: Flags) -> int:
     for warning in flags.warnings:
         logger.warning("%s", warning)
     membership = member.settle_membership(flags, config, folder, peer_tls)
-    if flags.is_on("force-new-cluster") and (recovered := force_new_cluster(folder, membership)):
+    if is_forced and (recovered := force_new_cluster(folder, membership)):
         logger.warning(
             "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "
             "the old state is in %s",

@@ -10,6 +10,7 @@ from kernel.address import Address
 from metrics.exporter import CONTENT_TYPE, Exporter
 from transport.router import Router
 
+from . import probes
 from .forwarding import ForwardedRequest
 from .grpc.call import HEALTH, GrpcCall
 from .grpc.forwarding import ForwardedCall
@@ -43,10 +44,14 @@ class AgentProxy(ListeningActor):
         if is_scrape(request):
             request.answer(200, self._exporter.render(), CONTENT_TYPE)
             return
+        if request.method == "GET" and request.path.startswith("/livez") and request.path in probes.CHECKS:
+            probes.answer_probe(request, probes.CHECKS[request.path], {})  # with or without a voter
+            return
         if (request.method, request.path) == ("GET", "/health"):
             if self.fails_health(request):
                 return
-            request.query = EXCLUDE_MACHINE  # the voter's own disk says nothing about this machine
+            # the voter's own disk says nothing about this machine
+            request.query = f"{request.query}&{EXCLUDE_MACHINE}".removeprefix("&")
         ForwardedRequest(self._router, self.voters(), request).start()
 
     def serve_call(self, call: GrpcCall) -> None:

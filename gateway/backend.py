@@ -69,7 +69,7 @@ class Backend:
         self.secure, self.signs = secure, secure and fleet is not None
         self.started_ms = int(time.time() * 1000)
         #: These let pages of other web sites read answers; with a fleet, that would let them change things.
-        self.cors = CORS if fleet is None else {}
+        self.cors = CORS if fleet is None and settings.origins is None else {}
         self.access = Access(self.store, self._run_password_check, time.time, settings.token_s)
         self.unit_tokens = UnitTokens(self.store)
         self.policy = Policy(fleet, self.access, self.unit_tokens)

@@ -16,6 +16,7 @@ from .http.request import Request
 from .http.server import HttpServer
 from .http.tls import TlsAddresses
 from .policy import FleetAccess
+from .settings import ApiSettings
 from .v3.messages import STREAMS
 
 #: Requests whose bodies are streamed.
@@ -33,6 +34,7 @@ class ListeningActor(Actor):
         on_open: Callable[[BaseException | None], None],
         dispatch: Callable[[Request], None],
         tls: TlsAddresses | None = None,
+        settings: ApiSettings = ApiSettings(),
     ) -> None:
         """Listens on ``addresses``, those of ``tls``, and the sockets of ``fleet``; ``on_open`` gets the outcome."""
         super().__init__()
@@ -43,7 +45,7 @@ class ListeningActor(Actor):
         self._task: asyncio.Task[None] | None = None
         self._answer = dispatch
         self.server = HttpServer(self._receive, STREAMED)
-        self.grpc = GrpcServer(self.serve_call)
+        self.grpc = GrpcServer(self.serve_call, settings)
         self.server.streams_of_http2 = self.grpc
         self._requests: dict[str, int] = {}  # of HTTP/1.1, by method
 

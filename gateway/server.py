@@ -14,7 +14,8 @@ from kernel.address import Address
 from metrics.exporter import CONTENT_TYPE, Exporter
 from metrics.sample import Sample
 
-from . import fleet_api, fleetlock, status, web
+from . import fleet_api, fleetlock, probes, status, web
+from .admission import admitting
 from .backend import Backend
 from .grpc.call import HEALTH, GrpcCall
 from .http.request import Request
@@ -47,7 +48,8 @@ class Gateway(ListeningActor):
         tls: TlsAddresses | None = None,
     ) -> None:
         """``fleet``: None if only the store runs: then etcd's rules apply, and there is no fleet API."""
-        super().__init__(loop, addresses, fleet, on_open, self._dispatch, tls)
+        super().__init__(loop, addresses, fleet, on_open, admitting(settings, self._dispatch), tls, settings)
+        self._status_headers = status.CORS if settings.origins is None else {}
         self._exporter = exporter
         self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, self.server.bytes, settings)
         self._v2_keys = Keys(self.backend, raft_ref)
@@ -120,15 +122,19 @@ class Gateway(ListeningActor):
         request.answer(200, self._exporter.render(), CONTENT_TYPE)
 
     def _version(self, request: Request) -> None:
-        status.answer_version(request)
+        status.answer_version(request, self._status_headers)
 
     def _health(self, request: Request) -> None:
         if not self.fails_health(request):
-            status.check_store(self.backend.peer, lambda is_healthy: status.answer_health(request, is_healthy))
+            status.serve_health(self.backend.peer, request, self._status_headers)
+
+    def _probe(self, request: Request) -> None:
+        probes.serve_probe(self.backend.peer, request)
 
 
 _PAGES: dict[str, Callable[[Gateway, Request], None]] = {
     "/metrics": Gateway._metrics,
     "/version": Gateway._version,
     "/health": Gateway._health,
+    **dict.fromkeys(probes.CHECKS, Gateway._probe),
 }

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from urllib.parse import parse_qs
 
-from actors.replica.messages import Query
+from actors.replica.messages import CORRUPT, Query, ReplicaStatus, Status
 from actors.replica.state import Replica
 from kernel.address import Address
 
@@ -18,6 +19,7 @@ CORS = {
     "Access-Control-Allow-Methods": "POST, GET, OPTIONS, PUT, DELETE",
     "Access-Control-Allow-Origin": "*",
 }
+TEXT = "text/plain; charset=utf-8"
 #: Seconds a health check waits for a quorum.
 HEALTH_S_MAX = 2.0
 #: In the query of ``/health``: only the store counts, not the problems of the machine that answers.
@@ -28,10 +30,36 @@ _CANNOT_WRITE = b'{"health":"false","reason":"this machine cannot write; see arg
 
 def check_store(peer: Address, then: Callable[[bool], None]) -> None:
     """``then(is_healthy)``: whether a quorum confirms a read, and the store is within its quota."""
+    find_fault(peer, "", lambda reason: then(not reason))
+
+
+def find_fault(peer: Address, query: str, then: Callable[[str], None]) -> None:
+    """``then(reason)``, which is empty for a healthy store.  ``query`` may have ``exclude`` and ``serializable``."""
+    options = parse_qs(query)
+    excluded = options.get("exclude", [])
     replica: Replica = peer.view
-    quota = replica.settings.quota_bytes
-    query = Query(lambda store: store.size > quota, True, HEALTH_S_MAX)
-    peer.ask_back(query, lambda is_full, error: then(error is None and not is_full))
+
+    def is_full(size: int) -> bool:
+        return size > replica.settings.quota_bytes and "NOSPACE" not in excluded
+
+    def has_status(status: ReplicaStatus, error: BaseException | None) -> None:
+        if error is not None:
+            then("RAFT NO LEADER")
+        elif status.quarantine and "CORRUPT" not in excluded:
+            then("ALARM CORRUPT")
+        else:
+            then("ALARM NOSPACE" if is_full(status.bytes) else "")
+
+    def has_read(size: int, error: BaseException | None) -> None:
+        if error is not None:
+            then("ALARM CORRUPT" if getattr(error, "code", "") == CORRUPT else "RAFT NO LEADER")
+        else:
+            then("ALARM NOSPACE" if is_full(size) else "")
+
+    if options.get("serializable") == ["true"]:
+        peer.ask_back(Status(), has_status)
+    else:
+        peer.ask_back(Query(lambda store: store.size, True, HEALTH_S_MAX), has_read)
 
 
 def includes_machine(request: Request) -> bool:
@@ -39,17 +67,23 @@ def includes_machine(request: Request) -> bool:
     return EXCLUDE_MACHINE not in request.query.split("&")
 
 
-def answer_health(request: Request, is_healthy: bool) -> None:
+def serve_health(peer: Address, request: Request, headers: dict[str, str]) -> None:
     """Report the health of the store."""
-    status, body = (200, b'{"health":"true"}') if is_healthy else (503, b'{"health":"false"}')
-    request.answer(status, body, "text/plain; charset=utf-8", CORS)
+
+    def answer(reason: str) -> None:
+        if reason:
+            request.answer(503, b'{"health":"false","reason":"%b"}' % reason.encode(), TEXT, headers)
+        else:
+            request.answer(200, b'{"health":"true"}', TEXT, headers)
+
+    find_fault(peer, request.query, answer)
 
 
 def answer_cannot_write(request: Request) -> None:
     """Report that this machine is unhealthy."""
-    request.answer(503, _CANNOT_WRITE, "text/plain; charset=utf-8", CORS)
+    request.answer(503, _CANNOT_WRITE, TEXT, CORS)
 
 
-def answer_version(request: Request) -> None:
+def answer_version(request: Request, headers: dict[str, str] = CORS) -> None:
     """Report the version of etcd whose APIs are served."""
-    request.answer(200, dumps(ETCD_VERSION)[:-1], headers=CORS)
+    request.answer(200, dumps(ETCD_VERSION)[:-1], headers=headers)

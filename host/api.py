@@ -12,10 +12,12 @@ from actors.agent.server import is_known
 from actors.host_actors import LIMIT, HostActors
 from gateway.agent_proxy import AgentProxy
 from gateway.http.tls import ClientTls
+from gateway.metrics_server import MetricsServer
 from gateway.policy import FleetAccess
 from gateway.relay import Relay
 from gateway.server import Gateway
 from gateway.settings import ApiSettings
+from kernel.address import Address
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
 from metrics.sample import Sample
@@ -23,8 +25,9 @@ from transport.handshake import AGENT
 from transport.tcp import TcpNet
 
 from .config import HostConfig
-from .listeners import host_names, socket_paths, tls_addresses
+from .listeners import host_names, resolve, socket_paths, tls_addresses
 from .membership import HostError, Membership
+from .store_only import StoreOnly
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +93,17 @@ class ClientApi:
             listening.set_exception(HostError(str(error)))
         else:
             listening.set_result(None)
+
+
+async def serve_metrics(store_only: StoreOnly, raft: Address, exporter: Exporter) -> MetricsServer:
+    """Open the addresses of ``etcd --listen-metrics-urls``; raises :class:`HostError`."""
+    server = MetricsServer(raft, exporter)
+    for address, has_tls in store_only.metrics_addresses:
+        try:
+            await server.http.listen(*resolve(address), store_only.client_tls if has_tls else None)
+        except OSError as error:
+            raise HostError(f"--listen-metrics-urls: cannot listen on {address}: {error.strerror}") from None
+    return server
 
 
 def make_exporter(actors: HostActors, net: TcpNet, *sources: Callable[[], Iterator[Sample]]) -> Exporter:

@@ -25,8 +25,10 @@ from actors.ports import Ports
 from actors.replica.messages import Status
 from actors.replica.state import PeerSettings
 from gateway.http.tls import ClientTls
+from gateway.metrics_server import MetricsServer
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.ports import DiskError
+from metrics.exporter import Exporter
 from runners.boot import REBOOT
 from runners.machine import descriptors, garbage_collector, priority
 from runners.machine.clock import RealRng
@@ -37,7 +39,7 @@ from transport.identity import IdentityFolder
 from transport.tcp import TcpNet
 
 from .addresses import ask, check_agent, follow_voters, publish_addresses
-from .api import ClientApi, make_exporter
+from .api import ClientApi, make_exporter, serve_metrics
 from .certificates import CertificateKeeper
 from .client_tls import ServerCertificate, client_tls, expiry_metrics
 from .config import HostConfig
@@ -49,7 +51,7 @@ from .membership import HostError, Membership, found_cluster, keyring_path, lock
 from .ports import HostPorts, keyring_file
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, transfer_leadership
-from .store_only import StoreOnly
+from .store_only import StoreOnly, announce_readiness
 from .system_check import SystemCheck
 
 logger = logging.getLogger("argosy.host")
@@ -81,6 +83,7 @@ class HostProcess:
         self._self_check: SelfCheck | None = None  # None where only the store runs
         self._client_tls: ClientTls | None = None
         self._peer_tls = store_only.peer_tls if store_only is not None else None
+        self._metrics: MetricsServer | None = None  # only where only the store runs
         self._tasks: list[asyncio.Task[None]] = []
 
     # -- ending ------------------------------------------------------------------------------
@@ -112,6 +115,8 @@ class HostProcess:
             await keep_serving(self.actors.system)
         if not self._is_agent and self.ended.done() and self.ended.result() is None:
             await transfer_leadership(self.actors.raft)
+        if self._metrics is not None:
+            self._metrics.http.close()
         self.actors.system.stop()
         await asyncio.sleep(0.05)
         self._host_ports.close()
@@ -231,23 +236,29 @@ class HostProcess:
     async def _publish_and_serve(self, store_only: StoreOnly, addresses: list[tuple[str, int]]) -> None:
         raft, config = self.actors.raft, self.config
         try:
+            self._metrics = await serve_metrics(store_only, raft, self._exporter())
             member = (config.name, config.transport, store_only.urls)
             await publish_addresses(raft, self.folder, self.membership, member, may_promote=True)
             await self._serve_clients(addresses)
+            self._metrics.is_serving = True
+            announce_readiness()
         except (HostError, OSError) as error:
             self.end(error)
 
     async def _serve_clients(self, addresses: list[tuple[str, int]]) -> None:
         """Start the HTTP and gRPC servers, and wait until they listen."""
-        sources = [part.metrics for part in (self._keeper, self._self_check) if part is not None]
         api = ClientApi(self.config, self.folder, self.membership, addresses, self._store_only is None, self.end)
         if self._store_only is not None:
             api = replace(api, settings=self._store_only.api)
         api = replace(api, tls=self._client_tls, has_peer_tls=self._peer_tls is not None)
+        await api.serve(self.actors, self._exporter())
+
+    def _exporter(self) -> Exporter:
+        sources = [part.metrics for part in (self._keeper, self._self_check) if part is not None]
         certificates = {"client": self._client_tls.files} if self._client_tls is not None else {}
         certificates |= {"peer": self._peer_tls.server} if self._peer_tls is not None else {}
         sources.append(partial(expiry_metrics, certificates))
-        await api.serve(self.actors, make_exporter(self.actors, self.net, *sources))
+        return make_exporter(self.actors, self.net, *sources)
 
 
 def run(config: HostConfig) -> int:

@@ -7,7 +7,10 @@ talk to each other before they start.
 from __future__ import annotations
 
 import hashlib
+import os
+import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -40,6 +43,8 @@ class StoreOnly:
     peer_addresses: tuple[str, ...] = ()
     peer_tls: PeerTls | None = None
     client_tls: ClientTls | None = None
+    #: the addresses that serve only metrics and health, each with whether it has TLS
+    metrics_addresses: tuple[tuple[str, bool], ...] = ()
 
 
 def found(
@@ -94,6 +99,13 @@ def _statuses_of_others(
             failures.append(f"{name}: {error}")
             continue
         yield status
+
+
+def announce_readiness() -> None:
+    """Tell systemd that clients are served, as sd_notify(3) does; the units of etcd have ``Type=notify``."""
+    if path := os.environ.get("NOTIFY_SOCKET"):
+        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as link:
+            link.sendto(b"READY=1", socket.MSG_DONTWAIT, "\0" + path[1:] if path.startswith("@") else path)
 
 
 def _digest(*parts: str) -> str:

@@ -400,7 +400,7 @@ NAMES = {
     "gateway.grpc.door:CODE_NAMES": "gateway.grpc.call:CODE_NAMES",
     "gateway.grpc.door:GrpcDoor": "gateway.grpc.server:GrpcServer",
     "gateway.grpc.door:RECEIVE_BYTES_MAX": "gateway.grpc.framing:RECEIVE_BYTES_MAX",
-    "gateway.grpc.door:REQUEST_BYTES_MAX": "gateway.grpc.call:REQUEST_BYTES_MAX",
+    "gateway.grpc.door:REQUEST_BYTES_MAX": "gateway.settings:REQUEST_BYTES_MAX",
     "gateway.http.budget:DOOR_BYTES_MAX": "gateway.http.budget:GATEWAY_BYTES_MAX",
     "gateway.http.clients:LOOKS_MAX": "gateway.http.clients:CANDIDATES_MAX",
     "gateway.http.clients:LOOK_S": "gateway.http.clients:POLL_S",

@@ -110,8 +110,9 @@ class Proposals:
 
     def _refusal(self, message: Propose, size: int) -> ReplicaError | StoreError | None:
         replica = self._replica
-        if size > COMMAND_BYTES_MAX:
-            return ReplicaError(TOO_LARGE, f"command_bytes_max: {COMMAND_BYTES_MAX} bytes, this has {size}")
+        if size > COMMAND_BYTES_MAX and size > replica.settings.command_bytes:
+            limit = max(COMMAND_BYTES_MAX, replica.settings.command_bytes)
+            return ReplicaError(TOO_LARGE, f"command_bytes_max: {limit} bytes, this has {size}")
         if commands.name_of(message.command) == commands.AUTH:
             try:
                 auth.check_size(replica.store, message.command, size)

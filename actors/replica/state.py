@@ -52,6 +52,8 @@ class PeerSettings:
     quota_bytes: int = 2 * 1024 * 1024 * 1024
     #: the program ``etcd`` compacts only as this and its clients say; None for a host
     auto_compaction: AutoCompaction | None = None
+    #: raises the limit for the size of a command; with a batch before it, it must fit into a frame of the transport
+    command_bytes: int = 0
     #: (id, address) of members, for a host that joined and has no configuration of its own yet
     seeds: tuple[tuple[str, str], ...] = ()
 

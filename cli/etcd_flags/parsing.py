@@ -33,8 +33,14 @@ def parse(argv: Sequence[str], environment: Mapping[str, str]) -> Flags:
     flags = Flags(FLAGS, given)
     if HELP in given or VERSION in given:
         return flags
-    unknown = sorted(key for key in environment if key.startswith("ETCD_") and key not in names)
-    flags.warnings += [f"the variable {key} belongs to no flag{nearest(key, list(names))}" for key in unknown]
+    if path := given.pop("config-file", ""):
+        from .config_file import read_config_file
+
+        flags = read_config_file(path)
+        flags.warnings += [f"--{name} is ignored, as all flags and variables are with --config-file" for name in given]
+    else:
+        unknown = sorted(key for key in environment if key.startswith("ETCD_") and key not in names)
+        flags.warnings += [f"the variable {key} belongs to no flag{nearest(key, list(names))}" for key in unknown]
     _check(flags)
     return flags
 
@@ -73,4 +79,8 @@ def _check(flags: Flags) -> None:
     for flag in REFUSED:
         if flags.is_on(flag.name) if flag.kind is Kind.BOOLEAN else flags.text(flag.name) != flag.default:
             raise HostError(f"--{flag.name} is not supported: {flag.meaning}")
+    urls = flags.words("listen-metrics-urls")
+    if any(url.startswith("unix") for url in urls):
+        flags.given["listen-metrics-urls"] = ",".join(url for url in urls if not url.startswith("unix"))
+        flags.warnings.append("--listen-metrics-urls: Unix sockets are not opened")
     flags.warnings += [f"--{flag.name} has no effect: {flag.meaning}" for flag in HARMLESS if flag.name in flags.given]

@@ -29,6 +29,7 @@ _COMPARES = "members always compare hashes of their stores"
 _LEASES = "a new leader gives every lease its full TTL again, so none ends early"
 _NO_PROXY = "there is no proxy mode"
 _NO_DISCOVERY = "there is no discovery; list the members in --initial-cluster"
+_OBSOLETE = "etcd has ignored it since version 2"
 _NO_TRACES = "no traces are sent"
 
 #: Their values are not looked at.
@@ -55,7 +56,7 @@ HARMLESS: tuple[Flag, ...] = (
     *_alike(
         TEXT,
         "grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout",
-        "clients may ping as they like, and TCP's keepalives find those that are gone",
+        "no pings are sent, and those of clients are limited only against floods",
     ),
     *_alike(TEXT, "max-concurrent-streams", "a connection may have 10,000 streams"),
     *_alike(BOOLEAN, "socket-reuse-address", "SO_REUSEADDR is always set"),
@@ -88,7 +89,16 @@ HARMLESS: tuple[Flag, ...] = (
     *_alike(TEXT, "logger log-package-levels", "there is one logger, with one level"),
     *_alike(TEXT, "warning-apply-duration warning-unary-request-duration", "slow requests show in the metrics"),
     *tls.HARMLESS,
+    *_alike(TEXT, "feature-gates", "hashes of the store are always compared, and the other gates do not apply"),
+    *_alike(BOOLEAN, "set-member-localaddr", "the kernel chooses the source address of connections to members"),
     *_alike(TEXT, "election-tick-advance min-time", "it is not a flag of etcd"),
+    *_alike(
+        TEXT,
+        "cluster-active-size cluster-remove-delay cluster-sync-interval config max-result-buffer max-retry-attempts "
+        "peer-election-timeout peer-heartbeat-interval retry-interval",
+        _OBSOLETE,
+    ),
+    *_alike(BOOLEAN, "force snapshot v vv", _OBSOLETE),
 )
 
 #: Accepted only with their defaults.
@@ -109,9 +119,9 @@ ALIASES: dict[str, str] = {
             "distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate "
             "distributed-tracing-service-name downgrade-check-time enable-distributed-tracing enable-lease-checkpoint "
             "enable-lease-checkpoint-persist enable-v2v3 initial-corrupt-check max-learners memory-mlock "
-            "peer-skip-client-san-verification snapshot-catchup-entries stop-grpc-service-on-defrag "
-            "txn-mode-write-with-shared-buffer warning-apply-duration warning-unary-request-duration "
-            "watch-progress-notify-interval"
+            "peer-skip-client-san-verification set-member-localaddr snapshot-catchup-entries "
+            "stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer warning-apply-duration "
+            "warning-unary-request-duration watch-progress-notify-interval"
         ).split()
     },
 }

@@ -64,7 +64,7 @@ class Flags:
     def __init__(self, known: Mapping[str, Flag], given: Mapping[str, str]) -> None:
         self._known = known
         #: the flags that were set, by their present names
-        self.given = given
+        self.given = dict(given)
         #: warnings for the log, which is opened only when the flags have been read
         self.warnings: list[str] = []
 

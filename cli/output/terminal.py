@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, TextIO
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
+LOG_FORMAT = "%(asctime)s %(levelname).1s %(name)s: %(message)s"
 #: Characters that change the direction of text or end a line unseen, besides those of ECMA-48.
 _INVISIBLE = [0x061C, 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A)]
 _SHOWN = {
@@ -99,6 +100,11 @@ class LogFormatter(logging.Formatter):
 def log_to_stderr(level: int = logging.INFO) -> None:
     """Let a host log plain lines with time and level."""
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(LogFormatter("%(asctime)s %(levelname).1s %(name)s: %(message)s"))
-    logging.basicConfig(level=level, handlers=[handler])
+    handler.setFormatter(LogFormatter(LOG_FORMAT))
+    log_to([handler], level)
+
+
+def log_to(handlers: list[logging.Handler], level: int) -> None:
+    """Let a host log to these handlers."""
+    logging.basicConfig(level=level, handlers=handlers)
     logging.getLogger("pykka").setLevel(logging.WARNING)

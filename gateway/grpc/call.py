@@ -16,18 +16,19 @@ from kernel.errors import Grpc
 from ..http.frames import Code
 from ..http.large_body import Body
 from ..http.stream import KEPT_BYTES_MAX, STREAM_WINDOW, Stream
+from ..settings import ApiSettings
 from ..v3 import convert
 from ..v3.convert import V3Error
 from ..v3.encoding import BadMessage
 from ..v3.exchange import Document, Exchange, Message
 from ..v3.messages import STREAMS, Method
-from .framing import HEAD, RECEIVE_BYTES_MAX, Frames, framed, timeout_s, trailers
+from .framing import HEAD, Frames, framed, timeout_s, trailers
 from .protobuf import CLASSES, from_document, to_document, to_fields
 
 logger = logging.getLogger("argosy.grpc")
 
-#: Bytes of one request, as in etcd.
-REQUEST_BYTES_MAX: Final = 1536 * 1024
+#: A message that is too large by no more than this gets etcd's error, and a larger one that of gRPC.
+_SLACK_BYTES: Final = 512 * 1024
 #: Status codes as the metrics of gRPC servers name them.
 CODE_NAMES: Final = ("OK", *(code.name.title().replace("_", "") for code in Grpc if code))
 #: ``grpc.health.v1.Health/Check``, the only method that is not etcd's.
@@ -46,6 +47,7 @@ class GrpcCall(Exchange):
         method: Method,
         serve: Callable[[GrpcCall], None],
         handled: Counter[tuple[str, str, str]],
+        settings: ApiSettings,
     ) -> None:
         """``serve`` is called once, see :meth:`start`; ``handled`` counts calls by service, name and status."""
         token = stream.headers.get(b"token") or stream.headers.get(b"authorization", b"")
@@ -58,7 +60,8 @@ class GrpcCall(Exchange):
         self._name = name
         self._serve = serve
         self._handled = handled
-        self._frames = Frames(STREAM_WINDOW // 2 if self.client_streams else RECEIVE_BYTES_MAX)
+        self._settings = settings
+        self._frames = Frames(STREAM_WINDOW // 2 if self.client_streams else settings.request_bytes + _SLACK_BYTES)
         self._unacknowledged = 0  # bytes of complete messages for which the client has no new window yet
         self._is_held = False
         self._request_ended = False
@@ -179,7 +182,11 @@ class GrpcCall(Exchange):
     def next_message(self) -> Message | None:
         data = self._frames.next()
         try:
-            return None if data is None else to_fields(self.method.request, self._parse(data))
+            return (
+                None
+                if data is None
+                else to_fields(self.method.request, self._parse(data), self._settings.txn_operations)
+            )
         except BadMessage as error:
             raise V3Error(Grpc.INVALID_ARGUMENT, str(error)) from None
 
@@ -192,7 +199,7 @@ class GrpcCall(Exchange):
             raise V3Error(Grpc.INVALID_ARGUMENT, str(error)) from None
 
     def _parse(self, data: bytes) -> Protobuf:
-        if len(data) > REQUEST_BYTES_MAX:
+        if len(data) > self._settings.request_bytes:
             raise convert.refusal("too_large")
         try:
             return CLASSES[self.method.request].FromString(data)

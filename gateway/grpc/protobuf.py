@@ -12,7 +12,9 @@ from typing import Any, Final
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import Message
 
-from ..v3.encoding import JSON_DEPTH_MAX, BadMessage, b64, bounded, read_given
+from brain.kv import TXN_OPERATIONS_MAX
+
+from ..v3.encoding import JSON_DEPTH_MAX, BadMessage, b64, bounded, entry_counter, read_given
 from ..v3.messages import MESSAGES, UNIONS, Enum, Many, Small, Unsigned
 
 _Field = descriptor_pb2.FieldDescriptorProto
@@ -88,9 +90,9 @@ _NESTED: Final = {
 }
 
 
-def to_fields(name: str, message: Message) -> dict[str, Any]:
+def to_fields(name: str, message: Message, txn_operations: int = TXN_OPERATIONS_MAX) -> dict[str, Any]:
     """A message as :func:`gateway.v3.encoding.read` gives it, without JSON; raises :class:`BadMessage`."""
-    return _fields(name, message, 0, count())
+    return _fields(name, message, 0, entry_counter(txn_operations))
 
 
 def _fields(name: str, message: Message, depth: int, entries: Iterator[int]) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from kernel.errors import Grpc
 
 from ..http.headers import Headers
 from ..http.stream import Stream
+from ..settings import ApiSettings
 from ..v3.messages import SERVICES, Method
 from .call import HEALTH, GrpcCall
 from .framing import HEAD, trailers
@@ -25,9 +26,10 @@ _METHODS[b"/grpc.health.v1.Health/Check"] = ("grpc.health.v1.Health", "Check", H
 class GrpcServer:
     """Creates the handler of each new stream, and counts calls."""
 
-    def __init__(self, serve: Callable[[GrpcCall], None]) -> None:
+    def __init__(self, serve: Callable[[GrpcCall], None], settings: ApiSettings = ApiSettings()) -> None:
         """``serve`` answers a call."""
         self._serve = serve
+        self._settings = settings
         #: Calls by (service, method), and those that ended by (service, method, code).
         self.started: Counter[tuple[str, str]] = Counter()
         self.handled: Counter[tuple[str, str, str]] = Counter()
@@ -43,7 +45,7 @@ class GrpcServer:
         else:
             service, name, method = known
             self.started[service, name] += 1
-            GrpcCall(stream, service, name, method, self._serve, self.handled).start()
+            GrpcCall(stream, service, name, method, self._serve, self.handled, self._settings).start()
 
 
 class _Rejected:

@@ -26,6 +26,7 @@ REASONS: Final = {
     412: "Precondition Failed",
     413: "Payload Too Large",
     415: "Unsupported Media Type",
+    421: "Misdirected Request",
     423: "Locked",
     431: "Request Header Fields Too Large",
     500: "Internal Server Error",
@@ -85,6 +86,7 @@ class Request:
         "held",
         "keep_alive",
         "method",
+        "more_headers",
         "on_body",
         "on_close",
         "on_drain",
@@ -106,6 +108,8 @@ class Request:
         self.head_bytes = 0
         self.body = b""
         self.keep_alive = True
+        #: Headers for whatever answer it gets.
+        self.more_headers: dict[str, str] | None = None
         self.on_close: Callable[[], None] | None = None
         self.on_drain: Callable[[], None] | None = None
         #: Whether more of the body may come; then ``on_body(data, more)`` gets it, and ``body`` is empty.
@@ -131,6 +135,8 @@ class Request:
         if self._answered:
             return
         self._answered = True
+        if self.more_headers is not None:
+            head += "".join([f"{name}: {value}\r\n" for name, value in self.more_headers.items()]).encode("latin-1")
         close = b"" if self.keep_alive and not self.open else b"Connection: close\r\n"
         sent = b"" if self.method == "HEAD" else body
         data = b"%b%b%bContent-Length: %d\r\n\r\n%b" % (_STATUS_LINES[status], head, close, len(body), sent)
@@ -148,6 +154,8 @@ class Request:
             return
         self._answered = True
         head = [f"HTTP/1.1 {status} {REASONS.get(status, 'Unknown')}"]
+        if self.more_headers is not None:
+            headers = {**(headers or {}), **self.more_headers}
         if headers:
             head += [f"{name}: {value}" for name, value in headers.items()]
         if content_type:
@@ -165,6 +173,8 @@ class Request:
         if self._answered or self._chunked:
             return
         self._chunked = True
+        if self.more_headers is not None:
+            headers = {**headers, **self.more_headers}
         head = [f"HTTP/1.1 {status} {REASONS[status]}", *[f"{name}: {value}" for name, value in headers.items()]]
         head += [f"Content-Type: {content_type}", "Transfer-Encoding: chunked"]
         self._connection.write(self, ("\r\n".join(head) + "\r\n\r\n").encode("latin-1"))

@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import count
 from typing import Any, Final
 
+from brain.kv import TXN_OPERATIONS_MAX, total_max
+
 from ..v2.convert import dumps
 from .messages import CHOICES, MESSAGES, Enum, Many, Small, Unsigned
 
@@ -73,12 +75,17 @@ def documents(body: bytes, several: bool) -> list[Any]:
             raise BadMessage(f"documents_max: {DOCUMENTS_MAX} documents in a body of known length")
 
 
-def read(message: str, value: Any) -> dict[str, Any]:
+def entry_counter(txn_operations: int) -> Iterator[int]:
+    """Counts the entries of one request; a higher limit for transactions allows more of them."""
+    return count(0 if txn_operations <= TXN_OPERATIONS_MAX else -total_max(txn_operations))
+
+
+def read(message: str, value: Any, txn_operations: int = TXN_OPERATIONS_MAX) -> dict[str, Any]:
     """A message by its name: every field is there, zero where it was not given.
 
     A nested message that was not given is None.  Raises :class:`BadMessage`.
     """
-    return _read(message, value, 0, count())
+    return _read(message, value, 0, entry_counter(txn_operations))
 
 
 def read_given(message: str, value: Any) -> dict[str, Any]:

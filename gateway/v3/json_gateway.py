@@ -8,8 +8,10 @@ from typing import Any, Final
 from kernel.errors import Grpc
 
 from ..backend import Backend
+from ..grpc.protobuf import from_document
 from ..http.large_body import Body, HttpBody
 from ..http.request import REASONS, Request
+from ..settings import REQUEST_BYTES_MAX, ApiSettings
 from ..v2.convert import dumps
 from . import convert
 from .convert import V3Error
@@ -41,7 +43,9 @@ class JsonGateway:
         elif request.method != "POST":
             backend.plain(request, 405, "Method Not Allowed", "")
         else:
-            V3Request(backend, JsonExchange(request, method, self._headers, backend.cors)).run(method.path)
+            V3Request(backend, JsonExchange(request, method, self._headers, backend.cors, backend.settings)).run(
+                method.path
+            )
 
 
 class JsonExchange(Exchange):
@@ -52,11 +56,17 @@ class JsonExchange(Exchange):
     """
 
     def __init__(
-        self, request: Request, method: Method, headers: dict[str, str], error_headers: dict[str, str]
+        self,
+        request: Request,
+        method: Method,
+        headers: dict[str, str],
+        error_headers: dict[str, str],
+        settings: ApiSettings = ApiSettings(),
     ) -> None:
         super().__init__(request.caller, request.client, request.link, request.authorization, lean)
         self._request = request
         self._method = method
+        self._settings = settings
         self._headers = headers
         self._error_headers = error_headers
         self._splitter: Splitter | None = None  # of an open body
@@ -79,13 +89,19 @@ class JsonExchange(Exchange):
         return None if self._request.open else self._read_body()
 
     def _read_body(self) -> list[Message]:
-        if len(self._request.body) > convert.REQUEST_BYTES_MAX:
+        name, settings, size = self._method.request, self._settings, len(self._request.body)
+        if size > max(convert.REQUEST_BYTES_MAX, 2 * settings.request_bytes):
             raise convert.refusal("too_large")
         several = self._method.path in STREAMS
         try:
-            return [read(self._method.request, document) for document in documents(self._request.body, several)]
+            given = documents(self._request.body, several)
+            messages = [read(name, document, settings.txn_operations) for document in given]
         except BadMessage as error:
             raise V3Error(Grpc.UNKNOWN if several else Grpc.INVALID_ARGUMENT, str(error)) from None
+        if size > settings.request_bytes != REQUEST_BYTES_MAX:  # the default leaves JSON the room that it always had
+            if any(from_document(name, document).ByteSize() > settings.request_bytes for document in given):
+                raise convert.refusal("too_large")
+        return messages
 
     def on_message(self, action: Callable[[], None]) -> None:
         splitter = Splitter()

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from actors.replica.messages import TimeToLive
-from brain import auth, commands, kv
+from brain import auth, commands, kv, retention
 from brain.commands import TxnView
 from brain.kv import Found
 from brain.store import OWN_PREFIX, Store, prefix_end
@@ -130,6 +130,7 @@ class V3Request(Call):
     def txn(self, m: Message) -> None:
         """``/kv/txn``; a transaction that only reads does not write to the log."""
         txn = TxnView(convert.txn_of(m))
+        limit = self._limit_of(txn)
         for need in convert.needs_of_txn(m):
             self.need(*need)
         if self.is_restricted:
@@ -146,9 +147,27 @@ class V3Request(Call):
 
         compares, success, failure = txn.compares, txn.success, txn.failure
         if kv.is_read(success) and kv.is_read(failure):
-            self.query(lambda store: kv.read_txn(store, compares, success, failure, True), done, _is_serializable(m))
-        else:
+            self.query(
+                lambda store: kv.read_txn(store, compares, success, failure, True, limit), done, _is_serializable(m)
+            )
+        elif limit == kv.TXN_OPERATIONS_MAX:
             self.propose(commands.client_txn(compares, success, failure), done, grows=_has_put(txn))
+        else:
+            self.propose(commands.long_txn(compares, success, failure, limit), done, grows=_has_put(txn))
+
+    def _limit_of(self, txn: TxnView) -> int:
+        """The limit of operations that the store is to apply: its own, unless the transaction needs a higher one."""
+        limit = self.backend.settings.txn_operations
+        if limit == kv.TXN_OPERATIONS_MAX:
+            return limit
+        if not kv.is_within(txn, limit):
+            raise convert.refusal("too_many_operations")
+        if kv.is_within(txn, kv.TXN_OPERATIONS_MAX):
+            return kv.TXN_OPERATIONS_MAX
+        if retention.limits_of(self.backend.store()) != retention.NONE:  # lifted when no member is of 0.2.0
+            text = "etcdserver: too many operations in txn request: not all members are known to support more yet"
+            raise V3Error(Grpc.UNAVAILABLE, text)
+        return limit
 
     def compaction(self, m: Message) -> None:
         """``/kv/compaction``; revision 0 does nothing, and is accepted only if nothing was compacted yet."""

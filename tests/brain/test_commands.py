@@ -36,6 +36,7 @@ CASES: list[tuple[str, list[Any], list[Any]]] = [
     ("txn", commands.txn([GUARD], [PUT]), ["txn", [RAW_GUARD], [RAW_PUT], []]),
     ("txn", commands.txn((), (), (PUT,)), ["txn", [], [], [RAW_PUT]]),
     ("client_txn", commands.client_txn([GUARD], [], [PUT]), ["txn", [RAW_GUARD], [], [RAW_PUT], True]),
+    ("long_txn", commands.long_txn([GUARD], [], [PUT], 7), ["long_txn", [RAW_GUARD], [], [RAW_PUT], True, 7]),
     ("compare", commands.compare(K, "value", "!=", V), [K, "value", "!=", V]),
     ("compare_range", commands.compare_range(K, E, "lease", ">", 7), [K, "lease", ">", 7, E]),
     ("modified_at", commands.modified_at(K, 7), [K, "mod", "=", 7]),

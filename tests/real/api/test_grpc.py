@@ -17,8 +17,8 @@ import grpc
 import pytest
 
 from cli.provision import local_cluster
-from gateway.grpc.call import REQUEST_BYTES_MAX
 from gateway.grpc.protobuf import CLASSES, from_document, to_document
+from gateway.settings import REQUEST_BYTES_MAX
 from gateway.v3.encoding import read
 from gateway.v3.messages import BY_PATH, MESSAGES, SERVICES, STREAMED, STREAMS, UNIONS
 
