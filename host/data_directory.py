@@ -40,7 +40,8 @@ def _how_to_import(found: str, source: str, folder: Path, options: Sequence[str]
     command = shlex.join(["argosy", "cluster", "snapshot", "restore", source, "--data-dir", str(folder), *options])
     return (
         f"{found}, which Argosy does not open as it is. Stop etcd, and import the data:\n  {command}\n"
-        "Several members must all import the same file of 'etcdctl snapshot save', each into an empty directory."
+        "That makes a cluster of one, which others can join. To move several members at once, let each import the "
+        "same file of 'etcdctl snapshot save' into an empty directory, with --initial-cluster."
     )
 
 

@@ -91,6 +91,11 @@ def _convert(data: bytes, is_shared: bool) -> tuple[Imported, str]:
     secret.update(b"tokens" if is_shared else secrets.token_bytes(32))
     now_ms = 0 if is_shared else int(time.time() * 1000)
     imported = read_database(data, secret.hexdigest(), now_ms)
+    if imported.members > 1 and not is_shared:
+        imported.notes.append(
+            f"etcd had {imported.members} members, and the new cluster has one: let the others join it with empty "
+            "directories; if they imported their own data, each would be a cluster of its own"
+        )
     if imported.store.size > PeerSettings().quota_bytes:
         imported.notes.append(
             f"the store has {imported.store.size} bytes, and refuses writes until its history is compacted or "

@@ -36,6 +36,8 @@ class Imported:
     store: Store
     #: the last entry of etcd's log that it includes
     index: int
+    #: how many members etcd's cluster had
+    members: int
     #: what the operator should know
     notes: list[str]
 
@@ -68,7 +70,8 @@ def read_database(data: bytes, secret: str, now_ms: int) -> Imported:
     store = loader.load(_records(keys, leases, now_ms))
     for key, item in sorted(keys.live.items(), key=lambda pair: pair[1].create):
         store.make_parents(key, item.create)
-    return Imported(store, int.from_bytes(meta.get(b"consistent_index", b"")[:8]), notes)
+    index = int.from_bytes(meta.get(b"consistent_index", b"")[:8])
+    return Imported(store, index, len(list(bolt.items(b"members"))), notes)
 
 
 class _Keys:
