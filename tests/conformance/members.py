@@ -109,11 +109,11 @@ class Member:
         self.token = ""
         self.token = self.call("auth/authenticate", name=name, password=password)["token"]
 
-    def etcdctl(self, *words: str | Path, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+    def etcdctl(self, *words: str | Path) -> subprocess.CompletedProcess[bytes]:
         """Run the ``etcdctl`` of 3.5."""
         command = [real_etcd.program("etcdctl"), f"--endpoints={self.url}", f"--command-timeout={SLOW_S}s"]
         command += [f"--dial-timeout={SLOW_S}s", *words]
-        return subprocess.run(command, input=given, capture_output=True, env=plain_variables(), check=False)
+        return subprocess.run(command, capture_output=True, env=plain_variables(), check=False)
 
 
 def initial_cluster(members: list[Member]) -> str:

@@ -10,9 +10,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+import grpc
 import pytest
 
 from cli.etcd_flags import table
+from gateway.grpc.protobuf import CLASSES
 
 from .. import real_etcd
 from ..real.cluster import port_offset, run_argosy
@@ -34,6 +36,13 @@ def offset() -> Iterator[int]:
 
 def puts(count: int) -> list[dict[str, object]]:
     return [{"requestPut": {"key": b64(f"many/{n}"), "value": b64("v")}} for n in range(count)]
+
+
+def put_over_grpc(member: Member, size: int) -> None:
+    """``etcdctl`` sends no more than 2 MiB."""
+    request = CLASSES["PutRequest"](key=b"large", value=bytes(size)).SerializeToString()
+    with grpc.insecure_channel(f"127.0.0.1:{member.port}", [("grpc.enable_http_proxy", 0)]) as channel:
+        channel.unary_unary("/etcdserverpb.KV/Put")(request, timeout=SLOW_S)
 
 
 @pytest.mark.parametrize("version", ["3.4", "3.5"])
@@ -98,9 +107,9 @@ def test_high_limits_probes_and_a_new_cluster_from_the_last_member(offset: int, 
             wait_until("a long transaction", lambda: first.attempt("kv/txn", success=puts(3000)).status == 200)
             assert TOO_MANY in first.attempt("kv/txn", success=puts(3001)).text
             for member in members:  # one of them forwards it
-                done = member.etcdctl("put", "large", given=b"x" * 10_400_000)
-                assert done.returncode == 0, done.stderr
-            assert TOO_LARGE.encode() in first.etcdctl("put", "large", given=b"x" * 10_500_000).stderr
+                put_over_grpc(member, 10_400_000)
+            with pytest.raises(grpc.RpcError, match=TOO_LARGE):
+                put_over_grpc(first, 10_500_000)
             first.call("kv/deleterange", key=b64("large"))
             before = second.everything()
             assert before == first.everything()

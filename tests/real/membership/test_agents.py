@@ -123,6 +123,7 @@ def test_the_gateway_of_an_agent_answers_like_a_voters(hosts: AgentHosts) -> Non
     assert said == ["told"]
     assert b"argosy_agent_voters 3" in request(agent, "GET", "/metrics").text.encode()
     assert request(agent, "GET", "/health").json() == {"health": "true"}
+    assert [request(agent, "GET", path).text for path in ("/livez", "/readyz")] == ["ok\n", "ok\n"]
 
 
 def test_the_socket_of_an_agent_administers_that_machine_only(hosts: AgentHosts) -> None:
