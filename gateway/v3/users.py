@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import secrets
 from collections.abc import Callable
 from functools import wraps
@@ -10,6 +11,7 @@ from brain import commands
 from brain.commands import AuthChange
 from kernel.errors import Grpc
 
+from ..auth.bcrypt_hashes import is_bcrypt
 from ..policy import Right
 from . import convert
 from .call import Call
@@ -76,6 +78,9 @@ def _hashed(call: Call, m: Message, then: Callable[[str], None]) -> None:
     if options is not None and options["no_password"]:
         then("none")
         return
+    if m["hashedPassword"] and not m["password"]:
+        then(_given_hash(m["hashedPassword"]))
+        return
 
     def hashed(digest: str | None) -> None:
         if digest is None:
@@ -84,6 +89,16 @@ def _hashed(call: Call, m: Message, then: Callable[[str], None]) -> None:
             then(digest)
 
     call.backend.access.hash(call.exchange.client, m["name"], m["password"], hashed)
+
+
+def _given_hash(encoded: str) -> str:
+    try:
+        text = base64.b64decode(encoded, validate=True).decode()
+    except ValueError:
+        text = ""
+    if not is_bcrypt(text):
+        raise V3Error(Grpc.INVALID_ARGUMENT, "hashedPassword must be a bcrypt hash in base64")
+    return text
 
 
 def user_add(call: Call, m: Message) -> None:

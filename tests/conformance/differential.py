@@ -32,6 +32,7 @@ class Accepted:
     requests: str  # a regular expression over the request as text
     example: tuple[V2 | V3, ...]  # the last request shows it; empty if a watch test does
     theirs: str = ""  # a regular expression over what etcd says, from its start
+    ours: str = ""  # the same for what we say
 
     def covers(self, request: object, difference: Difference) -> bool:
         """Whether this rule accepts the difference."""
@@ -39,6 +40,7 @@ class Accepted:
             re.match(self.where, difference.where)
             and re.search(self.requests, str(request))
             and re.match(self.theirs, str(difference.theirs))
+            and re.match(self.ours, str(difference.ours))
         )
 
 
@@ -88,11 +90,41 @@ ACCEPTED: tuple[Accepted, ...] = (
     Accepted("a method in lower case is no HTTP; etcd says that it does not allow it", "", "^get ", (V2("get", "/a"),)),
     Accepted(
         "what is not a message is refused with a sentence of ours, not with one of Go's decoder",
-        r"body\.(error|message)$",
+        r"body\.message$",
         "^POST /v3/",
         (V3("kv/range", raw=b"{"),),
-        "json: |invalid character |unexpected |unknown value |illegal base64 |EOF$",
+        "proto:|invalid character |unexpected |EOF$",
     ),
+    Accepted(
+        "an error repeats its message in the field that 3.4 has", r"body\.error$", " /v3/", (V3("kv/range"),), "<"
+    ),
+    Accepted(
+        "a failed precondition keeps the status that it has in 3.4",
+        "status$",
+        "^POST /v3/",
+        (V3("auth/user/get", {"name": "none"}),),
+        "400$",
+        "412$",
+    ),
+    Accepted(
+        "an unknown path or method is refused in plain text, as in 3.4",
+        "",
+        "^(GET|PUT|DELETE) /v3/|^POST /v3/(kv/none|kv/range/|/v3/?) ",
+        (V3("kv/none"),),
+    ),
+    Accepted(
+        "null is an empty message, and the last of two equal fields counts, as in 3.4",
+        "",
+        '^POST /v3/\\S+ (null|{"key":"YQ==","key":"Yg=="})$',
+        (V3("kv/txn", raw=b"null"),),
+    ),
+    Accepted(
+        "an unknown name in an enumeration is refused, and so is a number with an exponent",
+        "",
+        '"sort_order":"UP"|"target":"NONE"|:1e0',
+        (V3("kv/range", raw=b'{"key":"YQ==","sort_order":"UP"}'),),
+    ),
+    Accepted("lease ids are positive", "", 'lease/grant {"ID":-5}', (V3("lease/grant", raw=b'{"ID":-5}'),)),
     Accepted("etcd tells the streams of a key twice when it goes", r"told twice\[", "stream=true", ()),
     Accepted(
         "in a transaction, a key may not be put when all keys from a lower one on are deleted; etcd overlooks that",

@@ -168,7 +168,7 @@ def normal3(text: str, etcdctl: Etcdctl) -> str:
     def counted(match: re.Match[str]) -> str:
         return f"{match[1]}{compare.counted(int(match[2]), etcdctl.base)}"
 
-    text = re.sub(r"client-[0-9a-f-]{36}", "CLIENT", text)
+    text = re.sub(r"(?<=etcd-endpoints://)0x[0-9a-f]+", "CLIENT", text)
     text = re.sub(r"(http://)?127\.0\.0\.1:\d+", "ADDRESS", text)
     text = re.sub(r"\b(?:[0-9a-f]{12,16}|\d{16,20})\b", "ID", text)  # in hexadecimal, and in decimal
     text = re.sub(r"\[?\d{4}-\d\d-\d\dT[\d:.]+Z?\]?|\"ts\":[\d.]+", "TIME", text)

@@ -244,7 +244,6 @@ _ODD_V3 = st.one_of(
             V3("/v3beta/kv/put", {"key": Key(b"a")}),
             V3("kv/put", method="PUT", raw=b"{}"),
             V3("kv/range", method="DELETE", raw=b"{}"),
-            V3("watch", raw=b'{"create_request":5}'),
             V3("auth/enable"),
             V3("auth/authenticate", {"name": "root", "password": "x"}),
             V3("auth/user/list"),

@@ -175,6 +175,8 @@ AUTH = """
     --user al:p del @/app/ --prefix
     --user al:bad get @/app/x
     --user none:p get @/app/x
+    --user al:p endpoint health
+    --user al:p alarm list
     --user al:p user list
     --user al:p user get al
     --user al:p auth disable

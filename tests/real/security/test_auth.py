@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import bcrypt
 import pytest
 
 from ...answers import Answer
@@ -529,6 +530,26 @@ def test_changing_a_password_revokes_its_tokens(three: Guarded, change: str) -> 
         three.refused("kv/range", {"key": b64("/app/x")}, token, code=16)
     finally:
         peers.did(0, "auth/user/delete", {"name": "bo"}, root)
+
+
+def test_a_password_may_be_given_as_its_hash(three: Guarded) -> None:
+    """The empty field ``password`` beside it does not become the password."""
+    peers, root = three.peers, three.tokens["root"]
+    peers.did(0, "auth/user/add", {"name": "bo", "password": "secret-of-bo"}, root)
+    try:
+        three.refused("auth/user/changepw", {"name": "bo", "hashedPassword": b64("no hash")}, root, code=3)
+        hashed = bcrypt.hashpw(b"secret-changed", bcrypt.gensalt(4))
+        peers.did(0, "auth/user/changepw", {"name": "bo", "hashedPassword": b64(hashed)}, root)
+        three.token("bo", "secret-changed", 1)
+        three.refused("auth/authenticate", {"name": "bo", "password": ""}, "", code=3)
+    finally:
+        peers.did(0, "auth/user/delete", {"name": "bo"}, root)
+
+
+def test_enabling_authentication_again_ends_no_token(three: Guarded) -> None:
+    """Tools that manage configuration repeat the call."""
+    three.peers.did(0, "auth/enable", {}, three.tokens["root"])
+    three.peers.did(0, "kv/range", {"key": b64("/app/x")}, three.tokens["al"])
 
 
 def test_a_password_that_is_not_a_string_is_refused(two: Guarded) -> None:
