@@ -24,7 +24,6 @@ from .servers import Pair, Server
 pytestmark = pytest.mark.xdist_group("recorded")
 #: ``METHOD TARGET [FIELD ...]``.
 REQUESTS = """
-    GET /version
     GET /health
     GET @/
     PUT @/message value=Hello+world
@@ -239,6 +238,7 @@ TELL_OF_MEMBERS = (
     "/v2/members/",
     "/v2/members/leader",
     "/v2/machines",
+    "/version",
 )
 
 
