@@ -311,7 +311,7 @@ class Keyspace:
         self.release(2)
 
     def release(self, blocks: int) -> None:
-        """Free the memory of so many blocks of compacted revisions; each takes about a millisecond."""
+        """Free the memory of so many blocks of compacted revisions; each takes a millisecond or two."""
         dropped = self.events.dropped
         for _ in range(min(blocks, len(dropped))):
             events = dropped.popleft()

@@ -75,9 +75,23 @@ def get(store: Keyspace, path: str, recursive: bool = False, sort: bool = False)
     return _dir_node(store, path, depth=-1 if recursive else 1)
 
 
-def is_large(store: Keyspace, path: str) -> bool:
+def is_large(store: Keyspace, path: str, recursive: bool = True) -> bool:
     """Whether a directory is too large to list without interruption."""
-    return count_below(store, path) > KEYS_AT_ONCE_MAX and (path == "/" or path.encode() not in store.live)
+    if path != "/" and path.encode() in store.live:
+        return False
+    return count_below(store, path) > KEYS_AT_ONCE_MAX and (recursive or _has_many_children(store, path))
+
+
+def _has_many_children(store: Keyspace, path: str) -> bool:
+    prefix, end = bounds(path)
+    start = prefix
+    for _ in range(KEYS_AT_ONCE_MAX + 1):
+        key = next(iter(store.live.irange(start, end, (True, False))), None)
+        if key is None:
+            return False
+        slash = key.find(b"/", len(prefix))
+        start = key + b"\0" if slash < 0 else key[:slash] + b"0"
+    return True
 
 
 def count_below(store: Keyspace, path: str) -> int:

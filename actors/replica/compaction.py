@@ -20,8 +20,8 @@ from .state import Replica, Runtime
 
 logger = logging.getLogger("argosy.raft")
 
-#: Blocks of compacted revisions whose memory is released in one tick: several times what is written meanwhile.
-RELEASED_PER_TICK = 8
+#: Seconds between the steps that release the memory of compacted revisions.
+RELEASE_S = 0.002
 #: Timeout of a proposal, and seconds between two compactions by age on hosts.
 PROPOSE_S, BY_AGE_S = 5.0, 60.0
 #: Seconds between two questions for the members' versions, the same while one is unknown, and for an answer.
@@ -37,7 +37,7 @@ class Compaction:
         self._runtime = runtime
         self._proposals = proposals
         self._control = control
-        self._is_proposing = False
+        self._is_proposing = self._is_releasing = False
         self._compacted_at = replica.now()  # by time, or when this peer started
         self._revision = 0  # at the previous tick
         self._end_of_v2 = 0
@@ -48,8 +48,8 @@ class Compaction:
     def tick(self, now: float) -> None:
         """Release memory, and propose what is due."""
         replica = self._replica
-        if replica.store.events.dropped:
-            replica.store.release(RELEASED_PER_TICK)
+        if replica.store.events.dropped and not self._is_releasing:
+            self._runtime.start_task(self._release())
         if self._is_proposing or not replica.is_current:
             return
         auto = replica.settings.auto_compaction
@@ -61,6 +61,13 @@ class Compaction:
         if command is not None:
             self._is_proposing = True
             self._runtime.start_task(self._propose(command))
+
+    async def _release(self) -> None:
+        self._is_releasing = True
+        while self._replica.store.events.dropped:
+            self._replica.store.release(1)
+            await self._runtime.sleep(RELEASE_S)
+        self._is_releasing = False
 
     async def _propose(self, command: Command) -> None:
         term = self._replica.raft.term if self._replica.leads else 0

@@ -233,7 +233,7 @@ class KeysRequest:
 
     def _read(self, recursive: bool, sort: bool, store: Store) -> tuple[int, Node] | None:
         """The revision of the store, and the node; None if it is too large to be read at once."""
-        if recursive and tree.is_large(store, self.path):
+        if tree.is_large(store, self.path, recursive):
             return None
         return store.revision, tree.get(store, self.path, recursive, sort)
 
@@ -242,7 +242,7 @@ class KeysRequest:
         if error is not None:
             self.fail(error)
         elif found is None or (found[1].nodes and is_large(found[1])):
-            self.backend.large_reads.add(LargeListing(self, self.path, found))
+            self.backend.large_reads.add(LargeListing(self, self.path, self.form.flag("recursive"), found))
         else:
             revision, node = found
             body = convert.get_body(node, self.backend.log_time_ms)

@@ -47,8 +47,10 @@ def _bytes_of(node: Node) -> int:
 class LargeListing(LargeRead):
     """One answer to ``GET /v2/keys``."""
 
-    def __init__(self, asked: ListingRequest, path: str, found: tuple[int, Node] | None = None) -> None:
-        """``found``: a revision and the directory, if that was read already; otherwise it is listed recursively."""
+    def __init__(
+        self, asked: ListingRequest, path: str, recursive: bool = True, found: tuple[int, Node] | None = None
+    ) -> None:
+        """``found``: a revision and the directory, if that was read already."""
         store = asked.backend.store()
         nodes = len(found[1].nodes or ()) if found else tree.count_below(store, path)
         body = HttpBody(asked.request, lambda: asked.head(self.revision))
@@ -56,6 +58,7 @@ class LargeListing(LargeRead):
         self.held = nodes * NODE_BYTES if found else 0
         self._asked = asked
         self._path = path
+        self._recursive = recursive
         self._node = found[1] if found else None
 
     def steps(self, wake: Callable[[], None]) -> Steps:
@@ -89,7 +92,7 @@ class LargeListing(LargeRead):
 
         def work() -> Node:
             store.live.update(pairs)
-            return tree.get(store, self._path, True)
+            return tree.get(store, self._path, self._recursive)
 
         def done(node: Node | None) -> None:
             made.append(node)

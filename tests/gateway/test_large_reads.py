@@ -263,6 +263,15 @@ def test_only_ranges_of_many_keys_are_large(monkeypatch: pytest.MonkeyPatch) -> 
     assert not kv.is_large(store, b"/1", None, Options())
 
 
+def test_a_directory_is_large_by_the_nodes_that_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tree, "KEYS_AT_ONCE_MAX", 10)
+    store = filled(0).store()
+    for number in range(11):
+        store.apply(0, ["put", b"/a/b/%d" % number, b""])
+    assert [tree.is_large(store, path, False) for path in ("/", "/a", "/a/b", "/a/b/1")] == [False, False, True, False]
+    assert tree.is_large(store, "/a", True)
+
+
 @given(
     st.lists(
         st.tuples(
