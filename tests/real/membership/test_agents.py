@@ -159,6 +159,14 @@ def test_an_agent_relays_requests_to_the_gateway_of_a_voter(hosts: AgentHosts) -
             assert said.get(timeout=10) is None
 
 
+def test_a_large_answer_passes_an_agent_in_pieces(hosts: AgentHosts) -> None:
+    pairs = [(f"/agents/large/{number}", str(number) * 400_000) for number in range(6)]
+    with client(f"127.0.0.1:{2378 + hosts.offset + 4}") as agent:
+        for key, value in pairs:
+            agent.put(key, value)
+        assert agent.get("/agents/large/", "/agents/large0") == pairs
+
+
 def test_a_watch_of_v3_through_an_agent_is_one_stream(hosts: AgentHosts) -> None:
     """The body of the request stays open, events come as they happen."""
     from base64 import b64decode, b64encode
