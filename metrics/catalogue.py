@@ -59,7 +59,7 @@ CATALOGUE = {
         Metric(
             "gauge", "argosy_raft_quarantined", "1 while this voter's store differs from the others' and is not served."
         ),
-        Metric("gauge", "argosy_store_bytes", "Bytes of all versions of all keys."),
+        Metric("gauge", "argosy_store_bytes", "Bytes of all keys and their history."),
         Metric("gauge", "argosy_store_quota_bytes", "Size of the store at which writes are refused."),
         Metric("gauge", "argosy_store_revision", "Revision of the store."),
         Metric("gauge", "argosy_store_keys", "Keys in the store."),
@@ -94,7 +94,7 @@ CATALOGUE = {
         ),
         Metric("counter", "argosy_http_requests", "HTTP requests by method.", ("method",)),
         Metric("gauge", "argosy_http_connections", "Open connections of HTTP clients."),
-        Metric("counter", "argosy_http_cut_off", "Streams that were closed because their reader was too slow."),
+        Metric("counter", "argosy_http_cut_off", "Answers that were cut off at a limit; the log names it."),
         Metric("gauge", "argosy_http_watches", "Open watches of HTTP and gRPC clients."),
         Metric("gauge", "argosy_agent_voters", "Voters that this agent knows."),
         Metric("counter", "argosy_agent_failovers", "How often this agent turned to another voter."),

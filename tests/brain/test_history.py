@@ -148,6 +148,7 @@ print(store.compacted, store.hash)
 """
 
 
+@pytest.mark.thorough
 def test_a_member_that_is_rolled_back_starts_and_drops_the_same_revisions(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -157,6 +157,7 @@ def test_compaction_by_revisions_keeps_their_number(monkeypatch: pytest.MonkeyPa
         assert members.store.compact_revision == 16
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("leads", [False, True])
 def test_history_has_limits_while_a_member_has_the_previous_version(
     leads: bool, monkeypatch: pytest.MonkeyPatch
