@@ -3,20 +3,10 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 from pathlib import Path
 
-import pytest
-
-_PREFIX = Path(__file__).parents[1] / ".cache/conda/compose"
+from . import conda
 
 
 def program() -> Path:
-    found = Path(os.environ.get("ARGOSY_COMPOSE") or _PREFIX / "bin/docker-compose")
-    if not found.exists():
-        if shutil.which("micromamba") is None:
-            pytest.skip("needs micromamba, which installs Docker Compose from conda-forge")
-        command = ["micromamba", "create", "-qy", "-p", _PREFIX, "-c", "conda-forge", "docker-compose=5.5"]
-        subprocess.run(command, check=True)
-    return found
+    return Path(os.environ.get("ARGOSY_COMPOSE") or conda.program("compose", "docker-compose=5.5", "docker-compose"))

@@ -2,28 +2,16 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
+from .. import conda
 from ..waiting import wait_until
 
 KEY, SECRET = "backups", "not-so-secret-s3-key"
-_PREFIX = Path(__file__).parents[2] / ".cache/conda/rclone"
-
-
-def _rclone() -> Path:
-    program = _PREFIX / "bin/rclone"
-    if not program.exists():
-        if shutil.which("micromamba") is None:
-            pytest.skip("needs micromamba, which installs rclone from conda-forge")
-        subprocess.run(["micromamba", "create", "-qy", "-p", _PREFIX, "-c", "conda-forge", "rclone>=1.65"], check=True)
-    return program
 
 
 @contextmanager
@@ -33,7 +21,8 @@ def s3_server(folder: Path) -> Iterator[str]:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     options = ("--config=/dev/null", f"--addr=127.0.0.1:{port}", f"--auth-key={KEY},{SECRET}")
-    with subprocess.Popen([_rclone(), "serve", "s3", *options, folder]) as server:
+    rclone = conda.program("rclone", "rclone>=1.65", "rclone")
+    with subprocess.Popen([rclone, "serve", "s3", *options, folder]) as server:
         try:
             wait_until("the S3 server", lambda: socket.create_connection(("127.0.0.1", port)).close() is None)
             yield f"http://127.0.0.1:{port}"
