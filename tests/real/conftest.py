@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from .cluster import Cluster, running
+from .members import Machines, running_machines
+from .namespaces import missing
 from .network.site import Site
 
 Made = Callable[..., Cluster]
@@ -51,3 +53,12 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Made]:
             return stack.enter_context(running(folder, machines, metadata))
 
         yield make
+
+
+@pytest.fixture(scope="module")
+def etcd_machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machines]:
+    """Machines for members of etcd.  The tests of the module run on the one for clients."""
+    if reason := missing():
+        pytest.skip(reason)
+    with running_machines(tmp_path_factory.mktemp("machines")) as made, made.entered():
+        yield made

@@ -1,0 +1,1 @@
+"""Histories of v3 clients on real members under faults; :mod:`tests.histories` checks them."""
