@@ -1,0 +1,1 @@
+"""Kubernetes' own programs as clients of the executable ``etcd``."""
