@@ -30,6 +30,7 @@ from bench import (
     hollow_rows,
     hostile,
     idle,
+    kubernetes,
     large,
     locks,
     losses,
@@ -62,6 +63,9 @@ WORKS: dict[str, Work] = {
     "deploy-update": releases.update,
     "deploy-unchanged": releases.unchanged,
     "deploy-push": pushes.push,
+    "kubernetes-create": kubernetes.creating,
+    "kubernetes-list": kubernetes.listing,
+    "kubernetes-failover": kubernetes.failover,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,
@@ -170,7 +174,7 @@ def main() -> int:
         with Lab(effort, say) as lab:
             known = facts.gather(lab.folder, arguments.quick)
             for name, work in works.items():
-                if not name.startswith(("traffic", "deploy")):
+                if not name.startswith(("traffic", "deploy", "kubernetes")):
                     lab.unshare()
                 fresh = _measure(name, work, lab)
                 rows += fresh
