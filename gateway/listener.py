@@ -14,7 +14,7 @@ from .grpc.call import GrpcCall
 from .grpc.server import GrpcServer
 from .http.request import Request
 from .http.server import HttpServer
-from .http.tls import TlsAddresses
+from .http.tls import ClientTls, TlsAddresses
 from .policy import FleetAccess
 from .settings import ApiSettings
 from .v3.messages import STREAMS
@@ -39,7 +39,8 @@ class ListeningActor(Actor):
         """Listens on ``addresses``, those of ``tls``, and the sockets of ``fleet``; ``on_open`` gets the outcome."""
         super().__init__()
         self._loop = loop
-        self._addresses = [*((address, None) for address in addresses), *(tls or {}).items()]
+        self._addresses: list[tuple[tuple[str, int], ClientTls | None]] = [(address, None) for address in addresses]
+        self._addresses += (tls or {}).items()
         self.fleet = fleet
         self._on_open = on_open
         self._task: asyncio.Task[None] | None = None

@@ -29,6 +29,8 @@ logger = logging.getLogger("argosy.http")
 PROTOCOLS: Final = ("http/1.1", "h2")
 #: Bytes that pass through OpenSSL at a time: its buffers never shrink.
 PIECE_BYTES: Final = 32 * 1024
+#: Bytes of TLS's own replies after the handshake, such as refusals to renegotiate: no other limit counts them.
+REPLIES_BYTES_MAX: Final = 16 * 1024
 #: Seconds between two lines in the log about refused clients.
 LOG_S: Final = 1.0
 _PLAIN_REQUEST: Final = (
@@ -64,6 +66,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._session: Any = None  # from the client's first bytes on: a probe of the port costs nothing
         self._protocol: Any = None  # after the handshake
         self._is_notified = False  # close_notify was sent
+        self._replies_bytes = 0
         self._leaving: asyncio.TimerHandle | None = None
         self.caller = Caller()
         self.client = ""
@@ -146,7 +149,11 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._socket.abort()
             return
         if self._outgoing.pending:
+            self._replies_bytes += self._outgoing.pending
             self._send_outgoing()
+            if self._replies_bytes > REPLIES_BYTES_MAX:
+                self._socket.abort()
+                return
         if plain := b"".join(pieces):
             self._protocol.data_received(plain)
         if is_over:
