@@ -16,7 +16,7 @@ from tests import real_etcd
 from tests.conformance.environment import etcd_under_test
 from tests.real import namespaces
 from tests.real.histories.threads import Threads
-from tests.real.kubernetes.apiserver import ApiServer, Client, pod_template
+from tests.real.kubernetes.apiserver import ApiServer, Client, install, pod_template
 from tests.real.members import Members, running_machines
 
 from .lab import Lab, MissingError, in_turns, median
@@ -51,6 +51,7 @@ def _systems(lab: Lab) -> Iterator[dict[str, System]]:
         raise MissingError(missing)
     if shutil.which("micromamba") is None:
         raise MissingError("needs micromamba, which installs kube-apiserver from conda-forge")
+    install()
     lab.say("starting two clusters, each with a kube-apiserver")
     folder = lab.folder / f"kubernetes-{secrets.token_hex(2)}"
     folder.mkdir()

@@ -10,7 +10,7 @@ from http.client import HTTPException, HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any, Literal
 
-from ... import conda
+from ... import conda, real_etcd
 from ...answers import Answer
 from ...waiting import PATIENCE_S, wait_until
 from ..members import Machines, Members, Program, long_options
@@ -20,6 +20,12 @@ VERSION = "1.34.3"
 
 def program(name: Literal["kube-apiserver", "kubeadm"]) -> Path:
     return conda.program("kubernetes", f"kubernetes-server={VERSION}", name)
+
+
+def install() -> None:
+    """Download Kubernetes and etcd.  That is impossible later, on the clients' machine, which has no route out."""
+    program("kube-apiserver")
+    real_etcd.program("etcd")
 
 
 class ApiServer:
