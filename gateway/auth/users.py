@@ -29,7 +29,7 @@ from .password_queue import PasswordQueue, Run
 logger = logging.getLogger("argosy.access")
 
 #: Seconds that a token is valid for after it was issued or last used.
-TOKEN_S: Final = 300
+TOKEN_S: Final = 300.0
 #: Tokens whose last use is remembered; beyond that, the one that was used longest ago is forgotten.
 TOKENS_MAX: Final = 100_000
 #: Verified credentials remembered.
