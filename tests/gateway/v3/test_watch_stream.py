@@ -242,8 +242,8 @@ def test_every_refused_watch_is_answered_as_created_and_canceled() -> None:
 def test_a_watch_works_after_a_snapshot_that_arrived_while_nobody_watched() -> None:
     member = Member()
     member.create()
-    member.request(cancel_request={})
     member.settle()
+    member.request(cancel_request={})
     member.watches.clear()
     member.subscriptions.renew()
     member.create()
