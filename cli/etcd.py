@@ -59,6 +59,11 @@ def run(flags: Flags) -> int:
     for warning in flags.warnings:
         logger.warning("%s", warning)
     membership = member.settle_membership(flags, config, folder, peer_tls)
+    if membership.secure and not membership.seeds and len(flags.words("initial-cluster")) > 1 and not is_forced:
+        raise HostError(
+            f"{folder} is that of a single host, and would not form the cluster of --initial-cluster; give that flag "
+            "to 'argosy cluster snapshot restore', too"
+        )
     if is_forced and (recovered := force_new_cluster(folder, membership)):
         logger.warning(
             "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "

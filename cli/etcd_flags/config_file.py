@@ -48,11 +48,9 @@ def read_config_file(path: str) -> Flags:
         raise HostError(f"{path}:{line}: this is not YAML: {error.problem}") from None
     except (ValueError, RecursionError, yaml.YAMLError) as error:
         raise HostError(f"--config-file {path}: {error}") from None
-    if root is None:
-        return Flags(FLAGS, {})
     warnings: list[str] = []
-    flags = Flags(FLAGS, dict(_settings(path, root, _KEYS, warnings)))
-    flags.warnings += warnings
+    flags = Flags(FLAGS, dict(_settings(path, root, _KEYS, warnings)) if root is not None else {})
+    flags.warnings += warnings if flags.given else [*warnings, f"{path} sets nothing: all flags have their defaults"]
     return flags
 
 

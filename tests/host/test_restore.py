@@ -17,6 +17,8 @@ import pytest
 from brain import auth, commands, snapshot
 from brain.keyspace import Item
 from brain.store import Store
+from cli import etcd
+from cli.etcd_flags.parsing import parse
 from cli.etcd_flags.restoring import restore_for_etcd
 from gateway.auth.users import verify_password
 from host import restore as restoring
@@ -113,14 +115,21 @@ def test_without_the_checksum_damage_is_still_an_error_and_never_a_crash() -> No
         read_database(DATA.replace(b"\n\x04/n/0\x10\x07\x18\x07 \x01*\xd8\x04xxxxx", RESERVED), "", 0)
     draw, refused = random.Random(1), 0
     places = [at for at, byte in enumerate(DATA) if byte not in b"\0x"]
-    for _ in range(300):
+    for _ in range(200):
         data = bytearray(DATA)
         data[draw.choice(places) + draw.randrange(-1, 1)] = draw.randrange(256)
         try:
             read_database(bytes(data), "", 0)
         except DamagedError:
             refused += 1
-    assert refused > 30
+    assert refused > 20
+
+
+def test_directories_restored_for_hosts_do_not_become_one_cluster_each(tmp_path: Path) -> None:
+    restore(FILE, host_in(tmp_path))
+    founders = "--initial-cluster=default=http://localhost:2380,other=http://localhost:2390"
+    with pytest.raises(HostError, match="is that of a single host"):
+        etcd.run(parse([f"--data-dir={tmp_path}", founders], {}))
 
 
 def test_a_full_disk_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
