@@ -106,7 +106,7 @@ def _filling(folder: Path, source: Source) -> Iterator[None]:
     """Lock and mark a directory while it is filled, and remove what was written if that fails."""
     try:
         _check_is_free(folder, source)
-        made = [path for path in (folder / "lock", folder) if not path.exists()]
+        existed, had_lock = folder.exists(), (folder / "lock").exists()
         lock = lock_directory(folder)
         try:
             _check_is_free(folder, source)  # again, now that nobody else can change it
@@ -115,9 +115,11 @@ def _filling(folder: Path, source: Source) -> Iterator[None]:
                 if source.member is not None and member_folder(folder) is not None:
                     tls.write_private(folder / IMPORTED, fingerprint(source.member))
         except BaseException:
-            for path in made:
-                with suppress(OSError):
-                    path.rmdir() if path.is_dir() else path.unlink()
+            with suppress(OSError):
+                if not had_lock:
+                    (folder / "lock").unlink()
+                if not existed:
+                    folder.rmdir()
             raise
         finally:
             os.close(lock)
