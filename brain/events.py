@@ -122,7 +122,7 @@ class EventLog:
         if lists:
             lists[0] = lists[0][self._skipped :]
             lists[-1] = lists[-1][:]
-        return chain.from_iterable(map(reversed, reversed(lists)))
+        return chain.from_iterable([reversed(events) for events in reversed(lists)])
 
     def revision_at(self, at_ms: int) -> int:
         """The last revision that was written up to a time of the log; 0 if it is not retained."""

@@ -6,6 +6,7 @@ rules are outside the state machine, and reach it as ordinary compactions; see d
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -15,6 +16,8 @@ from .kv import HISTORY_REVISIONS_MAX
 #: A host keeps at least this much history (ms), unless that takes more than so many bytes.
 KEPT_MS = 600_000
 KEPT_BYTES_MAX = 256 * 1024 * 1024
+#: Beyond that age it keeps as many revisions as a new store does.
+KEPT_REVISIONS = HISTORY_REVISIONS
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
@@ -39,7 +42,8 @@ NONE: Final = Limits(UNLIMITED, UNLIMITED)
 HIGHEST: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED)
 
 
-class AutoCompaction(NamedTuple):
+@dataclass(frozen=True)
+class AutoCompaction:
     """What etcd's automatic compaction keeps: the last ``seconds``, or the last ``revisions``; by default all."""
 
     seconds: float = 0.0
@@ -76,7 +80,7 @@ def limits_for_hosts(store: Keyspace) -> Limits:
 
 def target_by_age(store: Keyspace, now_ms: int) -> int:
     """The revision at which hosts compact what is too old, and beyond the limit of a new store; 0 for none."""
-    return _if_new(store, min(store.events.revision_at(now_ms - KEPT_MS), store.revision - HISTORY_REVISIONS))
+    return _if_new(store, min(store.events.revision_at(now_ms - KEPT_MS), store.revision - KEPT_REVISIONS))
 
 
 def target_by_size(store: Keyspace, bytes_max: int) -> int:

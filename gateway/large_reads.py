@@ -209,7 +209,7 @@ class LargeReads:
         """At most so many bytes are in memory for answers alone; several answers may share them."""
         store = self._gateway.store()
         held = [(job.read.unsent, job.compacted_bytes(store)) for job in self._running]
-        return min(sum(map(min, held)), max((compacted for _, compacted in held), default=0))
+        return min(sum(min(pair) for pair in held), max((compacted for _, compacted in held), default=0))
 
     def _cut_off(self, job: _Job, reason: str) -> None:
         self.refuse(job.read, reason)

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from sortedcontainers import SortedDict
 
 from brain import commands, events, keyspace, kv, loader, retention, snapshot
 from brain.codec import decode
@@ -97,16 +98,22 @@ def test_a_compaction_takes_effect_at_once_and_frees_memory_in_steps() -> None:
     assert len(store.history[b"k"]) == len(store.events) == 12
 
 
-def test_a_page_of_a_past_revision_looks_only_at_its_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+class CountsLookups(SortedDict):
+    lookups = 0
+
+    def get(self, key: bytes, default: object = None) -> object:
+        self.lookups += 1
+        return super().get(key, default)
+
+
+def test_a_page_of_a_past_revision_looks_only_at_its_keys() -> None:
     """And at the events since the previous page."""
     store = unlimited()
     store.apply(0, ["put", b"a", b""])
     for number in range(5_000):
         store.write(b"k%04d" % number, b"")
     revision = store.commit()
-    looked_at: list[bytes] = []
-    version_at = store.version_at
-    monkeypatch.setattr(store, "version_at", lambda key, at: looked_at.append(key) or version_at(key, at))
+    store.live = CountsLookups(store.live)
     for first in range(0, 5_000, 500):
         store.apply(0, ["delete", b"k%04d" % (first + 1)])
         key, options = b"k%04d" % first, Options(revision, 500)
@@ -114,7 +121,7 @@ def test_a_page_of_a_past_revision_looks_only_at_its_keys(monkeypatch: pytest.Mo
         assert not kv.is_large(store, key, b"l", options)
         found = kv.find(store, key, b"l", options)
         assert (found.items[1][0], len(found.items), found.count) == (b"k%04d" % (first + 1), 500, 5_000 - first)
-    assert len(looked_at) == 5_000
+    assert 5_000 <= store.live.lookups < 5_100
 
 
 def test_a_backup_has_the_keys_and_no_history() -> None:

@@ -72,7 +72,7 @@ PUT = commands.put(b"k", b"v")
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Ten seconds for ten minutes, and 100 revisions for 10,000."""
     monkeypatch.setattr(retention, "KEPT_MS", 10_000)
-    monkeypatch.setattr(retention, "HISTORY_REVISIONS", 100)
+    monkeypatch.setattr(retention, "KEPT_REVISIONS", 100)
     monkeypatch.setattr(retention, "EXTEND_FROM", 20)
     monkeypatch.setattr(compaction, "BY_AGE_S", 1.0)
 
