@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from importlib import import_module
 
 import click
@@ -112,6 +113,10 @@ def main() -> None:
     """Entry point."""
     garbage_collector.relax()
     protect()
+    if os.environ.get("_ARGOSY_COMPLETE"):
+        from .shell_completion import prepare
+
+        prepare()
     try:
         cli(prog_name="argosy", standalone_mode=False)
     except click.exceptions.Abort:

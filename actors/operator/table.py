@@ -30,6 +30,7 @@ from .commands import (
     logs,
     machines,
     members,
+    names,
     network,
     network_check,
     plans,
@@ -64,6 +65,7 @@ from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
 from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
+from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
@@ -140,6 +142,7 @@ _ROWS = (
     _define(machine.METADATA, ADMINISTER, machines.set_metadata),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
+    _define(name_verbs.LIST, LOOK, names.list_names),
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes

@@ -19,6 +19,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..output.terminal import visible_line
 from ..session import FAILED, USAGE, ClientSession, die, print_json
+from . import complete
 from .options import answers, as_json_option, lists, pass_session
 
 #: Seconds between polls for new entries of the audit log.
@@ -41,8 +42,19 @@ def access() -> None:
 @access.command("grant")
 @click.argument("name")
 @click.option("--role", type=click.Choice([role.value for role in Role]), default="reader", show_default=True)
-@click.option("--units", multiple=True, help="An operator's units, as a pattern of names like 'api@*'; repeatable.")
-@click.option("--app", "apps", multiple=True, help="An application that an operator deploys and runs; repeatable.")
+@click.option(
+    "--units",
+    multiple=True,
+    help="An operator's units, as a pattern of names like 'api@*'; repeatable.",
+    shell_complete=complete.units,
+)
+@click.option(
+    "--app",
+    "apps",
+    multiple=True,
+    help="An application that an operator deploys and runs; repeatable.",
+    shell_complete=complete.applications,
+)
 @click.option("--ttl", default="365d", show_default=True, help="How long the access lasts.")
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="The context file; default: NAME.toml.")
 @click.option("--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead.")

@@ -15,6 +15,7 @@ from ..apps.progress import SERVICE_COLUMNS, follow
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
+from . import complete
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
@@ -51,7 +52,8 @@ pull_option = click.option("--pull", is_flag=True, help="Ask the registries for 
 
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
-    command = click.option("--name", default="", help="The application's name; default: that of the project.")(command)
+    text = "The application's name; default: that of the project."
+    command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
     command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
     for names, text in (
         (("--env-file", "env_files"), "Variables for the Compose file, instead of its .env."),
@@ -132,7 +134,7 @@ def app_deploy(
 
 
 @app.command("rollback")
-@click.argument("name", metavar="APP")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.option("--to", default=0, type=click.IntRange(0), help="The number of a release; default: the one before.")
 @no_block_option
 @as_json_option
@@ -202,7 +204,7 @@ def app_list(session: ClientSession) -> Answer:
 
 
 @app.command("status")
-@click.argument("name", metavar="APP")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
 @lists
 @pass_session
 def app_status(session: ClientSession, name: str) -> Answer:
@@ -213,7 +215,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
 
 
 @app.command("releases")
-@click.argument("name", metavar="APP")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
 @lists
 @pass_session
 def app_releases(session: ClientSession, name: str) -> Answer:
@@ -223,8 +225,8 @@ def app_releases(session: ClientSession, name: str) -> Answer:
 
 
 @app.command("logs")
-@click.argument("name", metavar="APP")
-@click.argument("services", nargs=-1)
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.argument("services", nargs=-1, shell_complete=complete.services)
 @click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
 @click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
 @click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
@@ -248,7 +250,7 @@ def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **
 
 
 @app.command("restart")
-@click.argument("name", metavar="APP")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
 @no_block_option
 @answers
 @pass_session
@@ -262,7 +264,7 @@ def app_restart(session: ClientSession, name: str, no_block: bool) -> Answer:
 
 
 @app.command("remove")
-@click.argument("name", metavar="APP")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.option("--volumes", is_flag=True, help="Also delete its volumes, with all their data.")
 @click.option("--secrets", is_flag=True, help="Also delete its secrets.")
 @no_block_option

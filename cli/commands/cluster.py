@@ -11,6 +11,7 @@ from actors.operator.verbs import cluster as cluster_verbs
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import ClientSession
+from . import complete
 from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
@@ -84,7 +85,7 @@ def cluster_authority(session: ClientSession) -> None:
 
 
 @cluster.command("remove")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @click.pass_context
 def cluster_remove(context: click.Context, name: str) -> None:
     """Remove a lost machine for good, like `machine remove`."""

@@ -14,6 +14,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, ClientSession, die
 from ..units.arguments import as_name
+from . import complete
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
 #: Phases of a rollout that are final, or that only an operator ends.
@@ -28,7 +29,7 @@ _VERSION_COLUMNS: show.Columns = [
 
 
 @click.command("scale")
-@click.argument("template", callback=as_name)
+@click.argument("template", callback=as_name, shell_complete=complete.units)
 @click.argument("count", type=click.IntRange(0, 9_999))
 @no_block_option
 @answers
@@ -70,7 +71,7 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
 
 
 @click.command("rollback")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @click.option("--to", default="", help="A prefix of a version's hash, as `unit versions` shows it.")
 @no_block_option
 @as_json_option
@@ -88,7 +89,7 @@ def unit_rollback(session: ClientSession, name: str, to: str, no_block: bool, as
 
 
 @click.command("rollout")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @click.argument("action", default="status", type=click.Choice(["status", "pause", "resume", "promote"]))
 @answers
 @pass_session
@@ -102,7 +103,7 @@ def unit_rollout(session: ClientSession, name: str, action: str) -> Answer:
 
 
 @click.command("versions")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @lists
 @pass_session
 def unit_versions(session: ClientSession, name: str) -> Answer:

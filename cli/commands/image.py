@@ -15,6 +15,7 @@ from fleet.sizes import format_size
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, ClientSession, die
+from . import complete
 from .options import answers, as_json_option, lists, pass_session
 
 #: Seconds that the machines have to remove images.
@@ -73,7 +74,14 @@ def image_push(session: ClientSession, name: str, tag: str, path: Path | None, a
 
 
 @image.command("list")
-@click.option("--app", "application", default="", metavar="NAME", help="Only the images of this application.")
+@click.option(
+    "--app",
+    "application",
+    default="",
+    metavar="NAME",
+    help="Only the images of this application.",
+    shell_complete=complete.applications,
+)
 @lists
 @pass_session
 def image_list(session: ClientSession, application: str) -> Answer:

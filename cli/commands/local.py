@@ -9,6 +9,7 @@ import click
 
 from ..provision import local_cluster
 from ..session import USAGE, ClientSession, die
+from . import complete
 from .options import directory
 
 #: Seconds that a local cluster may take to come up; a busy laptop is slow.
@@ -83,7 +84,7 @@ def local_watch(folder: str) -> None:
 
 
 @local.command("kill")
-@click.argument("machine")
+@click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_kill(machine: str, folder: str) -> None:
     """Cut a machine's power: its host and all that it runs end."""
@@ -91,7 +92,7 @@ def local_kill(machine: str, folder: str) -> None:
 
 
 @local.command("boot")
-@click.argument("machine")
+@click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_boot(machine: str, folder: str) -> None:
     """Switch a machine on again."""
@@ -99,7 +100,7 @@ def local_boot(machine: str, folder: str) -> None:
 
 
 @local.command("pause")
-@click.argument("machine")
+@click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_pause(machine: str, folder: str) -> None:
     """Freeze a machine's host process (SIGSTOP)."""
@@ -107,7 +108,7 @@ def local_pause(machine: str, folder: str) -> None:
 
 
 @local.command("resume")
-@click.argument("machine")
+@click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_resume(machine: str, folder: str) -> None:
     """Let a frozen host process go on (SIGCONT)."""

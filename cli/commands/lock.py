@@ -13,11 +13,12 @@ from actors.operator.verbs import lock as lock_verbs
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, ClientSession, die
+from . import complete
 from .options import answers, group_option, lists, pass_session
 
 #: Seconds between polls of a lock.
 POLL_S = 0.2
-machine_argument = click.argument("machine", default="")
+machine_argument = click.argument("machine", default="", shell_complete=complete.machines)
 _QUEUE_COLUMNS: show.Columns = [
     ("GROUP", "group"),
     ("POSITION", "position"),

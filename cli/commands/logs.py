@@ -13,6 +13,7 @@ from ..output import show
 from ..session import USAGE, ClientSession, die
 from ..units.arguments import resolve
 from ..units.log_reader import Line, LogReader
+from . import complete
 from .options import as_json_option, pass_session
 
 #: Seconds between polls for new lines of a log, and for new machines of a unit.
@@ -22,11 +23,11 @@ PRINTED_AT_ONCE = 200
 
 
 @click.command("logs")
-@click.argument("names", nargs=-1, required=True)
+@click.argument("names", nargs=-1, required=True, shell_complete=complete.units)
 @click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
 @click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
 @click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
-@click.option("--machine", default="", help="Only the log on this machine.")
+@click.option("--machine", default="", help="Only the log on this machine.", shell_complete=complete.machines)
 @click.option("--all", "everything", is_flag=True, help="Everything that is kept, also on earlier machines.")
 @as_json_option
 @pass_session

@@ -10,6 +10,7 @@ from fleet.unitfile import syntax
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
+from . import complete
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
 
@@ -35,7 +36,7 @@ def machine_list(session: ClientSession) -> Answer:
 
 
 @machine.command("show")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @answers
 @pass_session
 def machine_show(session: ClientSession, name: str) -> Answer:
@@ -48,7 +49,7 @@ def machine_show(session: ClientSession, name: str) -> Answer:
 
 
 @machine.command("remove")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @click.option("--force", is_flag=True, help="Also a machine that is alive: it loses its access at once.")
 @pass_session
 def machine_remove(session: ClientSession, name: str, force: bool) -> None:
@@ -59,7 +60,7 @@ def machine_remove(session: ClientSession, name: str, force: bool) -> None:
 
 
 @machine.command("drain")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @click.option("--deadline", default="1h", show_default=True, help="When units that are left are stopped.")
 @click.option("--reason", default="", help="Shown to whoever asks why units moved.")
 @no_block_option
@@ -85,7 +86,7 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
 
 
 @machine.command("undrain")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @answers
 @pass_session
 def machine_undrain(session: ClientSession, name: str) -> Answer:
@@ -98,7 +99,7 @@ def machine_undrain(session: ClientSession, name: str) -> Answer:
 
 
 @machine.command("metadata")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.machines)
 @click.argument("changes", nargs=-1, metavar="[KEY=VALUE]...")
 @answers
 @pass_session

@@ -13,6 +13,7 @@ from fleet.network.records import UDP_PORT, Mode
 
 from ..output.show import Answer, Columns, Table, cell
 from ..session import FAILED, ClientSession
+from . import complete
 from .options import answers, lists, no_block_option, pass_session
 
 STATUS_COLUMNS: Columns = [
@@ -94,7 +95,7 @@ def network_status(session: ClientSession) -> Answer:
 
 
 @network.command("check")
-@click.argument("machines", nargs=-1, metavar="[MACHINE]...")
+@click.argument("machines", nargs=-1, metavar="[MACHINE]...", shell_complete=complete.machines)
 @answers
 @pass_session
 def network_check(session: ClientSession, machines: tuple[str, ...]) -> Answer:

@@ -24,6 +24,7 @@ from fleet.severity import severity, up_and_wanted
 from ..output import screen, show
 from ..output.terminal import visible_line
 from ..session import ClientSession, print_json
+from . import complete
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
@@ -40,8 +41,10 @@ _MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "P
 @click.option("--follow", "-f", "following", is_flag=True, help="Print new events until Ctrl-C.")
 @click.option("--since", type=click.IntRange(0), help="Only events after this revision, which each event shows.")
 @click.option("--lines", "-n", default=50, show_default=True, help="How many of the last events.")
-@click.option("--unit", default="", help="Only of this unit, or of the instances of this template.")
-@click.option("--machine", default="", help="Only on this machine.")
+@click.option(
+    "--unit", default="", help="Only of this unit, or of the instances of this template.", shell_complete=complete.units
+)
+@click.option("--machine", default="", help="Only on this machine.", shell_complete=complete.machines)
 @as_json_option
 @pass_session
 def events(

@@ -23,6 +23,7 @@ from runners.slots import artefact
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
+from . import complete
 from .options import answers, lists, pass_session
 
 #: The number of chunks that are uploaded with one request.
@@ -355,7 +356,7 @@ def policy(session: ClientSession, /, **given: Any) -> Answer:
 
 
 @release_group.command("forget")
-@click.argument("machine")
+@click.argument("machine", shell_complete=complete.machines)
 @click.option("--image", default="", help="The image to retry; default: all that failed.")
 @pass_session
 def forget(session: ClientSession, machine: str, image: str) -> None:

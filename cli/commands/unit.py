@@ -17,6 +17,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json, warn
 from ..units.arguments import as_name, resolve
+from . import complete
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
 
@@ -125,7 +126,7 @@ def unit_files(session: ClientSession) -> Answer:
 
 
 @unit.command("cat")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @pass_session
 def unit_cat(session: ClientSession, name: str) -> None:
     """Print a unit's file, byte for byte."""
@@ -145,7 +146,7 @@ class _ChangeVerb(Protocol):
 
 def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
     @unit.command(verb.name.removeprefix("unit."), help=help_)
-    @click.argument("units", nargs=-1, required=True)
+    @click.argument("units", nargs=-1, required=True, shell_complete=complete.units)
     @no_block_option
     @answers
     @pass_session
@@ -180,7 +181,7 @@ for _verb, _help in (
 
 
 @unit.command("restart")
-@click.argument("units", nargs=-1, required=True)
+@click.argument("units", nargs=-1, required=True, shell_complete=complete.units)
 @click.option("--rolling", is_flag=True, help="Only as many instances at a time as MaxUnavailable= allows.")
 @no_block_option
 @answers
@@ -195,7 +196,7 @@ def unit_restart(session: ClientSession, units: tuple[str, ...], rolling: bool, 
 
 
 @unit.command("destroy")
-@click.argument("units", nargs=-1, required=True)
+@click.argument("units", nargs=-1, required=True, shell_complete=complete.units)
 @no_block_option
 @answers
 @pass_session
@@ -218,7 +219,7 @@ def unit_destroy(session: ClientSession, units: tuple[str, ...], no_block: bool)
 
 
 @unit.command("reload")
-@click.argument("units", nargs=-1, required=True)
+@click.argument("units", nargs=-1, required=True, shell_complete=complete.units)
 @answers
 @pass_session
 def unit_reload(session: ClientSession, units: tuple[str, ...]) -> Answer:
@@ -228,9 +229,11 @@ def unit_reload(session: ClientSession, units: tuple[str, ...]) -> Answer:
 
 
 @unit.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
-@click.option("--machine", default="", help="The machine, if the unit runs on several.")
+@click.option(
+    "--machine", default="", help="The machine, if the unit runs on several.", shell_complete=complete.machines
+)
 @click.option("--tty/--no-tty", "-t/-T", "with_terminal", default=None, help="With a terminal; default: as here.")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @pass_session
 def unit_exec(
@@ -262,7 +265,7 @@ def unit_list(session: ClientSession) -> Answer:
 
 
 @unit.command("status")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @answers
 @pass_session
 def unit_status(session: ClientSession, name: str) -> Answer:
@@ -282,7 +285,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
 
 
 @unit.command("why")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @answers
 @pass_session
 def unit_why(session: ClientSession, name: str) -> Answer:
@@ -293,7 +296,7 @@ def unit_why(session: ClientSession, name: str) -> Answer:
 
 
 @unit.command("history")
-@click.argument("name", callback=as_name)
+@click.argument("name", callback=as_name, shell_complete=complete.units)
 @lists
 @pass_session
 def unit_history(session: ClientSession, name: str) -> Answer:

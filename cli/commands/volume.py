@@ -19,6 +19,7 @@ from transport.errors import RemoteError
 from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die
+from . import complete
 from .options import answers, lists, no_block_option, pass_session
 
 if TYPE_CHECKING:
@@ -34,7 +35,11 @@ _COLUMNS = [
     ("UNITS", "units"),
 ]
 _source_option = click.option(
-    "--from", "source", default="", help="The machine that has it, if several have a volume of that name."
+    "--from",
+    "source",
+    default="",
+    help="The machine that has it, if several have a volume of that name.",
+    shell_complete=complete.machines,
 )
 
 
@@ -54,7 +59,7 @@ def volume_list(session: ClientSession) -> Answer:
 
 
 @volume.command("show")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.volumes)
 @answers
 @pass_session
 def volume_show(session: ClientSession, name: str) -> Answer:
@@ -70,8 +75,8 @@ def volume_show(session: ClientSession, name: str) -> Answer:
 
 
 @volume.command("forget")
-@click.argument("name")
-@click.argument("machine", required=False)
+@click.argument("name", shell_complete=complete.volumes)
+@click.argument("machine", required=False, shell_complete=complete.machines)
 @answers
 @pass_session
 def volume_forget(session: ClientSession, name: str, machine: str | None) -> Answer:
@@ -85,8 +90,8 @@ def volume_forget(session: ClientSession, name: str, machine: str | None) -> Ans
 
 
 @volume.command("move")
-@click.argument("name")
-@click.argument("machine")
+@click.argument("name", shell_complete=complete.volumes)
+@click.argument("machine", shell_complete=complete.machines)
 @_source_option
 @no_block_option
 @answers
@@ -107,7 +112,7 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
 
 
 @volume.command("cancel")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.volumes)
 @answers
 @pass_session
 def volume_cancel(session: ClientSession, name: str) -> Answer:
@@ -117,7 +122,7 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 
 
 @volume.command("backup")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository")
 @click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
 @click.option("--keep", type=click.IntRange(1, 10_000), default=backups.KEEP, show_default=True, help="Backups kept.")
@@ -144,9 +149,13 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
 
 
 @volume.command("backups")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository", required=False)
-@click.option("--machine", help="The machine that opens the repository; by default the one with the volume.")
+@click.option(
+    "--machine",
+    help="The machine that opens the repository; by default the one with the volume.",
+    shell_complete=complete.machines,
+)
 @lists
 @pass_session
 def volume_backups(session: ClientSession, name: str, repository: str | None, machine: str | None) -> Answer:
@@ -175,10 +184,14 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
 
 
 @volume.command("restore")
-@click.argument("name")
+@click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository", required=False)
 @click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows.")
-@click.option("--machine", help="Restore it there and move its units there, as when its own machine is lost.")
+@click.option(
+    "--machine",
+    help="Restore it there and move its units there, as when its own machine is lost.",
+    shell_complete=complete.machines,
+)
 @_source_option
 @click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
 @no_block_option

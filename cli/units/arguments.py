@@ -41,8 +41,10 @@ def resolve(arguments: Iterable[str]) -> list[NamedUnit]:
     return found
 
 
-def as_name(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
+def as_name(context: click.Context, _parameter: click.Parameter, text: str) -> str:
     """Click's callback for an argument that names one unit."""
+    if context.resilient_parsing:  # a shell completes the line
+        return text
     units = resolve([text])
     if len(units) > 1:
         die(f"{text!r} names {len(units)} units; this command takes one", USAGE)

@@ -1,0 +1,20 @@
+"""The verb that completes names for a shell."""
+
+from __future__ import annotations
+
+from typing import Literal, TypeAlias
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+Kind: TypeAlias = Literal["unit", "app", "machine", "volume"]
+
+
+class NamesArguments(Arguments, frozen=True):
+    """The names of a kind that begin with ``prefix``."""
+
+    kind: Kind
+    prefix: str = ""
+
+
+LIST = Verb("names", NamesArguments)

@@ -1,0 +1,88 @@
+"""Completes the names of units, applications, machines and volumes: functions for click's ``shell_complete``.
+
+They run while somebody waits at a prompt, so they never print, never write, and give up soon.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import threading
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..session import ClientSession, default_dir
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+    from actors.operator.verbs.name import Kind
+
+#: Seconds to wait for the cluster, name resolution included.
+WAIT_S = 1.5
+#: The names that are offered.  Others could be taken for options, or break the line formats of click's scripts.
+_OFFERED = re.compile(r"[\w/][\w./:@\\+-]{0,300}\Z")
+
+
+def units(context: click.Context, _: click.Parameter, typed: str) -> list[str] | list[CompletionItem]:
+    """Units and templates; files after a slash, because a path may stand for its unit."""
+    if "/" in typed:
+        from click.shell_completion import CompletionItem
+
+        return [CompletionItem(typed, type="file")]
+    return _names(context, "unit", typed)
+
+
+def applications(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    """Applications."""
+    return _names(context, "app", typed)
+
+
+def services(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    """The services of the application in the argument ``name``."""
+    prefix = f"{context.params.get('name')}-"
+    found = [unit.removeprefix(prefix) for unit in _names(context, "unit", prefix + typed)]
+    return sorted({unit.removesuffix(".service").partition("@")[0] for unit in found if unit.endswith(".service")})
+
+
+def machines(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    """Machines."""
+    return _names(context, "machine", typed)
+
+
+def volumes(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    """Volumes."""
+    return _names(context, "volume", typed)
+
+
+def local_machines(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    """The machines of the local cluster in ``--dir``, also while it is down."""
+    folder = Path(_expanded(context.params.get("folder") or default_dir()))
+    names = (file.parent.name for file in folder.glob("m*/host.toml"))
+    return sorted(name for name in names if name.startswith(typed) and _OFFERED.match(name))
+
+
+def _expanded(word: str) -> str:
+    """The shell has not expanded the words of a line that it completes."""
+    return os.path.expanduser(os.path.expandvars(word))
+
+
+def _names(context: click.Context, kind: Kind, prefix: str) -> list[str]:
+    from actors.operator.verbs import name as name_verbs
+
+    given = context.find_root().params
+    session = ClientSession(_expanded(given.get("context") or ""), _expanded(given.get("endpoint") or ""))
+    found: list[str] = []
+
+    def ask() -> None:
+        with suppress(Exception, SystemExit):  # the command itself will say what is wrong
+            if not session.is_http:
+                found.extend(session.client().ask(name_verbs.LIST(kind, prefix), WAIT_S))
+
+    thread = threading.Thread(target=ask, daemon=True)  # getaddrinfo(3) has no timeout
+    thread.start()
+    thread.join(WAIT_S)
+    return [name for name in found if _OFFERED.match(name)]
