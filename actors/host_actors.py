@@ -23,6 +23,8 @@ from transport.router import Router
 from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
+from .figures.collector import COLLECTOR, FigureCollector
+from .figures.monitor import MONITOR, Monitor
 from .images.cleaner import ImageCleaner
 from .images.copier import ImageCopier
 from .images.messages import CLEANER, COPIER
@@ -134,6 +136,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         SecretKeys, identity.id, ports.rng, ports.keyring, raft, router, name="secret-keys", limit=LIMIT
     )
     actors.desk = system.spawn(AgentServer, raft, actors.secret_keys, name="desk", limit=LIMIT)
+    if ports.meter is not None:
+        system.spawn(FigureCollector, ports.clock, raft, name=COLLECTOR, limit=LIMIT)
     _start_machine(actors, ports, identity)
     actors.scheduler = system.spawn(Scheduler, ports, raft, name="scheduler", limit=LIMIT)
     actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)
@@ -198,6 +202,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(Attachments, identity.id, *parts, raft, name=ATTACHMENTS, limit=LIMIT)
     actors.lock_manager = system.spawn(LockManager, identity.name, ports, raft, name="lock-manager", limit=LIMIT)
     actors.updater = system.spawn(Updater, identity, ports, raft, actors.router, name="updater", limit=LIMIT)
+    if ports.meter is not None:
+        system.spawn(Monitor, identity.id, ports.meter, ports.clock, raft, actors.router, name=MONITOR, limit=LIMIT)
     if ports.names is not None:
         system.spawn(ServiceNames, ports, raft, actors.desk is not None, name="names", limit=LIMIT)
     if ports.volumes is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.figures.port import Meter
 from fleet.files.layout import UnitFolders
 from fleet.images.port import Images
 from fleet.ingress.issuer import Issuer
@@ -48,3 +49,5 @@ class Ports:
     images: Images | None = None
     #: None where only the store runs
     files: UnitFolders | None = None
+    #: None where only the store runs
+    meter: Meter | None = None

@@ -14,6 +14,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet import withdrawal, workloads
+from fleet.figures.port import Target
 from fleet.records import StateRecord
 from fleet.recovery import CONTENT_CHARS_MAX, Notes
 from fleet.service import Service
@@ -80,6 +81,19 @@ class UnitManager(Actor):
     def state(self) -> StateRecord:
         """The unit's state on this machine, in systemd's terms."""
         return self._status.state(self.service)
+
+    def target(self) -> Target:
+        """What the machine's monitor needs to measure the unit."""
+        workload, service = self.workload, self.service
+        return Target(
+            self.unit,
+            is_running=not workload.empty or bool(workload.main_pid),
+            pid=workload.main_pid,
+            container=workload.container,
+            restarts=service.restarts if service is not None else 0,
+            ends=tuple(run.ended for run in workload.notes.runs),
+            volumes=service.spec.volumes if service is not None else (),
+        )
 
     def metrics(self) -> Iterator[Sample]:
         """The metrics of the unit and of this actor."""

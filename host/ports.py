@@ -11,6 +11,7 @@ from actors.ports import Ports
 from fleet.ingress.address import Address
 from runners.boot import SLOTS
 from runners.containers.port import Containers
+from runners.figures.port import HostMeter
 from runners.ingress.issuer import HostIssuer
 from runners.ingress.port import HaproxyPort
 from runners.machine.clock import RealClock, RealRng
@@ -58,6 +59,7 @@ class HostPorts:
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
+        self._meter = HostMeter(folder, config.engine)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
         self._proxy = HaproxyPort(folder, Address.parse(config.ingress_http), Address.parse(config.ingress_https))
@@ -82,6 +84,7 @@ class HostPorts:
             keyring=keyring,
             volumes=self._volumes,
             files=self._files,
+            meter=self._meter,
             etcd=self._etcd,
             issuer=HostIssuer(),
             proxy=self._proxy,
@@ -97,6 +100,7 @@ class HostPorts:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
         self._files.close()
+        self._meter.close()
         self._containers.images.close()
         self._proxy.close()
         if self._names is not None:

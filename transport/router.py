@@ -32,8 +32,9 @@ from .handshake import AGENT, GUEST
 _TELL, _ASK, _REPLY = 0, 1, 2
 CONTROL, BULK = 0, 1
 _AGENT: Final = AGENT + "-"
-#: Actors that agents may reach: the agents' server, the relay of HTTP requests, and the source of releases.
-AGENTS_REACH: Final = frozenset({"desk", "relay", "control"})
+#: Actors that agents may reach: their server, the relay of HTTP requests, the source of releases, and the collector
+#: of figures.
+AGENTS_REACH: Final = frozenset({"desk", "relay", "control", "figures"})
 #: Asks of one host that may wait for answers.
 ASKS_MAX = 100_000
 #: Seconds that an ask waits by default.

@@ -10,6 +10,7 @@ from typing import Any
 from brain.store import Item
 from fleet.apps.records import APPS, RELEASES
 from fleet.deploy.restart import RESTARTS
+from fleet.figures.board import Board
 from fleet.records import (
     ALIVE,
     DONE,
@@ -42,6 +43,7 @@ from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
 
+from ..figures.collector import COLLECTOR
 from ..leader.inventory import orders, placements
 from ..leader.stored_units import StoredUnits, unit_record
 from ..machine import LEASE_S
@@ -171,6 +173,12 @@ class FleetMirror:
         """The Unix time."""
         return self._clock.wall()
 
+    @property
+    def figures(self) -> Board:
+        """The current figures of machines and units; empty on a host that gets no reports."""
+        ref = self._actor.system.find(COLLECTOR)
+        return ref.view if ref is not None and ref.view is not None else Board(self._actor.now)
+
     # -- how current the mirrors are ----------------------------------------------------------
 
     def set_leader(self, leader: str) -> None:
@@ -294,6 +302,10 @@ class FleetMirror:
         """The placements of one unit, by machine."""
         items, keys = self.items(PLACES), self._by_unit[PLACES].of(unit)
         return {names_in(PLACES, key)[0]: self._record(PlaceRecord, key, items[key]) for key in keys}
+
+    def homes_of(self, unit: str) -> list[str]:
+        """The machines on which a unit is placed, or is still stopping."""
+        return [names_in(prefix, key)[0] for prefix, keys in self._by_unit.items() for key in keys.of(unit)]
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""

@@ -17,6 +17,7 @@ from .commands import (
     drains,
     events,
     explanations,
+    figures,
     identity,
     image_digests,
     image_hosts,
@@ -61,6 +62,7 @@ from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
 from .verbs import app as app_verbs
 from .verbs import cluster as cluster_verbs
+from .verbs import figures as figure_verbs
 from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
 from .verbs import image as image_verbs
@@ -143,6 +145,9 @@ _ROWS = (
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
     _define(name_verbs.LIST, LOOK, names.list_names),
+    # figures
+    _define(figure_verbs.SERIES, LOOK, figures.show_series),
+    _define(figure_verbs.SERIES_HERE, ADMINISTER, figures.read_here, is_logged=False),
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes

@@ -211,7 +211,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
     status = session.call(app_verbs.STATUS(name))
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
-    return Answer(status, tables[0], "", tables[1], "", Table(status["instances"], show.UNIT_COLUMNS))
+    return Answer(status, tables[0], "", tables[1], "", Table(status["instances"], show.UNIT_USAGE_COLUMNS))
 
 
 @app.command("releases")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
 from actors.operator.verbs import machine as machine_verbs
@@ -30,9 +32,10 @@ def machine() -> None:
 @lists
 @pass_session
 def machine_list(session: ClientSession) -> Answer:
-    """List all machines, their states and their problems."""
+    """List all machines, their states, their usage and their problems."""
     rows = session.call(machine_verbs.LIST())
-    return Answer(rows, Table(rows, show.MACHINE_COLUMNS), warnings=show.outdated(rows) + show.machine_problems(rows))
+    warnings = show.outdated(rows) + show.machine_problems(rows)
+    return Answer(rows, Table(rows, show.MACHINE_USAGE_COLUMNS), warnings=warnings)
 
 
 @machine.command("show")
@@ -43,9 +46,15 @@ def machine_show(session: ClientSession, name: str) -> Answer:
     """Show one machine, by its name, its id, or the beginning of it."""
     found = session.call(machine_verbs.SHOW(machine=name))
     width = max(map(len, found))
-    fields = [(key, value) for key, value in found.items() if key != "problems" or not value]
+    fields = [(key, value) for key, value in found.items() if key not in ("problems", "disks") or not value]
+    fields += [("disks", _about_disk(disk)) for disk in found.get("disks", ())]
     fields += [("problems", text) for text in found.get("problems", ())]
     return Answer(found, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in fields])
+
+
+def _about_disk(disk: dict[str, Any]) -> str:
+    space = f"{show.size(disk['free_bytes'])} of {show.size(disk['size_bytes'])} free"
+    return f"{disk['path']} ({', '.join(disk['uses'])}): {show.percent(disk['used'])} used, {space}"
 
 
 @machine.command("remove")

@@ -27,6 +27,12 @@ _FILE_COLUMNS: show.Columns = [
     ("DESIRED", "desired"),
     ("MACHINES", "machines"),
 ]
+_STATUS_COLUMNS: show.Columns = [
+    *show.UNIT_USAGE_COLUMNS,
+    ("LIMIT", lambda row: show.size(row.get("memory_limit_bytes"))),
+    ("IN/S", lambda row: show.size(row.get("network_in_bytes_per_s"))),
+    ("OUT/S", lambda row: show.size(row.get("network_out_bytes_per_s"))),
+]
 _PROCESS_COLUMNS: show.Columns = [
     ("MACHINE", "machine"),
     ("PID", "pid"),
@@ -258,10 +264,10 @@ def unit_exec(
 @lists
 @pass_session
 def unit_list(session: ClientSession) -> Answer:
-    """List units, their states and their machines."""
+    """List units, their states, their machines and their usage."""
     rows = session.call(unit_verbs.LIST())
     hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
-    return Answer(rows, Table(rows, show.UNIT_COLUMNS), warnings=show.outdated(rows), hint=hint)
+    return Answer(rows, Table(rows, show.UNIT_USAGE_COLUMNS), warnings=show.outdated(rows), hint=hint)
 
 
 @unit.command("status")
@@ -274,7 +280,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
     Exits with 1 if it does not run.
     """
     status = session.call(unit_verbs.STATUS(unit=name))
-    parts: list[str | Table] = [Table(status["rows"], show.UNIT_COLUMNS), f"why: {status['why']['reason']}"]
+    parts: list[str | Table] = [Table(status["rows"], _STATUS_COLUMNS), f"why: {status['why']['reason']}"]
     if status.get("processes"):  # hosts of version 0.1.0 do not list them
         parts.append(Table(status["processes"], _PROCESS_COLUMNS))
     if status.get("history"):

@@ -11,6 +11,8 @@ from typing import Any, TypeAlias
 
 import click
 
+from fleet.sizes import format_size
+
 from ..session import print_json, warn
 from .terminal import visible_line
 
@@ -139,6 +141,21 @@ def stamp(moment: float) -> str:
     return time.strftime("%b %d %H:%M:%S", time.localtime(moment))
 
 
+def size(count: float | None) -> str:
+    """512B, 1.5G; empty for None."""
+    return "" if count is None else format_size(round(count))
+
+
+def processors(count: float | None) -> str:
+    """0.50 for half of a processor; empty for None."""
+    return "" if count is None else f"{count:.2f}"
+
+
+def percent(share: float | None) -> str:
+    """87%; empty for None."""
+    return "" if share is None else f"{int(share * 100 + 1e-9)}%"
+
+
 def short(key: str) -> Callable[[Mapping[str, Any]], str]:
     """For a column: the first eight digits of an id or hash."""
     return lambda row: str(row.get(key, ""))[:8]
@@ -156,6 +173,11 @@ UNIT_COLUMNS: Columns = [
     ("PID", lambda row: str(row.get("pid_or_container") or "")[:12]),  # of a container's id, as Docker shows it
     ("SINCE", lambda row: age(row.get("since_s"))),
 ]
+USAGE_COLUMNS: Columns = [
+    ("CPU", lambda row: processors(row.get("cpu"))),
+    ("MEMORY", lambda row: size(row.get("memory_bytes"))),
+]
+UNIT_USAGE_COLUMNS: Columns = [*UNIT_COLUMNS, *USAGE_COLUMNS]
 MACHINE_COLUMNS: Columns = [
     ("MACHINE", "name"),
     ("ID", short("id")),
@@ -168,6 +190,12 @@ MACHINE_COLUMNS: Columns = [
     ("SYSTEM", short("system")),
     ("METADATA", "metadata"),
     ("PROBLEMS", lambda row: sorted({text.partition(":")[0] for text in row.get("problems", ["unknown"])})),
+]
+MACHINE_USAGE_COLUMNS: Columns = [
+    *MACHINE_COLUMNS[:-1],
+    *USAGE_COLUMNS,
+    ("DISK", lambda row: percent(row.get("disk_used"))),
+    MACHINE_COLUMNS[-1],
 ]
 ROLLOUT_COLUMNS: Columns = [
     ("UNIT", "unit"),

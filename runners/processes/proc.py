@@ -26,7 +26,7 @@ def tree_of(folder: Path, container: str, pid: int) -> list[RunningProcess]:
     children = children_by_parent()
     if container:
         return _rows([pid] if is_in_container(pid, container) else [], children)  # a remote engine has other processes
-    return _rows(children.get(_shim_of(folder), []), children)
+    return _rows(children.get(shim_of(folder), []), children)
 
 
 def tree_among(pids: list[int]) -> list[RunningProcess]:
@@ -52,11 +52,11 @@ def processes_of(folder: Path, container: str, pid: int) -> list[int] | None:
     """Ids of all processes of a unit, with the arguments of :func:`tree_of`; None if they are unknown."""
     if container:
         return [pid, *descendants(pid)] if is_in_container(pid, container) else None
-    shim = _shim_of(folder)
+    shim = shim_of(folder)
     return descendants(shim) if shim > 0 else None
 
 
-def _shim_of(folder: Path) -> int:
+def shim_of(folder: Path) -> int:
     """The process id of a unit's shim; -1 if there is none."""
     try:
         shim = json.loads((folder / "state.json").read_text())["shim"]

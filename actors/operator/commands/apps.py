@@ -81,6 +81,8 @@ class AppStatus(AppRow):
     instances: list[UnitRow]
     releases: list[ReleaseRow]
     token: str
+    cpu: float | None = None  # the sums of the instances that were seen
+    memory_bytes: int | None = None
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -117,9 +119,14 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
     instances = rows(fleet, [unit for unit in units if not names.parse(unit).is_template])
     row, history = _summary(fleet, name, record, services), _releases(record)
-    return AppStatus(
+    status = AppStatus(
         name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
     )
+    if cpus := [one.cpu for one in instances if one.cpu is not None]:
+        status.cpu = round(sum(cpus), 4)
+    if sizes := [one.memory_bytes for one in instances if one.memory_bytes is not None]:
+        status.memory_bytes = sum(sizes)
+    return status
 
 
 def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:

@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from brain.store import Store
+from fleet.figures.values import UnitFigures
 from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
@@ -53,6 +54,12 @@ class UnitRow(Struct):
     waits: bool = False  # it is to run, and no machine runs it
     last_seen_s: float = 0.0
     completed: bool = False  # it has done its work, and is not expected to run
+    # None where they were not seen; see :class:`UnitFigures`
+    cpu: float | None = None
+    memory_bytes: int | None = None
+    memory_limit_bytes: int | None = None
+    network_in_bytes_per_s: float | None = None
+    network_out_bytes_per_s: float | None = None
 
 
 def list_units(call: Call, _: Arguments) -> list[UnitRow]:
@@ -93,6 +100,8 @@ def _rows_of(fleet: FleetMirror, unit: str, completion: Completion) -> list[Unit
 
 
 def _row(fleet: FleetMirror, unit: str, machine: str, record: UnitRecord, state: StateRecord) -> UnitRow:
+    has_processes = state.is_busy and state.sub not in ("exited", "auto-restart")
+    figures = fleet.figures.unit(machine, unit) if has_processes else UnitFigures()
     return UnitRow(
         unit=unit,
         machine=fleet.machine_name(machine),
@@ -108,6 +117,7 @@ def _row(fleet: FleetMirror, unit: str, machine: str, record: UnitRecord, state:
         result=state.result,
         ports=state.ports,
         fence=state.fence,
+        **asdict(figures),
     )
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 
 from brain import commands, kv
 from brain.store import Item, prefix_end
+from fleet.figures.values import Disk, MachineFigures
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
@@ -51,16 +52,26 @@ class MachineRow(Struct):
     endpoint: str
     problems: list[str]  # of a lost machine: those that it reported last
     cannot_write: bool
+    # None where they were not seen; see :class:`MachineFigures`
+    cpu: float | None
+    cpus: float | None
+    memory_bytes: int | None
+    memory_total_bytes: int | None
+    load: float | None
+    disk_free_bytes: int | None
+    disk_used: float | None
 
 
 class MachineDetails(MachineRow, kw_only=True):
-    """A machine with everything that is known of it; times are Unix times, memory in bytes."""
+    """A machine with everything that is known of it; times are Unix times, memory in bytes.
+
+    Here ``cpus``, like ``memory``, is what units may reserve.
+    """
 
     architecture: str
     systemd: str
     supervisor: str
     engine: str
-    cpus: float
     memory: int
     reserved_cpus: float
     reserved_memory: int
@@ -68,6 +79,7 @@ class MachineDetails(MachineRow, kw_only=True):
     drain_deadline: float | UnsetType = UNSET
     leaving: list[str] | UnsetType = UNSET
     running: list[str]
+    disks: tuple[Disk, ...]
 
 
 async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
@@ -100,6 +112,7 @@ def _row(
     units: int,
     condition: MachineCondition,
 ) -> MachineRow:
+    figures = _figures(fleet, machine)
     return MachineRow(
         id=machine,
         name=record.name,
@@ -116,7 +129,18 @@ def _row(
         endpoint=record.endpoint,
         problems=condition.problems,
         cannot_write=condition.cannot_write,
+        cpu=figures.cpu,
+        cpus=figures.cpus,
+        memory_bytes=figures.memory_bytes,
+        memory_total_bytes=figures.memory_total_bytes,
+        load=figures.load,
+        disk_free_bytes=figures.disk_free_bytes,
+        disk_used=figures.disk_used,
     )
+
+
+def _figures(fleet: FleetMirror, machine: str) -> MachineFigures:
+    return (fleet.figures.machine(machine) if fleet.is_alive(machine) else None) or MachineFigures()
 
 
 def state_of(fleet: FleetMirror, machine: str) -> str:
@@ -145,16 +169,16 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     running = sorted(unit for unit, placed_on in fleet.machines_by_unit().items() if machine in placed_on)
     cpus, memory = snapshot.reserved(machine)
     details = MachineDetails(
-        **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])),
+        **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])) | {"cpus": record.cpus},
         architecture=record.architecture,
         systemd=record.systemd,
         supervisor=record.supervisor,
         engine=record.engine_version if record.engine_version is not None else "unknown",
-        cpus=record.cpus,
         memory=record.memory,
         reserved_cpus=cpus,
         reserved_memory=memory,
         running=running,
+        disks=_figures(fleet, machine).disks,
     )
     if drain is not None:
         details.drain_reason, details.drain_deadline = drain.reason, drain.deadline

@@ -1,0 +1,1 @@
+"""Measures each machine and its units, and tells the voters the current values."""
