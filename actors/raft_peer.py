@@ -298,6 +298,7 @@ class RaftPeer(Actor):
     @handles(LinkDown)
     def _on_link_down(self, message: LinkDown) -> None:
         self.replica.raft.unreachable(message.machine)
+        self.compaction.link_down(message.machine)
 
     def _connect(self) -> None:
         """Keep links to all members."""

@@ -17,6 +17,8 @@ from .records import Event, Item
 
 #: What a version costs beside its key and value, in bytes (measured; see docs/performance.md).
 VERSION_BYTES: Final = 160
+#: What a retained revision costs beside its versions, in bytes (measured; see docs/performance.md).
+REVISION_BYTES: Final = 300
 #: Changes, and bytes of superseded versions, at which a block is full.
 BLOCK_CHANGES, BLOCK_BYTES = 512, 4 * 1024 * 1024
 _AT_MS: Final = attrgetter("at_ms")
@@ -39,16 +41,13 @@ def superseded_bytes(event: Event) -> int:
 class _Block:
     """Events of consecutive revisions.  Snapshots share the list, so nothing is ever removed from it."""
 
-    __slots__ = ("changes", "events", "superseded")
+    __slots__ = ("changes", "events", "of_v2", "superseded")
 
     def __init__(self) -> None:
         self.events: list[Event] = []
         self.changes = 0
         self.superseded = 0  # bytes, of the events that are retained
-
-    def count(self, event: Event, superseded: int) -> None:
-        self.changes += len(event.changes) or 1
-        self.superseded += superseded
+        self.of_v2 = 0  # the size of those that v2 wrote
 
     @property
     def is_full(self) -> bool:
@@ -67,6 +66,8 @@ class EventLog:
         self._firsts: list[int] = []  # the revision at which each block begins
         self._skipped = 0  # events of the first block that were dropped
         self._count = 0
+        #: The size of the events that were written through v2, with the versions that they have superseded.
+        self.size_of_v2 = 0
         #: Blocks of dropped events, oldest first, until their owner has released what they refer to.
         self.dropped: deque[list[Event]] = deque()
 
@@ -93,8 +94,15 @@ class EventLog:
             self._firsts.append(event.revision)
         block = self._blocks[-1]
         block.events.append(event)
-        block.count(event, superseded)
+        self._add(block, event, superseded)
+
+    def _add(self, block: _Block, event: Event, superseded: int) -> None:
+        block.changes += len(event.changes) or 1
+        block.superseded += superseded
         self._count += 1
+        if event.note is not None:
+            block.of_v2 += superseded + REVISION_BYTES
+            self.size_of_v2 += superseded + REVISION_BYTES
 
     def prepend(self, event: Event) -> None:
         """Add the revision before the oldest one, while a snapshot is loaded."""
@@ -103,8 +111,7 @@ class EventLog:
             self._firsts.insert(0, 0)
         self._firsts[0] = event.revision
         self._blocks[0].events.insert(0, event)
-        self._blocks[0].count(event, superseded_bytes(event))
-        self._count += 1
+        self._add(self._blocks[0], event, superseded_bytes(event))
 
     def since(self, revision: int) -> Iterator[Event]:
         """The events from a revision on; the log must not change while they are read."""
@@ -149,8 +156,12 @@ class EventLog:
     def drop_oldest(self) -> int:
         """Drop one event; returns its :func:`superseded_bytes`."""
         block = self._blocks[0]
-        freed = superseded_bytes(block.events[self._skipped])
+        event = block.events[self._skipped]
+        freed = superseded_bytes(event)
         block.superseded -= freed
+        if event.note is not None:
+            block.of_v2 -= freed + REVISION_BYTES
+            self.size_of_v2 -= freed + REVISION_BYTES
         self._skipped += 1
         self._count -= 1
         if self._skipped == len(block.events):
@@ -177,5 +188,6 @@ class EventLog:
         del self._firsts[0]
         self._count -= len(block.events) - self._skipped
         self._skipped = 0
+        self.size_of_v2 -= block.of_v2
         self.dropped.append(block.events)
         return block.superseded

@@ -40,7 +40,7 @@ class Image:
         self._head = [
             "head",
             store.revision,
-            store.compacted if with_history else store.revision,
+            store.horizon() if with_history else store.revision,  # version 0.2.0 must not read before it
             store.log_time_ms,
             store.hash,
             store.history_revisions,

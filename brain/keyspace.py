@@ -23,7 +23,7 @@ from sortedcontainers import SortedDict, SortedList
 
 from kernel.errors import CodedError
 
-from .events import VERSION_BYTES, EventLog, weight
+from .events import REVISION_BYTES, VERSION_BYTES, EventLog, weight
 from .past import Difference
 from .records import Change, Event, Item, TreeNote
 
@@ -36,10 +36,8 @@ HISTORY_AGE_MS: Final = 3_600_000
 HISTORY_REVISIONS_MIN: Final = 1_000
 #: Bytes of superseded versions that are kept, however few revisions that makes.
 HISTORY_BYTES = 256 * 1024 * 1024
-#: As the limit of revisions: no limit applies, not even that of bytes.
+#: As the limit of age, this and the next number mean that no limit applies, not even that of bytes.
 UNLIMITED: Final = 2**53
-#: What a retained revision costs beside its versions, in bytes (measured; see docs/performance.md).
-REVISION_BYTES: Final = 300
 #: Past revisions whose difference from the present is remembered.
 DIFFERENCES_MAX: Final = 16
 #: Longest key, in bytes, and most elements of a path in the v2 tree.
@@ -183,7 +181,7 @@ class Keyspace:
 
     def trim(self) -> None:
         """Compaction by count, bytes and age; by log time, so that every peer drops the same revisions."""
-        if self.history_revisions == UNLIMITED:
+        if self.keeps_all:
             return
         events = self.events
         old = self.log_time_ms - self.history_age_ms
@@ -196,6 +194,19 @@ class Keyspace:
             self._forgot(events.oldest.revision, events.drop_oldest())
         if len(events.dropped) > waiting:
             self.release(2)
+
+    @property
+    def keeps_all(self) -> bool:
+        """Whether :meth:`trim` is switched off."""
+        return UNLIMITED <= self.history_age_ms <= UNLIMITED + 1
+
+    def horizon(self) -> int:
+        """The revision up to which :meth:`trim` would have compacted, as it has in a member of version 0.2.0."""
+        if not self.keeps_all:
+            return self.compacted
+        excess = self.bytes_history - HISTORY_BYTES
+        by_bytes = self.events.revision_after(excess, 0) - 1 if excess > 0 else 0
+        return max(self.compacted, self.revision - self.history_revisions, by_bytes)
 
     @property
     def history_size(self) -> int:

@@ -1,4 +1,4 @@
-"""Commands and reads with the semantics of etcd's v3 API, as of 3.4."""
+"""Commands and reads with the semantics of etcd's v3 API."""
 
 from __future__ import annotations
 
@@ -29,7 +29,6 @@ from .commands import (
 from .keyspace import (
     HISTORY_REVISIONS_MIN,
     OWN_PREFIX,
-    UNLIMITED,
     Item,
     Keyspace,
     Lease,
@@ -244,6 +243,9 @@ def txn(
     """Run ``success`` if all ``compares`` hold, else ``failure``, in one revision."""
     check_txn(compares, success, failure, operations_max)
     branch = _decide(store, compares, success, failure, outer)
+    oldest = _oldest_read(branch)
+    if oldest and oldest < store.horizon():  # it must fail in every version, or in none
+        raise StoreError("compacted", f"revision {oldest} is too old for a transaction that may write")
     responses = _run(store, branch, outer)
     return {"succeeded": branch.succeeded, "revision": store.commit(), "responses": responses}
 
@@ -307,6 +309,19 @@ def _decide(
             store.check_revision(read.options.revision)
             branch.steps.append(read)
     return branch
+
+
+def _oldest_read(branch: _Branch) -> int:
+    """The earliest revision that a read of the branch names; 0 for none."""
+    oldest = 0
+    for step in branch.steps:
+        if isinstance(step, GetView):
+            revision = step.options.revision
+        else:
+            revision = _oldest_read(step) if isinstance(step, _Branch) else 0
+        if revision and (revision < oldest or not oldest):
+            oldest = revision
+    return oldest
 
 
 def _run(store: Keyspace, branch: _Branch, outer: bool) -> list[Any]:
@@ -482,16 +497,16 @@ def compact(store: Keyspace, revision: int, itself: bool = False) -> dict[str, A
 
 
 def set_history(store: Keyspace, revisions: int, age_ms: int) -> dict[str, Any]:
-    """Set how much history is kept: at most ``revisions``, and none older than ``age_ms``.
-
-    Version 0.2.0 refuses ``UNLIMITED`` revisions.
-    """
-    if not HISTORY_REVISIONS_MIN <= revisions <= HISTORY_REVISIONS_MAX and revisions != UNLIMITED:
+    """Set how much history is kept: at most ``revisions``, and none older than ``age_ms``."""
+    if not HISTORY_REVISIONS_MIN <= revisions <= HISTORY_REVISIONS_MAX:
         limits = f"{HISTORY_REVISIONS_MIN} to {HISTORY_REVISIONS_MAX}"
         raise StoreError("history", f"history holds {limits} revisions, not {revisions}")
     if age_ms < HISTORY_AGE_MS_MIN:
         raise StoreError("history", f"history reaches back {HISTORY_AGE_MS_MIN // 1000} seconds at least")
+    horizon = store.horizon()
     store.history_revisions, store.history_age_ms = revisions, age_ms
+    if horizon > store.compacted and not store.keeps_all:  # by the block; trimming goes by the event
+        store.forget_until(horizon)
     store.trim()
     return {"revisions": revisions, "age_ms": age_ms}
 

@@ -92,9 +92,17 @@ class Loader:
             self._store.events.prepend(replace(self._event, changes=tuple(self._changes)))
             self._changes.clear()
 
+    def _find_compacted(self) -> None:
+        """The head has the store's horizon; the events may begin before that."""
+        store = self._store
+        if store.events and store.events.oldest.revision <= store.compacted:
+            before = store.events.oldest.revision - 1
+            store.compacted = before if before > 1 or store.compact_revision > 1 else 0  # revision 1 has no event
+
     def finish(self) -> Store:
         """The store, once all records were taken."""
         self._close_event()
+        self._find_compacted()
         self._store.live.update(self._keys)
         for versions in self._store.history.values():
             versions.reverse()

@@ -7,10 +7,12 @@ rules are outside the state machine, and reach it as ordinary compactions; see d
 from __future__ import annotations
 
 from dataclasses import dataclass
-from itertools import islice
 from typing import Final, NamedTuple
 
-from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, OWN_PREFIX, REVISION_BYTES, UNLIMITED, Keyspace
+from . import commands
+from .commands import Command
+from .events import REVISION_BYTES, superseded_bytes
+from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, UNLIMITED, Keyspace
 from .kv import HISTORY_REVISIONS_MAX
 
 #: A host keeps at least this much history (ms), unless that takes more than so many bytes.
@@ -22,8 +24,8 @@ KEPT_REVISIONS = HISTORY_REVISIONS
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
 PERIODIC_S_MAX, BY_REVISION_S = 3600.0, 300.0
-#: Events that are examined at a time for whether a client of v3 wrote them.
-EXAMINED_MAX: Final = 5_000
+#: A compaction also drops the events of its own revision if they hold more than the quota divided by this.
+SHARE_OF_QUOTA: Final = 16
 
 
 class Limits(NamedTuple):
@@ -37,9 +39,10 @@ class Limits(NamedTuple):
 INITIAL: Final = Limits(HISTORY_REVISIONS, HISTORY_AGE_MS)
 #: Those of hosts whose leader keeps ``KEPT_MS``.  Operators set whole seconds, so they cannot have chosen this age.
 EXTENDED: Final = Limits(HISTORY_REVISIONS_MAX, HISTORY_AGE_MS + 1)
-#: Those of the program ``etcd``: none; and the highest ones that a member of version 0.2.0 accepts.
-NONE: Final = Limits(UNLIMITED, UNLIMITED)
-HIGHEST: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED)
+#: Those of the program ``etcd``: none; and for a store that version 0.2.0 has written to, only the highest ones.
+#: One more millisecond of age says that every member can apply long transactions.
+NONE: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED)
+HIGHEST: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED - 2)
 
 
 @dataclass(frozen=True)
@@ -74,8 +77,27 @@ def is_default(store: Keyspace) -> bool:
 def limits_for_hosts(store: Keyspace) -> Limits:
     """The limits that the store of hosts should have."""
     limits = limits_of(store)
-    is_from_etcd = limits.age_ms == UNLIMITED  # by a restore
-    return EXTENDED if is_from_etcd or (limits == INITIAL and len(store.events) >= EXTEND_FROM) else limits
+    is_restored = is_of_members(store)
+    return EXTENDED if is_restored or (limits == INITIAL and len(store.events) >= EXTEND_FROM) else limits
+
+
+def limits_for_members(store: Keyspace, allows_long: bool) -> Limits:
+    """The limits that the store of the program ``etcd`` should have.
+
+    Version 0.2.0 compacted by itself, so the clients of a store that it has written to cannot be expected to.
+    """
+    limits = NONE if store.keeps_all or store.revision == 1 else HIGHEST
+    return Limits(limits.revisions, limits.age_ms + int(allows_long))
+
+
+def is_of_members(store: Keyspace) -> bool:
+    """Whether the limits are those of the program ``etcd``."""
+    return HIGHEST.age_ms <= store.history_age_ms <= NONE.age_ms + 1
+
+
+def allows_long_txns(store: Keyspace) -> bool:
+    """Whether every member has told that it can apply :func:`commands.long_txn`."""
+    return store.history_age_ms in (HIGHEST.age_ms + 1, NONE.age_ms + 1)
 
 
 def target_by_age(store: Keyspace, now_ms: int) -> int:
@@ -83,22 +105,38 @@ def target_by_age(store: Keyspace, now_ms: int) -> int:
     return _if_new(store, min(store.events.revision_at(now_ms - KEPT_MS), store.revision - KEPT_REVISIONS))
 
 
-def target_by_size(store: Keyspace, bytes_max: int) -> int:
-    """The revision at which a compaction brings history a sixteenth below a limit; 0 while it is within it."""
-    if store.history_size <= bytes_max:
-        return 0
-    excess = store.history_size - bytes_max + bytes_max // 16
-    return _if_new(store, min(store.events.revision_after(excess, REVISION_BYTES), store.revision))
+def within_quota(store: Keyspace, quota: int) -> Command | None:
+    """The compaction of all history, if the store is over its quota only because of that."""
+    if store.size > quota >= store.bytes_live and store.compact_revision < store.revision:
+        return commands.compact(store.revision, inclusive=True)
+    return None
 
 
-def end_of_v2(store: Keyspace, known: int) -> int:
-    """A revision before which no retained one was written through v3; ``known``: an earlier result."""
-    end = max(known, store.first_revision)
-    for event in islice(store.events.since(end), EXAMINED_MAX):
-        if event.note is None and not all(change.key.startswith(OWN_PREFIX) for change in event.changes):
-            break
-        end = event.revision + 1
-    return end
+def within_bounds(store: Keyspace, size: int, quota: int) -> Command | None:
+    """The compaction that brings ``size`` bytes of history a sixteenth below their limit; None while they are within.
+
+    They may take half of the room that the keys leave, so that no write is refused because of them.
+    """
+    bytes_max = min(KEPT_BYTES_MAX, (quota - store.bytes_live) // 2)
+    if not 0 <= bytes_max < size:
+        return None
+    if command := within_quota(store, quota):
+        return command
+    excess = size - bytes_max + bytes_max // 16
+    revision = _if_new(store, min(store.events.revision_after(excess, REVISION_BYTES), store.revision))
+    return compaction_at(store, revision, quota) if revision else None
+
+
+def compaction_at(store: Keyspace, revision: int, quota: int) -> Command:
+    """The command that compacts at a revision.
+
+    The events of that revision stay, and hold the versions that it superseded.  After a large deletion they must go,
+    too: a store that is over its quota takes no write, so there may never be a later revision to compact at.
+    """
+    event = next(store.events.since(revision), None)
+    if event is not None and event.revision == revision and superseded_bytes(event) > quota // SHARE_OF_QUOTA:
+        return commands.compact(revision, inclusive=True)
+    return commands.compact(revision)
 
 
 def _if_new(store: Keyspace, revision: int) -> int:

@@ -10,7 +10,8 @@ import logging
 from pathlib import Path
 from typing import Any
 
-from actors.replica.messages import ChangeConfig, MemberInfo, Range, ReplicaStatus, Status
+from actors.replica.messages import ChangeConfig, MemberInfo, Query, Range, ReplicaStatus, Status
+from actors.replica.state import TICK_S
 from fleet.records import AGENTS, MACHINES, AgentRecord, MachineRecord, key_of
 from kernel.actor import Ref
 
@@ -79,6 +80,18 @@ async def publish_addresses(
                     membership.wants_vote = False
                     membership.save(folder)
         await asyncio.sleep(RETRY_S)
+
+
+async def await_founding(raft: Ref, machine: str) -> None:
+    """At the first start of a member of ``etcd``, wait until a new store has its limits of history.
+
+    A store that is written to before that is taken for one of version 0.2.0 (``retention.limits_for_members``).
+    """
+    status: ReplicaStatus = await _ask_until_answered(raft, Status())
+    is_waiting = machine in status.info and not status.info[machine].url
+    while is_waiting:
+        await asyncio.sleep(TICK_S)
+        is_waiting = await _ask_until_answered(raft, Query(lambda store: store.revision == 1 and not store.keeps_all))
 
 
 async def follow_voters(raft: Ref, folder: Path, membership: Membership) -> None:

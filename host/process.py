@@ -38,7 +38,7 @@ from transport.handshake import AGENT, MACHINE
 from transport.identity import IdentityFolder
 from transport.tcp import TcpNet
 
-from .addresses import ask, check_agent, follow_voters, publish_addresses
+from .addresses import ask, await_founding, check_agent, follow_voters, publish_addresses
 from .api import ClientApi, make_exporter, serve_metrics
 from .certificates import CertificateKeeper
 from .client_tls import ServerCertificate, client_tls, expiry_metrics
@@ -238,6 +238,7 @@ class HostProcess:
         try:
             self._metrics = await serve_metrics(store_only, raft, self._exporter())
             member = (config.name, config.transport, store_only.urls)
+            await await_founding(raft, self.membership.machine)
             await publish_addresses(raft, self.folder, self.membership, member, may_promote=True)
             await self._serve_clients(addresses)
             self._metrics.is_serving = True

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from brain import auth, commands, snapshot
+from brain import auth, commands, retention, snapshot
 from brain.image import Image
 from brain.restore import JUMP, founding_meta, jump
 from brain.store import Store, prefix_end
@@ -78,6 +78,7 @@ def restore_member(source: Source, folder: Path, found: Callable[[str], Membersh
     ``found(state)`` founds it with an empty store.  The cluster's id must depend on ``state``, so that members with
     different data refuse each other.
     """
+    source.store.apply(source.store.log_time_ms, commands.set_history(*retention.NONE))
     with _filling(folder, source):
         membership = found(f"{source.digest}+{bump}")
         _install(folder, source, bump)

@@ -6,12 +6,12 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
-from actors.replica.messages import Propose, Query
+from actors.replica.messages import NO_LEADER, Propose, Query
 from brain import auth
 from brain.commands import Command
 from brain.store import Store
 from kernel._aliases import keep_old_names
-from kernel.errors import ArgosyError, Grpc
+from kernel.errors import ArgosyError, Grpc, code_of
 
 from ..backend import Backend
 from ..members import MemberError
@@ -23,6 +23,8 @@ logger = logging.getLogger("argosy.gateway")
 
 #: Seconds a request may take before it is answered with an error.
 REQUEST_S_MAX: Final = 5.0
+#: Seconds that a call which can do without a leader waits for an election.
+ELECTION_S: Final = 1.0
 
 Then = Callable[[Any], None]
 
@@ -82,7 +84,9 @@ class Call:
     def need_lease(self, lease: int) -> None:
         """Raise if roles restrict the caller, and a key that it may not write is attached to the lease."""
         held = self.backend.store().leases.get(lease) if lease and self.is_restricted else None
-        if held is not None:
+        if held is None or not held.keys:
+            return
+        if not self.backend.policy.allows(self.exchange, self.user, auth.WRITE, min(held.keys), max(held.keys) + b"\0"):
             self.need_keys(auth.WRITE, sorted(held.keys))
 
     def need_token(self) -> None:
@@ -118,11 +122,11 @@ class Call:
 
     # -- the store -----------------------------------------------------------------------------
 
-    def ask(self, message: object, then: Then) -> None:
-        """Ask the Raft peer; its errors, and those that ``then`` raises, end the call."""
+    def ask(self, message: object, then: Then, tolerated: str = "") -> None:
+        """Ask the Raft peer; its errors, but for the code ``tolerated``, and those of ``then`` end the call."""
 
         def done(value: object, error: BaseException | None) -> None:
-            if error is not None:
+            if error is not None and not (tolerated and code_of(error) == tolerated):
                 if not isinstance(error, ArgosyError):
                     logger.error("request for %s failed", self.exchange.path, exc_info=error)
                 self.exchange.refuse(error_of(error))
@@ -150,6 +154,11 @@ class Call:
     def when_current(self, then: Callable[[], None]) -> None:
         """Call ``then`` once this member has applied everything that was committed before the call."""
         self.query(lambda store: None, lambda _: then())
+
+    def when_current_or_alone(self, then: Callable[[], None]) -> None:
+        """The same; but without a quorum, ``then`` gets this member's copy as it is."""
+        seconds = REQUEST_S_MAX if self.backend.has_leader() else ELECTION_S
+        self.ask(Query(lambda store: None, True, seconds), lambda _: then(), NO_LEADER)
 
 
 def _denied(reason: str) -> V3Error:

@@ -164,7 +164,7 @@ class V3Request(Call):
             raise convert.refusal("too_many_operations")
         if kv.is_within(txn, kv.TXN_OPERATIONS_MAX):
             return kv.TXN_OPERATIONS_MAX
-        if retention.limits_of(self.backend.store()) != retention.NONE:  # lifted when no member is of 0.2.0
+        if not retention.allows_long_txns(self.backend.store()):
             text = "etcdserver: too many operations in txn request: not all members are known to support more yet"
             raise V3Error(Grpc.UNAVAILABLE, text)
         return limit
@@ -180,7 +180,11 @@ class V3Request(Call):
         if self.is_restricted or self.backend.policy.needs_token(self.exchange, self.user):
             self.need(auth.WRITE, b"\0", b"")  # the history of all keys
         if m["revision"]:
-            self.propose(commands.compact(m["revision"]), lambda _: self.reply())
+            quota = self.backend.replica().settings.quota_bytes
+            self.query(
+                lambda store: retention.compaction_at(store, m["revision"], quota),
+                lambda command: self.propose(command, lambda _: self.reply()),
+            )
         else:
             self.query(lambda store: max(store.compacted, store.compact_revision), checked)
 

@@ -26,22 +26,28 @@ def _commit(call: Call, change: AuthChange) -> None:
 
 
 def _current(handler: Callable[[Call, Message], None]) -> Callable[[Call, Message], None]:
-    """Let a handler see every change of users and roles that was made before the call, through whichever member."""
+    """Let a handler see every change of users and roles that was made before the call, through whichever member.
+
+    Without a quorum it sees this member's copy, so that clients can still log in for serializable reads.
+    """
 
     @wraps(handler)
     def delayed(call: Call, m: Message) -> None:
-        call.when_current(lambda: handler(call, m))
+        call.when_current_or_alone(lambda: handler(call, m))
 
     return delayed
 
 
-@_current
 def auth_enable(call: Call, _: Message) -> None:
     """``/auth/enable``; if authentication is on already, tokens stay valid."""
-    if call.backend.access.state().enabled:
-        call.reply()
-    else:
-        _commit(call, commands.auth_enable(secrets.token_hex(32), guest=False))
+
+    def enable() -> None:
+        if call.backend.access.state().enabled:
+            call.reply()
+        else:
+            _commit(call, commands.auth_enable(secrets.token_hex(32), guest=False))
+
+    call.when_current(enable)
 
 
 def auth_disable(call: Call, _: Message) -> None:

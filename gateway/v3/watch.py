@@ -33,7 +33,7 @@ class _Watch:
         self._no_put, self._no_delete = 0 in asked["filters"], 1 in asked["filters"]
         self._prev = asked["prev_kv"]
         self._fragment = asked["fragment"]
-        self._start = asked["start_revision"]
+        self._start = max(0, asked["start_revision"])
         self._has_sent = False  # an event
         self.wants_progress: bool = asked["progress_notify"]
         self.is_created = False
@@ -194,8 +194,6 @@ class WatchStream:
 
     def _refusal(self, asked: Message) -> str:
         """Why a watch cannot be created; empty if it can."""
-        if asked["start_revision"] < 0:
-            return convert.SENTENCES["compacted"]
         try:
             self._call.identify()  # a token may have ended while the stream was open
             self._need(asked)

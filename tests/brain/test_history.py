@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import random
 import subprocess
 import sys
@@ -57,6 +58,8 @@ def test_every_retained_revision_reads_as_it_was(seed: int, monkeypatch: pytest.
         assert kv.count_keys(store, key, end, Options(revision)) == len(pairs)
         assert View(store, key, end, revision).read(1000) == pairs
         assert store.bytes_history == sum(map(events.superseded_bytes, store.events))
+        of_v2 = [events.superseded_bytes(event) + REVISION_BYTES for event in store.events if event.note]
+        assert store.events.size_of_v2 == sum(of_v2)
         assert list(store.deleted) == sorted(store.history.keys() - store.live.keys())
     store.apply(200, commands.compact(store.revision, inclusive=True))
     store.release(1000)
@@ -144,34 +147,58 @@ def test_the_index_for_agents_covers_only_recent_revisions(monkeypatch: pytest.M
         index.revisions(store, b"/k", None, 7)
 
 
-_ROLLED_BACK = """
-import sys
-from brain import keyspace, kv, snapshot
-keyspace.HISTORY_BYTES = 2000
-_, store = snapshot.load("", sys.stdin.buffer.read())
-store.apply(0, ["put", b"k", b"later"])
-store.apply(0, ["history", *map(int, sys.argv[1:])])
-print(store.compacted, store.hash)
-"""
-
-
-@pytest.mark.thorough
-def test_a_member_that_is_rolled_back_starts_and_drops_the_same_revisions(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Once the leader has set the limits that both versions know."""
+def test_a_transaction_that_may_write_reads_only_what_every_version_keeps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keyspace, "HISTORY_BYTES", 2000)
     store = unlimited()
     for number in range(50):
         store.apply(0, ["put", b"k", b"%d" % number])
+    assert store.horizon() == reloaded(store).horizon() == 39 and reloaded(store).compacted == 0
+    assert store.apply(0, reading_and_writing(38))[0].code == "compacted"
+    assert store.apply(0, reading_and_writing(39))[0]["succeeded"]
+    assert kv.read_txn(store, [], [commands.get(b"k", None, Options(2))], [], True)["responses"][0].count == 1
+
+
+def reading_and_writing(revision: int) -> commands.Command:
+    reads = commands.txn([], [commands.get(b"k", None, Options(revision))], [])
+    return commands.client_txn([], [reads, commands.put(b"k", b"at %d" % revision)], [])
+
+
+_ROLLED_BACK = """
+import pickle, sys
+from brain import keyspace, kv, snapshot
+keyspace.HISTORY_BYTES = int(sys.argv[1])
+for saved, log in pickle.load(sys.stdin.buffer):
+    _, store = snapshot.load("", saved)
+    for command in log:
+        store.apply(0, command)
+    print(store.revision, store.hash)
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("bytes_max", "revisions_max"), [(2000, 1_000_000), (10**9, 12)])
+def test_a_member_that_is_rolled_back_applies_the_log_in_the_same_way(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int, revisions_max: int
+) -> None:
+    """From a snapshot at any entry, although it keeps less history.  It also reads a backup."""
+    monkeypatch.setattr(keyspace, "HISTORY_BYTES", bytes_max)
+    rng, store, meta = random.Random(1), unlimited(), Meta(1, 1, Config(frozenset("a")))
+    store.history_revisions = revisions_max
+    saved, log, refused = [], [], 0
+    for _ in range(150):
+        saved.append(snapshot.dump(meta, store))
+        past = max(1, store.revision - rng.randrange(8, 18))
+        others = [commands.put(b"k", b"v"), commands.compact(past - 30)]
+        log.append(rng.choice([reading_and_writing(past), *others]))
+        refused += isinstance(store.apply(0, log[-1])[0], StoreError) and log[-1][0] == commands.TXN
+    cases = [(one, log[at:]) for at, one in enumerate(saved)]
+    cases.append((b"".join(snapshot.pieces(meta, Image(store, with_history=False))), []))
     previous = subprocess.run(
-        [sys.executable, "-c", _ROLLED_BACK, *map(str, retention.HIGHEST)],
-        input=snapshot.dump(Meta(1, 1, Config(frozenset("a"))), store),
+        [sys.executable, "-c", _ROLLED_BACK, str(bytes_max)],
+        input=pickle.dumps(cases),
         cwd=unpack_previous(tmp_path),
         capture_output=True,
         check=True,
     )
-    store.apply(0, ["put", b"k", b"later"])
-    store.apply(0, commands.set_history(*retention.HIGHEST))
-    assert store.compacted > 30
-    assert previous.stdout.split() == [b"%d" % store.compacted, b"%d" % store.hash]
+    assert set(previous.stdout.splitlines()) == {b"%d %d" % (store.revision, store.hash)}
+    assert refused > 5

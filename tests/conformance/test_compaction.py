@@ -1,24 +1,20 @@
-"""The program ``etcd`` compacts as it is told, and agrees with members of the previous version on what it keeps."""
+"""The program ``etcd`` compacts as it is told, and works with data and members of the previous version."""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import closing
+from itertools import count
 from pathlib import Path
 
 import pytest
-
-from actors.operator.verbs import cluster as cluster_verbs
-from brain import retention
-from transport.client import Client, Credentials
 
 from .. import real_etcd
 from ..previous import unpack_previous
 from ..real.cluster import port_offset
 from ..waiting import wait_until
 from .environment import etcd_under_test
-from .members import SLOW_S, Member, b64, initial_cluster
+from .members import Member, b64, initial_cluster
 
 pytestmark = pytest.mark.thorough
 
@@ -27,7 +23,7 @@ COMPACTED = "required revision has been compacted"
 
 @pytest.fixture(scope="module")
 def offset() -> Iterator[int]:
-    with port_offset(2) as offset:
+    with port_offset(3) as offset:
         yield offset
 
 
@@ -62,20 +58,62 @@ def test_periodic_compaction_leaves_the_last_revision(program: Path, tmp_path: P
         assert member.everything(last)["kvs"][0]["value"] == b64("c")
 
 
-def test_history_is_unlimited_only_while_no_member_has_the_previous_version(tmp_path: Path, offset: int) -> None:
-    """The second member is upgraded, and rolled back."""
-    members = first, second = Member(tmp_path, offset, 1), Member(tmp_path, offset, 2)
-    source = unpack_previous(tmp_path / "previous")
-    previous = [sys.executable, "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
-    cluster = initial_cluster(list(members))
+def test_a_store_that_is_full_of_keys_recovers_after_one_deletion(program: Path, tmp_path: Path, offset: int) -> None:
+    member, numbers = Member(tmp_path, offset), count()
+    with member.running(program, "--quota-backend-bytes=2000000"):
+        value = b64(bytes(100_000))
+        wait_until(
+            "a full store", lambda: member.attempt("kv/put", key=b64(f"k{next(numbers)}"), value=value).status > 200
+        )
+        deleted = member.call("kv/deleterange", key=b64("k"), range_end=b64("l"))["revision"]
+        for words in (["compact", "--physical", str(deleted)], ["defrag"], ["alarm", "disarm"]):
+            assert member.etcdctl(*words).returncode == 0
+        member.put("k", "again")
 
-    def revisions_max(member: Member) -> int:
-        with closing(Client([member.peer_url.removeprefix("http://")], Credentials())) as client:
-            return int(client.ask(cluster_verbs.HISTORY(), SLOW_S)["revisions"])
 
-    upgraded, rolled_back = ([etcd_under_test()], retention.NONE), (previous, retention.HIGHEST)
-    with first.started(etcd_under_test(), *first.flags, cluster):
-        for command, limits in (rolled_back, upgraded, rolled_back):
-            with second.started(*command, *second.flags, cluster):
-                second.await_health()
-                wait_until(f"{limits}", lambda: {revisions_max(member) for member in members} == {limits.revisions})
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    """The command of the previous version's ``etcd``."""
+    source = unpack_previous(tmp_path_factory.mktemp("previous"))
+    return [sys.executable, "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
+
+
+def test_an_upgraded_store_still_compacts_by_itself(previous: list[str], tmp_path: Path, offset: int) -> None:
+    member, quota = Member(tmp_path, offset), "--quota-backend-bytes=2000000"
+    with member.started(*previous, *member.flags, quota):
+        member.await_health()
+        first = member.put("k", "first")
+    with member.running(etcd_under_test(), quota):
+        for _ in range(8):
+            last = max(member.put("k", bytes(100_000)) for _ in range(5))
+            wait_until("room", lambda: int(member.call("maintenance/status")["dbSize"]) < 1_200_000)
+        assert COMPACTED in member.attempt("kv/range", key=b64("k"), revision=first).text
+        assert member.everything(last - 3)["count"] == "1"
+    with member.started(*previous, *member.flags, quota):
+        member.await_health()
+        assert member.put("k", "rolled back") == last + 1
+
+
+def test_long_transactions_wait_for_the_last_upgrade(previous: list[str], tmp_path: Path, offset: int) -> None:
+    """A member that is downgraded afterwards skips them, and must stop serving although nobody writes any more."""
+    members = first, second, third = [Member(tmp_path, offset, number) for number in (1, 2, 3)]
+    flags = [initial_cluster(members), "--max-txn-ops=200"]
+    puts = [{"request_put": {"key": b64(f"k{number}")}} for number in range(200)]
+    with (
+        first.started(etcd_under_test(), *first.flags, *flags),
+        second.started(etcd_under_test(), *second.flags, *flags),
+    ):
+        with third.started(*previous, *third.flags, *flags):
+            for member in members:
+                member.await_health()
+            assert all("too many operations" in member.attempt("kv/txn", success=puts).text for member in members)
+            first.call("kv/txn", success=puts[:128])
+        with third.running(etcd_under_test(), *flags):
+            wait_until("a long transaction", lambda: first.attempt("kv/txn", success=puts).status == 200)
+            assert third.everything()["count"] == "200"
+        with third.started(*previous, *third.flags, *flags):
+            wait_until("its quarantine", lambda: "differs from the others" in third.log.read_text())
+            assert third.attempt("kv/range", key=b64("k0")).status != 200
+            assert "too many operations" in first.attempt("kv/txn", success=puts).text
+        with third.running(etcd_under_test(), *flags):
+            assert third.everything() == first.everything()

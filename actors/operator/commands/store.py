@@ -69,7 +69,7 @@ async def keep_history(call: Call, args: HistoryArguments) -> History:
     known = await call.read(_history)
     if not args.revisions and not args.age_s:
         return known
-    if known.age_s == retention.NONE.age_ms // 1000:
+    if await call.read(retention.is_of_members):
         raise BadRequest("the members of this cluster compact as their flag --auto-compaction-retention says")
     revisions = args.revisions or (retention.EXTENDED.revisions if known.least_age_s else known.revisions)
     limits = retention.Limits(revisions, (args.age_s or known.age_s) * 1000)

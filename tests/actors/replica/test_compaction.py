@@ -45,7 +45,7 @@ class Members(Cluster):
     def do(self, command: list[Any], times: int = 1, seconds: float = 0.2) -> str | None:
         """Commit a command so many times, and let time pass; returns the code of the last one's error."""
         ref = self.ref(self.leader(self.voters))
-        grows = command[0] != commands.COMPACT
+        grows = command[0] not in (commands.COMPACT, commands.DELETE)
         futures = [ref.ask(Propose(command, 5.0, bounded=grows), block=False) for _ in range(times)]
         self.world.run(seconds)
         return getattr(futures[-1].error, "code", None)
@@ -120,7 +120,7 @@ def test_hosts_that_were_restored_from_the_program_etcd_limit_history_again() ->
 
 def test_etcd_refuses_writes_at_its_quota_until_it_is_told_to_compact() -> None:
     with running(auto_compaction=AutoCompaction(), quota_bytes=20_000) as members:
-        assert members.has_limits(retention.NONE)
+        assert members.store.keeps_all
         members.do(PUT, 50, 2)
         assert (members.do(PUT), members.store.compacted) == ("no_space", 0)
         assert members.do(commands.compact(members.store.revision)) is None
@@ -128,14 +128,37 @@ def test_etcd_refuses_writes_at_its_quota_until_it_is_told_to_compact() -> None:
 
 
 def test_writes_through_v2_do_not_fill_the_quota_of_etcd() -> None:
-    """But nothing that was written through v3 is compacted for them."""
+    """Also after a write through v3."""
     through_v2 = ["v2_set", "/k", b"v", None, False]
     with running(auto_compaction=AutoCompaction(), quota_bytes=20_000) as members:
-        assert [members.do(through_v2, 15) for _ in range(6)] == [None] * 6
         members.do(PUT)
-        written = members.store.revision
-        assert [members.do(through_v2, 15) for _ in range(6)][-1] == "no_space"
-        assert members.store.compact_revision == written - 1
+        assert [members.do(through_v2, 15) for _ in range(8)] == [None] * 8
+        assert 8_000 < members.store.events.size_of_v2 == members.store.history_size <= 10_000
+
+
+def test_a_few_writes_through_v2_compact_nothing() -> None:
+    with running(auto_compaction=AutoCompaction(), quota_bytes=20_000) as members:
+        members.do(["v2_set", "/k", b"v", None, False], 3)
+        assert [members.do(PUT) for _ in range(45)][-1] == "no_space"
+        assert members.store.compacted == 0
+
+
+@pytest.mark.parametrize("auto", [AutoCompaction(), AutoCompaction(seconds=86_400)])
+def test_a_store_of_the_previous_version_never_fills_its_quota_with_history(auto: AutoCompaction) -> None:
+    """That version compacted by itself, whatever its flags said.  The keys take most of the quota here."""
+    with running(auto_compaction=auto, quota_bytes=40_000) as members:
+        members.do(commands.put(b"large", bytes(28_000)))
+        members.do(commands.set_history(*retention.INITIAL))
+        assert [members.do(PUT, 10) for _ in range(12)] == [None] * 12
+        assert len(members.store.events) > 10 and not members.store.keeps_all
+
+
+def test_compaction_at_a_large_deletion_makes_room() -> None:
+    """No later revision can be written while the store is full."""
+    with running(auto_compaction=AutoCompaction(seconds=1), quota_bytes=20_000) as members:
+        members.do(commands.put(b"large", bytes(30_000)))
+        members.do(commands.delete(b"large"), seconds=2.5)
+        assert members.store.size == 0 and members.do(PUT) is None
 
 
 def test_periodic_compaction_keeps_its_period() -> None:
@@ -159,7 +182,7 @@ def test_compaction_by_revisions_keeps_their_number(monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("leads", [False, True])
-def test_history_has_limits_while_a_member_has_the_previous_version(
+def test_long_transactions_are_allowed_while_no_member_has_the_previous_version(
     leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(compaction, "VERSIONS_S", 1.0)
@@ -167,13 +190,15 @@ def test_history_has_limits_while_a_member_has_the_previous_version(
     with running("abc", versions, auto_compaction=AutoCompaction()) as members:
         leader = members.leader()
         members.world.run(2)
-        assert members.has_limits(retention.HIGHEST)
+        assert members.has_limits(retention.NONE) and not retention.allows_long_txns(members.store)
         versions.update(dict.fromkeys("abc", "0.3.0"))
-        members.until(lambda: members.has_limits(retention.NONE), "the limits stay after the upgrade")
+        members.until(lambda: retention.allows_long_txns(members.store), "refused after the upgrade")
+        assert members.store.revision == 1
         rolled_back = leader if leads else next(name for name in "abc" if name != leader)
         versions[rolled_back] = "0.2.0"
         members.peer(rolled_back).compaction.tick = lambda now: None
-        members.until(lambda: members.has_limits(retention.HIGHEST), "no limits after the rollback")
+        members.until(lambda: members.has_limits(retention.NONE), "allowed after the rollback")
+        assert compaction.DOWNGRADED in members.store.live
 
 
 def test_snapshots_get_rarer_as_history_grows(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -221,18 +221,25 @@ def test_a_watch_is_created_only_once_if_it_falls_behind_a_compaction() -> None:
     ]
 
 
+def test_a_watch_from_a_negative_revision_begins_now() -> None:
+    """As in version 0.2.0."""
+    negative, zero = Member(), Member()
+    for member, start in ((negative, -1), (zero, 0)):
+        member.create(start_revision=start)
+        member.settle()
+    assert negative.sent == zero.sent and [fields for _, _, fields, _ in zero.sent] == [{"created": True}]
+
+
 def test_every_refused_watch_is_answered_as_created_and_canceled() -> None:
     """etcd's client waits for that before it sends its next request."""
     member = Member()
     member.create()
     member.mailbox.pop()[1](None, ReplicaError(NO_LEADER, "no leader"))
-    member.create(start_revision=-1)
     member.create(watch_id=7)
     member.create(watch_id=7)
     member.settle()
     assert [(ident, fields.pop("cancel_reason", "")) for ident, _, fields, _ in member.sent] == [
         (-1, "etcdserver: no leader"),
-        (-1, "etcdserver: mvcc: required revision has been compacted"),
         (7, ""),
         (-1, "mvcc: duplicate watch ID provided on the WatchStream"),
     ]

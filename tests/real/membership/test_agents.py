@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 from http.client import HTTPConnection
+from pathlib import Path
 
 import grpc
 import pytest
@@ -16,7 +17,7 @@ import pytest
 from actors.operator.command import Command
 from transport.local import SOCKET_NAME, LocalClient, LocalConnection
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..api.test_grpc import b64, client, watching
 from ..cluster import alive, processes_of, request, run_argosy
 from ..hosts import Hosts
@@ -156,7 +157,8 @@ def test_an_agent_relays_requests_to_the_gateway_of_a_voter(hosts: AgentHosts) -
             voter.put("/agents/grpc", "2")
             assert said.get(timeout=10)["events"][0]["kv"]["value"] == b64("2")
             ask(None)
-            assert said.get(timeout=10) is None
+            voter.put("/agents/grpc", "after its half is closed")
+            assert said.get(timeout=10)["events"][0]["kv"]["value"] == b64("after its half is closed")
 
 
 def test_a_large_answer_passes_an_agent_in_pieces(hosts: AgentHosts) -> None:
@@ -165,6 +167,35 @@ def test_a_large_answer_passes_an_agent_in_pieces(hosts: AgentHosts) -> None:
         for key, value in pairs:
             agent.put(key, value)
         assert agent.get("/agents/large/", "/agents/large0") == pairs
+
+
+@pytest.mark.thorough
+def test_an_agent_holds_no_large_answer_whole(hosts: AgentHosts) -> None:
+    """Four lists of 60 MB at once: over gRPC, as JSON, of v2, and one whose client leaves."""
+    pairs = [(f"/agents/lists/{number:02d}", "x" * 1_000_000) for number in range(60)]
+    process = Path(f"/proc/{hosts.running[4].pid}")
+
+    def peak_mb() -> float:
+        return int((process / "status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+    with client(f"127.0.0.1:{hosts.port(1)}") as voter, client(f"127.0.0.1:{hosts.port(4)}") as agent:
+        for key, value in pairs:
+            voter.put(key, value)
+        (process / "clear_refs").write_text("5")
+        before, asked = peak_mb(), {"key": b64("/agents/lists/"), "range_end": b64("/agents/lists0")}
+        over_grpc = agent.call("etcdserverpb.KV", "Range").future(asked, timeout=4 * PATIENCE_S)
+        connections = as_json, leaving, of_v2 = [HTTPConnection("127.0.0.1", hosts.port(4)) for _ in range(3)]
+        for connection in (as_json, leaving):
+            connection.request("POST", "/v3/kv/range", json.dumps(asked))
+        of_v2.request("GET", "/v2/keys/agents/lists?quorum=true")
+        responses = [connection.getresponse() for connection in connections]
+        leaving.close()
+        assert json.load(responses[0])["kvs"] == over_grpc.result()["kvs"]
+        assert [(node["key"], node["value"]) for node in json.load(responses[2])["node"]["nodes"]] == pairs
+        assert len(over_grpc.result()["kvs"]) == len(pairs) and peak_mb() - before < 45
+        for connection in connections:
+            connection.close()
+        voter.call("etcdserverpb.KV", "DeleteRange")(asked, timeout=PATIENCE_S)
 
 
 def test_a_watch_of_v3_through_an_agent_is_one_stream(hosts: AgentHosts) -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import grpc
 import pytest
 
 from ....waiting import wait_until
-from ...peers import SOON_S, OpenRequest, Peers, b64, create
+from ...peers import SOON_S, OpenRequest, Peers, b64, create, running
 from ..test_grpc import client, watching
 
 pytestmark = pytest.mark.thorough
@@ -48,3 +49,18 @@ def test_calls_that_require_a_leader_end_and_the_others_go_on(peers: Peers) -> N
             peers.start(2)
         wait_until("a write", lambda: peers.v3(0, "kv/put", {"key": b64("alone/a")}).status == 200)
         assert b64("alone/a") in json.dumps(patient.get(timeout=SOON_S))
+
+
+def test_a_user_logs_in_for_serializable_reads(tmp_path: Path) -> None:
+    root, stale = {"name": "root", "password": "p"}, {"key": b64("k"), "serializable": True}
+    with running(tmp_path, 2) as two:
+        two.put(0, "k")
+        two.did(0, "auth/user/add", root)
+        two.did(0, "auth/user/grant", {"user": "root", "role": "root"})
+        two.did(0, "auth/enable", {})
+        two.kill(1)
+        wait_until("the loss of the quorum", lambda: not two.is_healthy(0))
+        token = two.did(0, "auth/authenticate", root)["token"]
+        assert two.did(0, "kv/range", stale, token)["count"] == "1"
+        assert two.did(0, "auth/user/list", {}, token)["users"] == ["root"]
+        assert two.v3(0, "auth/authenticate", {**root, "password": "wrong"}).status == 400
