@@ -44,6 +44,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.troubles.units import RESULTS
 from fleet.unitfile import names
 from kernel._aliases import keep_old_names
 from transport.router import Router
@@ -63,15 +64,6 @@ POLL_S, DEBOUNCE_S = 1.0, 0.05
 CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
 #: Each change of a unit or a state asks whether a restart is under way.
 _restart_record = lru_cache(64)(RestartRecord.load)
-#: What systemd's results of a failed unit mean.
-_RESULTS = {
-    "exit-code": "it has failed",
-    "signal": "it was killed",
-    "timeout": "it took too long (see TimeoutStartSec=)",
-    "oom-kill": "it ran out of memory",
-    "resources": "it could not be started",
-    "start-limit-hit": "it was started too often",
-}
 
 
 class Rollouts(LeaderActor):
@@ -362,7 +354,7 @@ def target_of(wanted: UnitRecord, states: Mapping[str, StateRecord], machine: st
         failed = state.active == "failed"
         reason = f"{state.active} ({state.sub})" + (f", {detail}" if detail else "")
         if failed:
-            reason = ", ".join(filter(None, (_RESULTS.get(state.result or "", state.result), detail)))
+            reason = ", ".join(filter(None, (RESULTS.get(state.result or "", state.result), detail)))
         return Target(wanted.hash, state.is_well(wanted.run_id) and is_checked, failed, reason, state.since)
     return Target(wanted.hash, False, reason="it has not started")
 

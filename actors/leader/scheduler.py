@@ -80,7 +80,9 @@ RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
 
 @dataclass(frozen=True, slots=True)
 class Unplaced:
-    """Ask the scheduler, on its own host: the units that have no machine, and why."""
+    """Ask the scheduler, on its own host: the units that have no machine, and why; only of ``units``, if given."""
+
+    units: tuple[str, ...] | None = None
 
 
 class Scheduler(LeaderActor):
@@ -149,7 +151,9 @@ class Scheduler(LeaderActor):
 
     @handles(Unplaced)
     def _on_unplaced(self, message: Unplaced) -> dict[str, str]:
-        return dict(self.unplaced)
+        if message.units is None:
+            return dict(self.unplaced)
+        return {unit: self.unplaced[unit] for unit in message.units if unit in self.unplaced}
 
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""

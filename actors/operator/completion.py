@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from functools import cached_property
 
 from fleet.records import Desired, StateRecord, UnitRecord
@@ -14,8 +15,10 @@ from .fleet_mirror import FleetMirror
 class Completion:
     """Decides which units have completed; it caches, so make one for each listing."""
 
-    def __init__(self, fleet: FleetMirror) -> None:
+    def __init__(self, fleet: FleetMirror, timed: Container[str] | None = None) -> None:
+        """``timed``: the services that timers start, if the caller keeps track of them."""
         self._fleet = fleet
+        self._known_timed = timed
 
     def is_completed(self, unit: str, record: UnitRecord, state: StateRecord | None) -> bool:
         """Whether a started unit has exited cleanly and was meant to: a oneshot, a timer's service, or a skipped one.
@@ -30,8 +33,7 @@ class Completion:
             return False
         if state.result == "exec-condition" or not state.last_exit:
             return True
-        spec = self._fleet.stored_units().spec(unit)
-        return (spec is not None and spec.type == "oneshot") or unit in self._timed
+        return _is_oneshot(unit, record) or unit in (self._timed if self._known_timed is None else self._known_timed)
 
     @cached_property
     def _timed(self) -> set[str]:
@@ -43,3 +45,10 @@ class Completion:
             except ValueError:
                 continue
         return found
+
+
+def _is_oneshot(unit: str, record: UnitRecord) -> bool:
+    try:
+        return parser.load_shared(unit, record.content).type == "oneshot"
+    except ValueError:
+        return False

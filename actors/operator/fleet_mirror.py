@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, Protocol, TypeVar, cast
 
 from brain.store import Item
 from fleet.apps.records import APPS, RELEASES
@@ -90,6 +90,19 @@ class _Wait:
     why_not: Callable[[], str]
 
 
+class Index(Protocol):
+    """Something that is derived from the mirrors, and follows their changes."""
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """A key was written or deleted."""
+
+    def reset(self) -> None:
+        """A mirror was read again."""
+
+
+X = TypeVar("X", bound=Index)
+
+
 class FleetMirror:
     """Follows the fleet's records in the store, and decodes them on demand.  Callers must not change them."""
 
@@ -101,6 +114,7 @@ class FleetMirror:
         self._by_unit = {PLACES: UnitKeys(), STATES: UnitKeys()}
         self._stored: StoredUnits | None = None  # made when first asked for, and again when aliases change
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
+        self._indexes: dict[object, Index] = {}
         self._waits: list[_Wait] = []
         self._is_check_due = False
         self._check_s = CHECK_S
@@ -118,6 +132,8 @@ class FleetMirror:
                 self._index(prefix, key, True)
         if prefix == UNITS:
             self._stored = None
+        for index in self._indexes.values():
+            index.reset()
         self._plan_check()
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
@@ -125,7 +141,15 @@ class FleetMirror:
             self._index(prefix, key, item is not None)
         if prefix == UNITS and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
             self._stored = None
+        for index in self._indexes.values():
+            index.changed(prefix, key)
         self._plan_check()
+
+    def index(self, kind: Callable[[FleetMirror], X]) -> X:
+        """The index of a class; it is made when it is first asked for."""
+        if kind not in self._indexes:
+            self._indexes[kind] = kind(self)
+        return cast("X", self._indexes[kind])
 
     def _index(self, prefix: bytes, key: bytes, exists: bool) -> None:
         """Keep the keys of a unit together: listings ask about each of thousands of units."""
@@ -292,6 +316,14 @@ class FleetMirror:
         """The state of one unit, by machine."""
         items, keys = self.items(STATES), self._by_unit[STATES].of(unit)
         return {names_in(STATES, key)[0]: self._record(StateRecord, key, items[key]) for key in keys}
+
+    def has_state(self, unit: str) -> bool:
+        """Whether a unit has a state on any machine."""
+        return bool(self._by_unit[STATES].of(unit))
+
+    def machines_of(self, unit: str) -> list[str]:
+        """The machines that one unit is placed on."""
+        return [names_in(PLACES, key)[0] for key in self._by_unit[PLACES].of(unit)]
 
     def machines_by_unit(self) -> dict[str, list[str]]:
         """The machines that each unit is placed on."""

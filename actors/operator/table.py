@@ -49,6 +49,7 @@ from .commands import (
     sessions,
     shipped,
     store,
+    troubles,
     units,
     update_policy,
     volume_backups,
@@ -69,6 +70,7 @@ from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
+from .verbs import trouble as trouble_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
 
@@ -148,6 +150,9 @@ _ROWS = (
     # figures
     _define(figure_verbs.SERIES, LOOK, figures.show_series),
     _define(figure_verbs.SERIES_HERE, ADMINISTER, figures.read_here, is_logged=False),
+    # troubles
+    _define(trouble_verbs.LIST, LOOK, troubles.list_troubles),
+    _define(trouble_verbs.LIST_HERE, ADMINISTER, troubles.list_here, is_logged=False),
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes

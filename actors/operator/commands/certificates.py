@@ -72,11 +72,11 @@ async def _commit(call: Call, guards: list[Compare], changes: list[Operation]) -
 
 async def list_certificates(call: Call, _: Arguments) -> list[CertificateRow]:
     """All certificates, and the host names that have none."""
-    unreadable = await _unreadable(call)
+    unreadable = await unreadable_secrets(call)
     return rows((await call.read(_Stored)).inventory, call.wall(), unreadable)
 
 
-async def _unreadable(call: Call) -> dict[str, str]:
+async def unreadable_secrets(call: Call) -> dict[str, str]:
     """The problem of each secret whose key no voter has; one secret is tried for each key."""
 
     def read(store: Store) -> dict[str, dict[str, bytes]]:

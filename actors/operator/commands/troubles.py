@@ -1,0 +1,162 @@
+"""The command that lists what is wrong with the cluster now."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+
+import msgspec
+from msgspec.structs import replace
+
+from fleet.records import LOCKS, MACHINES, name_in
+from fleet.troubles import machines
+from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
+from kernel.errors import ArgosyError, BadRequest
+
+from ...leader.scheduler import Unplaced
+from ...lock_manager import GroupStatus, LockStatus
+from ...replica.messages import ReplicaStatus
+from ..call import Call
+from ..conditions import conditions
+from ..troubles import ingress
+from ..troubles.index import TroubleIndex
+from ..verbs import trouble as trouble_verbs
+from ..verbs.trouble import LIMIT_MAX, TroublesArguments
+
+#: Seconds to wait for the leader's answer, for the index, and for another actor of this host.
+LEADER_S, INDEX_S, ACTOR_S = 4.0, 1.5, 1.0
+#: Troubles that are put into words in one turn, and machines whose disks are looked at.
+TURN_TROUBLES, TURN_MACHINES = 100, 500
+_OF_INGRESS = (Kind.ROUTE_DOWN, Kind.CERTIFICATE)
+
+
+async def list_troubles(call: Call, args: TroublesArguments) -> Troubles:
+    """The troubles as the leader sees them, which knows the scheduler's reasons; else as this host does."""
+    if not 1 <= args.limit <= LIMIT_MAX:
+        raise BadRequest(f"limit: from 1 to {LIMIT_MAX} troubles of each kind")
+    leader = (await call.status()).leader
+    if leader and leader != call.host.machine:
+        try:
+            return msgspec.convert(await call.on(leader, trouble_verbs.LIST_HERE.of(args), LEADER_S), Troubles)
+        except Exception:
+            pass
+    return await list_here(call, args)
+
+
+async def list_here(call: Call, args: TroublesArguments) -> Troubles:
+    """The troubles as this host sees them."""
+    survey = _Survey(call, args.kinds or tuple(Kind), min(args.limit, LIMIT_MAX))
+    await survey.run(await call.status())
+    return survey.answer()
+
+
+class _Survey:
+    """Collects the troubles of some kinds, and notes what could not be checked."""
+
+    def __init__(self, call: Call, kinds: Collection[Kind], limit: int) -> None:
+        self._call, self._kinds, self._limit = call, kinds, limit
+        self._index = call.fleet.index(TroubleIndex)
+        self._found: list[Trouble] = []
+        self._omitted = Counter[Kind]()
+        self._unchecked: dict[Kind, str] = {}
+
+    async def run(self, status: ReplicaStatus) -> None:
+        call, fleet = self._call, self._call.fleet
+        here = status.name_of(call.host.machine)
+        if not status.leader and fleet.is_outdated:
+            self._found.append(machines.no_quorum(call.host.cluster, here, call.wall() - fleet.last_seen_s))
+            self._skip(set(Kind) - {Kind.NO_QUORUM}, f"{here} knows no leader, and shows what it saw last")
+        elif not status.leader:
+            self._skip(self._kinds, "a leader is being elected")
+        if full := machines.of_store(call.host.cluster, status.bytes, status.bytes_live, status.quota_bytes):
+            self._found.append(full)
+        try:
+            await fleet.wait_until_ready()
+        except ArgosyError:
+            self._skip(set(Kind) - {Kind.NO_QUORUM}, f"{here} has not read the store since it started")
+            return
+        await self._read_index(status)
+        await self._add_reasons(status.leader == call.host.machine)
+        if Kind.DISK_LOW in self._kinds:
+            await self._check_disks()
+        if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):
+            await self._check_locks()
+        if any(kind in self._kinds for kind in _OF_INGRESS):
+            try:
+                self._found += await ingress.find(call, self._index.examiner)
+            except Exception as error:
+                self._skip(_OF_INGRESS, f"the records of the ingress could not be read: {error}")
+
+    async def _read_index(self, status: ReplicaStatus) -> None:
+        call, index = self._call, self._index
+        members = filter(call.fleet.is_alive, {*status.voters, *status.learners})
+        index.tell(await conditions(call, {}, members))
+        if not await index.catch_up(call.actor, INDEX_S):
+            self._skip(set(Kind) - {Kind.NO_QUORUM, Kind.STORE_FULL}, "not all units have been examined yet")
+        entries = []
+        for kind in self._kinds:
+            entries += index.ledger.oldest(kind, self._limit)
+            self._omitted[kind] = max(0, index.ledger.count(kind) - self._limit)
+        for number, entry in enumerate(entries, 1):
+            if trouble := index.describe(entry):
+                self._found.append(trouble)
+            elif entry.keys:  # others than the ones that were looked at may still have it
+                self._skip([entry.kind], "units are changing right now")
+            if number % TURN_TROUBLES == 0:
+                await call.actor.sleep(0)
+
+    async def _add_reasons(self, is_leader: bool) -> None:
+        """Say why the scheduler has not placed units; it has not tried yet if it does not know."""
+        waiting = {one.unit: at for at, one in enumerate(self._found) if one.kind is Kind.UNIT_UNPLACED}
+        scheduler = self._call.actor.system.find("scheduler")
+        if not waiting or not is_leader or scheduler is None:
+            return
+        try:
+            reasons: dict[str, str] = await self._call.ask(scheduler, Unplaced(tuple(waiting)), ACTOR_S)
+        except Exception:  # it is being restarted; the units have no machine all the same
+            return
+        for unit, at in waiting.items():
+            trouble = self._found[at]
+            if unit in reasons and "volume" not in trouble.reason:
+                self._found[at] = replace(trouble, reason=f"{trouble.reason}: {reasons[unit]}")
+
+    async def _check_disks(self) -> None:
+        """From the figures that machines report; a disk that is full is not nearly full as well."""
+        fleet = self._call.fleet
+        board, full = fleet.figures, {one.name for one in self._found if one.kind is Kind.DISK_FULL}
+        for number, key in enumerate(list(fleet.items(MACHINES)), 1):
+            figures = board.machine(machine := name_in(MACHINES, key))
+            if figures is not None and (figures.disk_used or 0.0) >= machines.NEARLY_FULL:
+                if (name := fleet.machine_name(machine)) not in full:
+                    self._found.append(machines.disk_low(machine, name, max(figures.disks, key=lambda disk: disk.used)))
+            if number % TURN_MACHINES == 0:
+                await self._call.actor.sleep(0)
+
+    async def _check_locks(self) -> None:
+        try:
+            manager = self._call.actor.system.find("lock-manager")
+            groups: list[GroupStatus] = await self._call.ask(manager, LockStatus(""), ACTOR_S) if manager else []
+        except Exception as error:
+            self._skip([Kind.LOCK_OVERDUE], f"the lock manager has not answered: {error}")
+            return
+        now = self._call.wall()
+        self._found += [
+            machines.lock_overdue(group.group, holder.machine, holder.reason, now - holder.since_s)
+            for group in groups
+            for holder in group.holders
+            if holder.overdue
+        ]
+
+    def _skip(self, kinds: Collection[Kind], why: str) -> None:
+        self._unchecked = {kind: why for kind in self._kinds if kind in kinds} | self._unchecked
+
+    def answer(self) -> Troubles:
+        listed, counts, omitted = [], Counter[Kind](), self._omitted.copy()
+        for trouble in sorted((one for one in self._found if one.kind in self._kinds), key=urgency):
+            counts[trouble.kind] += 1
+            if counts[trouble.kind] > self._limit:
+                omitted[trouble.kind] += 1
+            else:
+                summary, reason = trouble.summary[:TEXT_CHARS_MAX], trouble.reason[:TEXT_CHARS_MAX]
+                listed.append(replace(trouble, summary=summary, reason=reason))
+        return Troubles(listed, dict(+omitted), self._unchecked)

@@ -1,0 +1,174 @@
+"""Tells which troubles one stored record shows, from the mirrors of the control actor."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.ingress.claims import claims_of, family
+from fleet.records import (
+    MACHINES,
+    PLACES,
+    ROLLOUTS,
+    STATES,
+    UNITS,
+    Desired,
+    MachineRecord,
+    PlaceRecord,
+    RolloutRecord,
+    StateRecord,
+    UnitRecord,
+    key_of,
+    name_in,
+    names_in,
+)
+from fleet.scheduling.members import Members, keep
+from fleet.troubles import machines, releases, units
+from fleet.troubles.trouble import Trouble
+from fleet.troubles.units import Copy
+from fleet.unitfile import names, parser
+from fleet.volumes import backups
+
+from ..commands.edits import is_timer
+from ..completion import Completion
+from ..conditions import PROBLEMS_MAX, MachineCondition
+from ..fleet_mirror import FleetMirror
+
+
+class Verdict(NamedTuple):
+    """The troubles of a record; ``until``: when they change although no record does."""
+
+    troubles: list[Trouble]
+    until: float | None = None
+
+
+_FINE = Verdict([])
+
+
+class Examiner:
+    """Applies the rules, and notes the few relations that no key expresses."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        #: what voters have said when they were asked; it replaces their records
+        self.told: dict[str, MachineCondition] = {}
+        #: by route: the launched units that have it
+        self.routed: Members = {}
+        #: by machine: the units that are placed there, and have no state yet
+        self.expected: Members = {}
+        self._routes: dict[str, list[str]] = {}  # by unit
+        self._targets: dict[str, str] = {}  # the service that each timer starts
+        self._timed = Counter[str]()
+        self._completion = Completion(fleet, self._timed)
+
+    def examine(self, key: bytes, now: float) -> Verdict:
+        """The troubles of a state or a placement by the key of the state, a unit, a machine, or a release."""
+        if key.startswith(STATES):
+            return self._of_copy(*names_in(STATES, key), now)
+        if key.startswith(UNITS):
+            return self._of_unit(name_in(UNITS, key))
+        if key.startswith(MACHINES):
+            return self._of_machine(name_in(MACHINES, key))
+        if key.startswith(APPS):
+            record = self._fleet.find(AppRecord, APPS, name := name_in(APPS, key))
+            found = releases.of_app(name, record, now) if record is not None else None
+        else:
+            found = self._of_rollout(key, now)
+        return Verdict([found[0]], found[1]) if found is not None else _FINE
+
+    def copy(self, unit: str, machine: str = "") -> Copy:
+        """A unit with its application, and the name of a machine."""
+        records = (self._fleet.unit(name) for name in (unit, family(unit)))
+        app = next((owner for record in records if record is not None and (owner := owner_of(record))), "")
+        return Copy(unit, app, machine and self._fleet.machine_name(machine))
+
+    def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
+        fleet = self._fleet
+        record, place = fleet.unit(unit), fleet.items(PLACES).get(key_of(PLACES, machine, unit))
+        if record is None or place is None or record.desired is not Desired.LAUNCHED:
+            return _FINE
+        record, item = record.on(machine), fleet.items(STATES).get(key_of(STATES, machine, unit))
+        state = StateRecord.load(item.value) if item is not None else None
+        if b'"blocked":true' in place.value and (state is None or not state.is_busy):
+            return Verdict([units.cannot_start(self.copy(unit, machine), PlaceRecord.load(place.value).hold or "")])
+        if state is None or (state.active == "active" and state.health != "failing" and not state.restarts):
+            return _FINE
+        copy = self.copy(unit, machine)
+        if unit.startswith("backup-") and backups.repository_in(record.content):
+            found = units.of_backup(copy, record.content, state)
+        elif state.run_id != record.run_id:
+            found = None
+        elif state.is_over and state.active != "failed":
+            found = None if self._completion.is_completed(unit, record, state) else units.exited(copy, state)
+        else:
+            found = units.of_state(copy, state, now)
+        return Verdict([found] if found is not None else [], units.changes_at(state, now))
+
+    def _of_unit(self, unit: str) -> Verdict:
+        fleet, record = self._fleet, self._fleet.unit(unit)
+        if record is None or record.desired is not Desired.LAUNCHED or is_timer(unit) or names.parse(unit).is_template:
+            self._note_routes(unit, [])
+            return _FINE
+        self._note_routes(unit, [claim.route for claim in claims_of(unit, record.content)])
+        if fleet.has_state(unit) or self._completion.is_completed(unit, record, None):
+            return _FINE
+        placed_on = fleet.machines_of(unit)
+        for machine in placed_on:
+            keep(self.expected, machine, unit, True)
+        if any(map(fleet.is_alive, placed_on)):
+            return _FINE
+        volume = _first_volume(unit, record) if placed_on else ""
+        return Verdict([units.unplaced(self.copy(unit, placed_on[0] if placed_on else ""), volume)])
+
+    def _note_routes(self, unit: str, routes: list[str]) -> None:
+        for route in self._routes.pop(unit, ()):
+            keep(self.routed, route, unit, False)
+        for route in routes:
+            keep(self.routed, route, unit, True)
+        if routes:
+            self._routes[unit] = routes
+
+    def note_timer(self, timer: str) -> set[str]:
+        """Note which service a timer starts; returns the services that may be judged differently now."""
+        before, record = self._targets.pop(timer, ""), self._fleet.unit(timer)
+        try:
+            now = parser.load_timer(timer, record.content).unit if record is not None else ""
+        except ValueError:  # another version has accepted it
+            now = ""
+        if now:
+            now = self._targets[timer] = now if self._fleet.unit(now) else self._fleet.stored_units().canonical(now)
+            self._timed[now] += 1
+        if before:
+            self._timed[before] -= 1
+            if not self._timed[before]:
+                del self._timed[before]
+        return {before, now} - {""} if before != now else set()
+
+    def _of_machine(self, machine: str) -> Verdict:
+        fleet = self._fleet
+        record = fleet.find(MachineRecord, MACHINES, machine)
+        if record is None:
+            return _FINE
+        problems, cannot_write = self.told.get(machine) or (record.problems[:PROBLEMS_MAX], record.cannot_write)
+        found = machines.of_problems(machine, record.name, problems, cannot_write)
+        if not fleet.is_alive(machine) and (lost := machines.lost(machine, record.name, fleet.orders(machine))):
+            found.append(lost)
+        return Verdict(found)
+
+    def _of_rollout(self, key: bytes, now: float) -> tuple[Trouble, float | None] | None:
+        unit = name_in(ROLLOUTS, key)
+        item, stored = self._fleet.items(ROLLOUTS).get(key), self._fleet.items(UNITS).get(key_of(UNITS, unit))
+        if item is None or stored is None or item.mod <= stored.create or self.copy(unit).app:
+            return None
+        record, wanted = RolloutRecord.load(item.value), self._fleet.unit(unit)
+        if record.phase.is_over and wanted is not None and wanted.hash not in (record.old, record.new):
+            return None  # another file was submitted since
+        return releases.of_rollout(unit, record, now)
+
+
+def _first_volume(unit: str, record: UnitRecord) -> str:
+    try:
+        return next(iter(parser.load_shared(unit, record.content).volumes), "")
+    except ValueError:
+        return ""

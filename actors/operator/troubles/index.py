@@ -1,0 +1,152 @@
+"""Keeps the ledger of troubles up to date, from the first question on.
+
+The first question starts one pass over all records.  After that only changed records are examined, and only when
+somebody asks.  All work is done in short turns.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import OrderedDict
+from collections.abc import Iterator
+from itertools import islice
+
+from msgspec.structs import replace
+
+from fleet.apps.records import APPS
+from fleet.records import ALIVE, DONE, MACHINES, ORDERS, PLACES, ROLLOUTS, STATES, UNITS, key_of, name_in, names_in
+from fleet.scheduling.members import keep
+from fleet.troubles import units
+from fleet.troubles.ledger import Entry, Ledger
+from fleet.troubles.trouble import Trouble
+from kernel.turns import Turns
+
+from ..conditions import MachineCondition
+from ..fleet_mirror import FleetMirror
+from .examiner import Examiner
+
+#: Records that are examined in one turn, and seconds between two looks at the progress.
+TURN_KEYS, POLL_S = 200, 0.01
+#: If more changes than this wait, and more than there are units, nobody is asking: they are forgotten.
+BACKLOG_MIN = 10_000
+_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE)
+
+
+class TroubleIndex:
+    """The troubles that the mirrors show."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self._is_working = False
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget everything."""
+        self.ledger, self.examiner = Ledger(), Examiner(self._fleet)
+        self._pass: Iterator[bytes] | None = None  # the rest of the first pass; None before it
+        self._is_complete = False
+        self._changed: OrderedDict[bytes, None] = OrderedDict()  # keys whose consequences are to be found
+        self._due: OrderedDict[bytes, None] = OrderedDict()  # keys that are to be examined
+        self._alarms: list[tuple[float, bytes]] = []  # a heap
+        self._alarm_at: dict[bytes, float] = {}
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Note that a mirrored key has changed."""
+        if self._pass is not None and prefix in _FOLLOWED:
+            self._changed[key] = None
+            if len(self._changed) > BACKLOG_MIN + 4 * len(self._fleet.items(UNITS)):
+                self.reset()
+
+    def tell(self, told: dict[str, MachineCondition]) -> None:
+        """Note the problems that voters have reported directly."""
+        before, self.examiner.told = self.examiner.told, told
+        for machine in sorted(before.keys() | told.keys()):
+            if before.get(machine) != told.get(machine):
+                self._due[key_of(MACHINES, machine)] = None
+
+    async def catch_up(self, turns: Turns, seconds: float) -> bool:
+        """Wait until the ledger is up to date; if that takes longer, return False while the work goes on."""
+        deadline = turns.now() + seconds
+        if not self._is_working and self._step():
+            self._is_working = True
+            turns.start_task(self._work(turns))
+        while self._is_working and turns.now() < deadline:
+            await turns.sleep(POLL_S)
+        return self._is_complete and not self._is_working
+
+    async def _work(self, turns: Turns) -> None:
+        try:
+            await turns.sleep(0)
+            while self._step():
+                await turns.sleep(0)
+        finally:
+            self._is_working = False
+
+    def _step(self) -> bool:
+        """Do the work of one turn; returns whether more may be left."""
+        now = self._fleet.wall()
+        if self._pass is None:
+            self._pass = self._all_keys()
+        for _ in range(TURN_KEYS):
+            if self._changed:
+                self._spread(self._changed.popitem(last=False)[0])
+            elif self._due:
+                self._examine(self._due.popitem(last=False)[0], now)
+            elif self._alarms and self._alarms[0][0] <= now:
+                at, key = heapq.heappop(self._alarms)
+                if self._alarm_at.get(key) == at:
+                    del self._alarm_at[key]
+                    self._examine(key, now)
+            elif (following := next(self._pass, None)) is not None:
+                self._examine(following, now)
+            else:
+                self._is_complete = True
+                return False
+        return True
+
+    def _all_keys(self) -> Iterator[bytes]:
+        """A copy that has a state has a placement, or no trouble."""
+        for prefix in (MACHINES, APPS, ROLLOUTS, UNITS):
+            yield from list(self._fleet.items(prefix))
+        for key in list(self._fleet.items(PLACES)):
+            yield STATES + key[len(PLACES) :]
+
+    def _spread(self, key: bytes) -> None:
+        """Queue the keys whose troubles may depend on one that has changed."""
+        if key.startswith((STATES, PLACES)):
+            machine, unit = names_in(STATES if key.startswith(STATES) else PLACES, key)
+            keep(self.examiner.expected, machine, unit, False)
+            self._due[key_of(STATES, machine, unit)] = self._due[key_of(UNITS, unit)] = None
+        elif key.startswith((UNITS, DONE)):
+            unit = key.rpartition(b"/")[2].decode()
+            self._queue_copies(unit)
+            self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = None
+        elif key.startswith((MACHINES, ALIVE, ORDERS)):
+            machine = key.rpartition(b"/")[2].decode()
+            self._due[key_of(MACHINES, machine)] = None
+            self._due.update((key_of(UNITS, unit), None) for unit in self.examiner.expected.get(machine, ()))
+        else:
+            self._due[key] = None
+
+    def _queue_copies(self, unit: str) -> None:
+        self._due.update((key_of(STATES, machine, unit), None) for machine in self._fleet.machines_of(unit))
+
+    def _examine(self, key: bytes, now: float) -> None:
+        if key.endswith(b".timer") and key.startswith(UNITS):
+            for service in self.examiner.note_timer(name_in(UNITS, key)):
+                self._queue_copies(service)
+        troubles, until = self.examiner.examine(key, now)
+        self.ledger.set(key, troubles, now if self._is_complete else None)
+        if until is not None and (key not in self._alarm_at or until < self._alarm_at[key]):
+            self._alarm_at[key] = until
+            heapq.heappush(self._alarms, (until, key))
+
+    def describe(self, entry: Entry) -> Trouble | None:
+        """An entry of the ledger in words; None if its trouble has just ended."""
+        now, keys = self._fleet.wall(), list(islice(entry.keys, units.NAMED_MAX))
+        for key in keys:
+            for trouble in self.examiner.examine(key, now).troubles:
+                if trouble.id == entry.id:
+                    names = [one.rpartition(b"/")[2].decode() for one in keys]
+                    return replace(units.shared(trouble, names, len(entry.keys)), since=entry.since)
+        return None

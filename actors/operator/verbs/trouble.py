@@ -1,0 +1,22 @@
+"""Verbs that tell what is wrong with the cluster."""
+
+from __future__ import annotations
+
+from fleet.troubles.trouble import Kind
+
+from ..arguments import Arguments
+from ..verb import Verb
+
+#: Troubles of one kind in an answer: by default, and at most.
+LIMIT, LIMIT_MAX = 100, 1_000
+
+
+class TroublesArguments(Arguments, frozen=True):
+    """``kinds``: only these, if any are given.  ``limit``: for each kind."""
+
+    kinds: tuple[Kind, ...] = ()
+    limit: int = LIMIT
+
+
+LIST = Verb("troubles", TroublesArguments)
+LIST_HERE = Verb("host.troubles", TroublesArguments)

@@ -1,0 +1,83 @@
+"""The troubles of the ingress: routes without an instance, and certificates."""
+
+from __future__ import annotations
+
+from ..ingress.certificate_plan import Inventory
+from ..ingress.certificate_status import CertificateRow, State
+from ..ingress.certificates import Source
+from ..ingress.records import UNIT, Tls
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+from .units import Copy
+
+_SUMMARIES = {
+    State.FAILING: "cannot be renewed",
+    State.ENDING: "ends soon",
+    State.EXPIRED: "has expired",
+    State.UNREADABLE: "cannot be read",
+    State.PROVISIONAL: "is missing, and an internal one stands in",
+}
+
+
+def route_down(route: str, copy: Copy) -> Trouble:
+    """A unit that should run has a route, and no instance gets its requests."""
+    return Trouble(
+        id=id_of(Kind.ROUTE_DOWN, route),
+        kind=Kind.ROUTE_DOWN,
+        severity=Severity.CRITICAL,
+        subject=Subject.ROUTE,
+        name=route,
+        app=copy.app,
+        unit=copy.unit,
+        summary=f"the route {route} answers 503",
+        reason=f"it has no healthy instance that the ingress can reach; {copy.unit} should serve it",
+        remedy="Remove what keeps the unit from serving, and restart it",
+        fix=argosy("unit", "restart", copy.unit),
+        details=argosy("ingress", "list"),
+    )
+
+
+def not_running() -> Trouble:
+    """The ingress is enabled, and no machine runs HAProxy."""
+    return Trouble(
+        id=id_of(Kind.ROUTE_DOWN),
+        kind=Kind.ROUTE_DOWN,
+        severity=Severity.CRITICAL,
+        subject=Subject.UNIT,
+        name=UNIT,
+        unit=UNIT,
+        summary="no route is served",
+        reason="the ingress is enabled, but runs on no machine",
+        remedy="Remove the cause, and start it again",
+        fix=argosy("unit", "restart", UNIT),
+        details=argosy("ingress", "list"),
+    )
+
+
+def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
+    """The trouble of a certificate that is in use.  Its id names a host, which outlasts the certificate."""
+    if not row.serves or row.state not in _SUMMARIES:
+        return None
+    host = row.serves[0]
+    is_ordered = host in inventory.orders or "ACME" in row.problem
+    if row.state is State.PROVISIONAL and is_ordered and inventory.directory and not inventory.order_of(host).problem:
+        return None  # the first order has not failed
+    if row.state is State.UNREADABLE:
+        remedy, fix = "Restore the keys of the secrets", argosy("secret", "recover", "FILE")
+    elif row.source == Source.OPERATOR or (row.state is State.PROVISIONAL and not is_ordered):
+        remedy, fix = "Add its successor", argosy("certificate", "add", "FILE")
+    elif is_ordered and not inventory.directory:
+        remedy, fix = f"Name an ACME server, or drop tls={Tls.ACME}", argosy("ingress", "enable", "--acme", "URL")
+    else:
+        remedy, fix = "Remove the cause, and try again at once", argosy("certificate", "renew", host)
+    return Trouble(
+        id=id_of(Kind.CERTIFICATE, "ingress", host),
+        kind=Kind.CERTIFICATE,
+        severity=Severity.WARNING if row.state in (State.FAILING, State.ENDING) else Severity.CRITICAL,
+        subject=Subject.CERTIFICATE,
+        name=row.name,
+        summary=f"the certificate of {host} {_SUMMARIES[row.state]}",
+        reason=row.problem or "clients refuse it",
+        remedy=remedy,
+        fix=fix,
+        details=argosy("certificate", "list"),
+    )

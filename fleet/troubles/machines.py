@@ -1,0 +1,148 @@
+"""The troubles of machines, and of the store and the reboot lock that they share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from ..figures.values import Disk
+from ..records import Orders
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+
+#: The share of a disk, or of the store's quota, from which it is nearly full.
+NEARLY_FULL = 0.9
+_MIB = 1024 * 1024
+_FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses"
+_RESTART_HOST = "systemctl restart argosy"
+#: By the summary of a machine's problem: the remedy, and the command that root runs there.
+_REPAIRS = {
+    "engine down": ("Start the container engine", "systemctl restart docker"),
+    "store damaged": ("Stop its host, and let it fetch the store from the others", "argosy start --resync"),
+}
+#: Problems for which the machine is taken out of service.
+_BEYOND_REPAIR = ("disk fault", "disk stalled", "system damaged")
+
+
+def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
+    """A machine has no lease.  One that reboots for an update is covered by the deadline of its lock."""
+    if orders.rebooting:
+        return None
+    is_drained = orders.drain is not None
+    found = _trouble(
+        id_of(Kind.MACHINE_LOST, machine),
+        Kind.MACHINE_LOST,
+        name,
+        f"{name} is lost",
+        "it does not renew its lease: it is off or cut off, or its host does not run",
+        "Start it; if it is gone for good, remove it",
+        argosy("machine", "remove", name),
+    )
+    return replace(found, severity=Severity.WARNING) if is_drained else found
+
+
+def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: bool) -> list[Trouble]:
+    """What a host reports of itself, as ``summary: cause and remedy``."""
+    found: dict[str, Trouble] = {}
+    for text in problems:
+        summary, _, reason = text.partition(": ")
+        if summary != "store full":  # every voter reports it: see of_store
+            trouble = _of_problem(machine, name, summary, reason or summary, cannot_write)
+            found.setdefault(trouble.id, trouble)
+    return list(found.values())
+
+
+def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write: bool) -> Trouble:
+    if summary == "disk full":
+        kind, fix = Kind.DISK_FULL, argosy("image", "prune")
+        return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, _FREE_SPACE, fix)
+    kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
+    remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", _RESTART_HOST))
+    found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
+    if summary in _BEYOND_REPAIR:
+        return replace(found, remedy="Move its units away, and repair it", fix=argosy("machine", "drain", name))
+    is_urgent = cannot_write or kind is not Kind.CERTIFICATE
+    return replace(found, fix_on=name, severity=Severity.CRITICAL if is_urgent else Severity.WARNING)
+
+
+def disk_low(machine: str, name: str, disk: Disk) -> Trouble:
+    """The fullest disk of a machine is nearly full."""
+    kind, reason = Kind.DISK_LOW, f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
+    summary, fix = f"a disk of {name} is nearly full", argosy("image", "prune")
+    return replace(
+        _trouble(id_of(kind, machine), kind, name, summary, reason, _FREE_SPACE, fix), severity=Severity.WARNING
+    )
+
+
+def _trouble(ident: str, kind: Kind, name: str, summary: str, reason: str, remedy: str, fix: str) -> Trouble:
+    return Trouble(
+        id=ident,
+        kind=kind,
+        severity=Severity.CRITICAL,
+        subject=Subject.MACHINE,
+        name=name,
+        machine=name,
+        summary=summary,
+        reason=reason,
+        remedy=remedy,
+        fix=fix,
+        details=argosy("machine", "show", name),
+    )
+
+
+def no_quorum(cluster: str, asked: str, since: float) -> Trouble:
+    """The machine ``asked`` has known no leader for longer than an election takes."""
+    return Trouble(
+        id=id_of(Kind.NO_QUORUM),
+        kind=Kind.NO_QUORUM,
+        severity=Severity.CRITICAL,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary="the cluster has no quorum",
+        reason=f"{asked} knows no leader: nothing can be written, started or moved",
+        since=since,
+        remedy="Start or reconnect the voters that are missing; only if most are gone for good, stop this host and run",
+        fix=argosy("cluster", "recover", "--data-dir", "DIR", "--confirm", asked),
+        fix_on=asked,
+        details=argosy("cluster", "status"),
+    )
+
+
+def of_store(cluster: str, size: int, live: int, quota: int) -> Trouble | None:
+    """The store's bytes, those of them that are not history, and its quota."""
+    if not quota or size < NEARLY_FULL * quota:
+        return None
+    if live < NEARLY_FULL * quota:
+        remedy, fix = "Keep less history", argosy("cluster", "history", "--revisions", "1000", "--age", "60")
+    else:
+        remedy, fix = "Delete keys; their space is free once they have left the history", argosy("kv", "del", "KEY")
+    return Trouble(
+        id=id_of(Kind.STORE_FULL),
+        kind=Kind.STORE_FULL,
+        severity=Severity.CRITICAL if size > quota else Severity.WARNING,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary="the store is full, and refuses writes" if size > quota else "the store is nearly full",
+        reason=f"it has {size / _MIB:.1f} of {quota / _MIB:.1f} MiB, of which {(size - live) / _MIB:.1f} are history",
+        remedy=remedy,
+        fix=fix,
+        details=argosy("cluster", "history"),
+    )
+
+
+def lock_overdue(group: str, holder: str, why: str, since: float) -> Trouble:
+    """A machine holds a reboot lock beyond its deadline."""
+    return Trouble(
+        id=id_of(Kind.LOCK_OVERDUE, group, holder),
+        kind=Kind.LOCK_OVERDUE,
+        severity=Severity.WARNING,
+        subject=Subject.LOCK,
+        name=group,
+        machine=holder,
+        summary=f"{holder} holds the reboot lock {group} beyond its deadline",
+        reason=f"other machines cannot reboot in its place; it took the lock for: {why or 'no reason'}",
+        since=since,
+        remedy=f"If {holder} is well, or gone for good, release the lock",
+        fix=argosy("lock", "release", "--group", group, "--force", "--", holder),
+        details=argosy("lock", "status", "--group", group),
+    )

@@ -1,0 +1,67 @@
+"""Releases of applications, and updates of units, that have failed."""
+
+from __future__ import annotations
+
+from ..apps.records import AppRecord
+from ..apps.release import CANCELED
+from ..records import RolloutPhase, RolloutRecord
+from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
+
+#: Seconds for which a failure counts after it was undone: its author may have given the change up.
+UNDONE_S = 86400.0
+
+
+def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | None] | None:
+    """The last failure unless a later release has succeeded, and when it stops counting by itself."""
+    settled = [one for one in record.releases if one.failure != CANCELED and (one.failure or one.ended)]
+    if not settled or not (last := settled[-1]).failure:
+        return None
+    until = last.ended + UNDONE_S if last.ended and record.current else None
+    if until is not None and now >= until:
+        return None
+    outcome = f"release {record.current} is live" if record.current else "no release is live"
+    trouble = Trouble(
+        id=id_of(Kind.RELEASE_FAILED, name, str(last.number)),
+        kind=Kind.RELEASE_FAILED,
+        severity=Severity.WARNING if record.current else Severity.CRITICAL,
+        subject=Subject.APP,
+        name=name,
+        app=name,
+        unit=last.culprit,
+        summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is being undone'}",
+        reason=last.failure,
+        since=last.ended or None,
+        remedy="Correct the cause, and deploy again",
+        fix=deploy_again(name),
+        details=argosy("app", "status", name),
+    )
+    return trouble, until
+
+
+def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, float | None] | None:
+    """As :func:`of_app`, for the last update of a unit that belongs to no application."""
+    is_paused = record.phase is RolloutPhase.PAUSED
+    if not is_paused and record.phase not in (RolloutPhase.ROLLING_BACK, RolloutPhase.ROLLED_BACK, RolloutPhase.FAILED):
+        return None
+    reason = record.reason if is_paused or record.phase.is_over else record.cause
+    until = record.ended + UNDONE_S if record.ended else None
+    if reason == CANCELED or (until is not None and now >= until):
+        return None
+    remedy, fix = "Correct the cause, and update it again", deploy_again("")
+    if is_paused:
+        remedy, fix = "Resume the rollout once the cause is removed, or undo it", argosy("unit", "rollback", unit)
+    trouble = Trouble(
+        id=id_of(Kind.RELEASE_FAILED, unit, f"{record.began:.0f}"),
+        kind=Kind.RELEASE_FAILED,
+        severity=Severity.CRITICAL if record.phase is RolloutPhase.FAILED else Severity.WARNING,
+        subject=Subject.UNIT,
+        name=unit,
+        unit=unit,
+        summary=f"the update of {unit} has failed",
+        reason=reason,
+        since=record.ended or None,
+        remedy=remedy,
+        fix=fix,
+        details=argosy("unit", "rollout", unit, "status"),
+    )
+    return trouble, until

@@ -1,0 +1,195 @@
+"""The troubles of units.  The instances of a template share one trouble of each kind."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ..ingress.claims import family
+from ..records import StateRecord
+from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
+
+#: What systemd's results of a failed unit mean.
+RESULTS = {
+    "exit-code": "it has failed",
+    "signal": "it was killed",
+    "timeout": "it took too long (see TimeoutStartSec=)",
+    "oom-kill": "it ran out of memory",
+    "resources": "it could not be started",
+    "start-limit-hit": "it was started too often",
+}
+#: A restart loop: so many runs in a row have failed, each within so many seconds.
+LOOP_RUNS, SHORT_RUN_S = 3, 300.0
+#: A loop has ended after so many seconds of running, or twice its longest run.  So many seconds for all its runs
+#: make a loop even of clean exits.
+CALM_S = 60.0
+#: Seconds after which a start that waits for something, such as a secret or an image, is a trouble.
+STUCK_S = 60.0
+#: The most instances that a command names; for more, it names their template.
+NAMED_MAX = 10
+
+
+class Copy(NamedTuple):
+    """A unit, and the name of its machine if it has one."""
+
+    unit: str
+    app: str
+    machine: str = ""
+
+
+def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
+    """The trouble of a unit that should run, from its state in the wanted run."""
+    if _loops(state) and (state.active != "active" or now < _calm_at(state)):
+        return _loop(copy, state)
+    if state.active == "failed":
+        return _failure(copy, Kind.UNIT_FAILED, "has failed", _why_failed(state), state.result, state.since)
+    if state.active == "activating" and state.problem and now >= state.since + STUCK_S:
+        return cannot_start(copy, state.problem, state.since)
+    if state.active == "active" and state.health == "failing" and not state.starting:
+        remedy = "Remove the cause; if the unit does not recover by itself, restart it"
+        reason = state.health_detail or "the check has not passed"
+        return _trouble(copy, Kind.UNIT_UNHEALTHY, "fails its health check", reason, remedy, _restart([copy.unit]))
+    return None
+
+
+def changes_at(state: StateRecord, now: float) -> float | None:
+    """When :func:`of_state` gives another answer for the same state."""
+    if state.active == "active" and _loops(state):
+        due = _calm_at(state)
+    else:
+        due = state.since + STUCK_S if state.active == "activating" and state.problem else now
+    return due if due > now else None
+
+
+def _loops(state: StateRecord) -> bool:
+    runs = state.runs[-LOOP_RUNS:]
+    if state.restarts < LOOP_RUNS - 1 or len(runs) < LOOP_RUNS or (state.is_over and state.active != "failed"):
+        return False
+    have_failed = all(run.result != "success" and run.ended - run.began < SHORT_RUN_S for run in runs)
+    return have_failed or runs[-1].ended - runs[0].began < CALM_S
+
+
+def _calm_at(state: StateRecord) -> float:
+    return state.since + max(CALM_S, *(2 * (run.ended - run.began) for run in state.runs[-LOOP_RUNS:]))
+
+
+def _loop(copy: Copy, state: StateRecord) -> Trouble:
+    last = state.runs[-1]
+    how = _joined(RESULTS.get(last.result, "it has exited"), state.problem or last.exit)
+    reason = f"{how}, after {last.ended - last.began:.0f} s; restarts: {state.restarts}"
+    since = state.runs[-LOOP_RUNS].ended
+    if state.active == "failed":
+        return _failure(copy, Kind.RESTART_LOOP, "has failed in a restart loop", reason, last.result, since)
+    found = _failure(copy, Kind.RESTART_LOOP, "is in a restart loop", reason, last.result, since)
+    if last.result == "oom-kill":
+        return found
+    remedy = "Remove the cause, which its log shows; if that is in its file, deploy the corrected one"
+    return replace(found, remedy=remedy, fix=deploy_again(copy.app))
+
+
+def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float) -> Trouble:
+    if result == "oom-kill":
+        remedy, fix = "Raise the limit of its memory, and deploy the file", deploy_again(copy.app)
+    else:
+        remedy, fix = "Remove the cause, which its log shows, and start it again", _restart([copy.unit])
+    return _trouble(copy, kind, what, reason, remedy, fix, since)
+
+
+def _why_failed(state: StateRecord) -> str:
+    detail = state.problem or state.health_detail or state.last_exit or ""
+    return (
+        detail if detail and state.result == "exit-code" else _joined(RESULTS.get(state.result, state.result), detail)
+    )
+
+
+def exited(copy: Copy, state: StateRecord) -> Trouble:
+    """A service that is no job has ended with success."""
+    remedy = "Give it Restart=always, or Type=oneshot if it is meant to end; to run it again"
+    found = _trouble(copy, Kind.UNIT_FAILED, "has exited", state.last_exit or "", remedy, _restart([copy.unit]))
+    return replace(found, severity=Severity.WARNING, since=state.since)
+
+
+def cannot_start(copy: Copy, reason: str, since: float | None = None) -> Trouble:
+    """A unit has a machine, and waits for something that does not come."""
+    remedy = "It starts when it has what it waits for; otherwise deploy a corrected file"
+    found = _trouble(copy, Kind.UNIT_FAILED, "cannot start", reason, remedy, deploy_again(copy.app), since)
+    return replace(found, details=argosy("unit", "why", copy.unit))
+
+
+def unplaced(copy: Copy, volume: str = "") -> Trouble:
+    """A unit that should run has no live machine.  ``copy.machine``: a lost one that has it, or its ``volume``."""
+    if copy.machine and volume:
+        reason = f"its volume {volume} is on {copy.machine}, which is lost"
+        remedy = f"Start {copy.machine}; if it is gone for good, restore the volume on another machine"
+        fix = argosy("volume", "restore", volume, "--machine", "MACHINE")
+    elif copy.machine:
+        reason = f"its machine {copy.machine} is lost"
+        remedy, fix = f"Start {copy.machine}; if it is gone for good", argosy("machine", "remove", copy.machine)
+    else:
+        reason = "no machine can take it"
+        remedy, fix = "Provide a machine that suits it, or deploy a file that asks for less", deploy_again(copy.app)
+    found = _trouble(copy, Kind.UNIT_UNPLACED, "has no machine", reason, remedy, fix)
+    return replace(found, details=argosy("unit", "why", copy.unit))
+
+
+def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
+    """The trouble of a backup's service, which lasts until a run succeeds; ``content``: its file."""
+    last = state.runs[-1] if state.runs else None
+    if state.active == "failed":
+        reason, since = _why_failed(state), state.since
+    elif state.is_busy and last is not None and last.result != "success":
+        reason, since = f"{last.exit or last.result}; the next attempt is running", last.ended
+    else:
+        return None
+    volume = found[1] if (found := re.search(r"^WithVolumes=(\S+)", content, re.MULTILINE)) else copy.unit
+    remedy = "Remove the cause, which its log shows, and repeat the backup"
+    return replace(
+        _trouble(copy, Kind.BACKUP_FAILED, "", reason, remedy, _restart([copy.unit]), since),
+        severity=Severity.WARNING,
+        subject=Subject.VOLUME,
+        name=volume,
+        summary=f"the backup of volume {volume} has failed",
+    )
+
+
+def shared(trouble: Trouble, units: Sequence[str], count: int) -> Trouble:
+    """The trouble of ``count`` instances or machines; ``units``: the first of them."""
+    if count == 1:
+        return trouble
+    named = sorted(set(units))
+    if trouble.fix == _restart([trouble.unit]):
+        trouble = replace(trouble, fix=_restart(named if count <= NAMED_MAX else [trouble.name]))
+    return replace(trouble, count=count, summary=f"{trouble.summary} (and {count - 1} more of {trouble.name})")
+
+
+def _trouble(
+    copy: Copy, kind: Kind, what: str, reason: str, remedy: str, fix: str, since: float | None = None
+) -> Trouble:
+    name = family(copy.unit)
+    return Trouble(
+        id=id_of(kind, name),
+        kind=kind,
+        severity=Severity.CRITICAL,
+        subject=Subject.UNIT,
+        name=name,
+        app=copy.app,
+        unit=copy.unit,
+        machine=copy.machine,
+        summary=f"{copy.unit} {what}",
+        reason=reason,
+        since=since,
+        remedy=remedy,
+        fix=fix,
+        details=argosy("unit", "logs", copy.unit),
+    )
+
+
+def _restart(units: Sequence[str]) -> str:
+    return argosy("unit", "restart", *units)
+
+
+def _joined(*parts: str) -> str:
+    return ", ".join(filter(None, parts))

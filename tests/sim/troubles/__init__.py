@@ -1,0 +1,1 @@
+"""Troubles and `doctor` in the simulator."""

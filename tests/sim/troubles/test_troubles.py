@@ -1,0 +1,156 @@
+"""Each trouble begins with its cause, keeps its id, and ends with it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+import pytest
+
+from actors.operator.command import Command
+from actors.operator.troubles.examiner import Examiner
+from actors.replica.messages import TransferLeadership
+from fleet.troubles.trouble import Kind, Trouble, Troubles
+from fleet.troubles.units import CALM_S
+from kernel.sim import Faults, World
+
+from ..apps.shop import Shop
+from ..ingress.edge import Edge, file
+from ..stage import Stage
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with World(1, Faults()) as made:
+        yield made
+
+
+def listed(stage: Stage, on: str = "", **args: Any) -> Troubles:
+    """The answer of one machine; by default, of the first that runs."""
+    if not on:
+        return msgspec.convert(stage.fleet.do("troubles", **args), Troubles)
+    answer = stage.machine(on).host.control.ask(Command("troubles", args), block=False)
+    stage.wait(lambda: answer.done)
+    return msgspec.convert(answer.value, Troubles)
+
+
+def until(stage: Stage, *ids: str) -> list[Trouble]:
+    """Wait until everything is checked, and exactly these troubles are listed."""
+    end = stage.world.now + 30
+    while (found := listed(stage)).unchecked or tuple(trouble.id for trouble in found.troubles) != ids:
+        assert stage.world.now < end, found
+        stage.world.run(0.25)
+    return found.troubles
+
+
+def test_instances_share_a_trouble_that_their_restart_ends(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.put(api_="", job="Type=oneshot\n")
+    stage.do("unit.start", "api@1", "api@2", "api@3", "job")
+    until(stage)
+    stage.end("api@1")
+    stage.end("api@3")
+    stage.wait(lambda: [trouble.count for trouble in listed(stage).troubles] == [2])
+    (trouble,) = until(stage, "unit-failed/api@.service")
+    assert (trouble.name, trouble.machine, trouble.reason) == ("api@.service", "m1", "exit status 1")
+    assert trouble.fix == "argosy unit restart api@1.service api@3.service"
+    stage.do("unit.restart", "api@1", "api@3")
+    until(stage)
+
+
+def test_a_restart_loop_lasts_between_crashes_and_ends_by_itself(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.put(web="Restart=always\nRestartSec=1s\n")
+    stage.do("unit.start", "web")
+    for crashes in range(4):
+        assert len(listed(stage).troubles) == (crashes >= 3)
+        stage.end("web")
+        world.run(0.5)
+        assert len(listed(stage).troubles) == (crashes >= 2)
+        world.run(1.0)
+    (trouble,) = until(stage, "restart-loop/web.service")
+    assert "exit status 1" in trouble.reason and "restarts: 4" in trouble.reason
+    world.run(CALM_S)
+    until(stage)
+
+
+def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
+    stage = Stage(world, 1)
+    stage.put(
+        gpu="[X-Fleet]\nMachineMetadata=gpu=yes\n", sick="[X-Argosy]\nHealthCheck=exec:/bin/bad\nHealthStartPeriod=1s\n"
+    )
+    stage.do("unit.start", "gpu", "sick", no_block=True)
+    ids = ("unit-unplaced/gpu.service", "unit-unhealthy/sick.service")
+    unplaced, unhealthy = found = until(stage, *ids)
+    assert "gpu" in unplaced.reason and "exit status 1" in unhealthy.reason
+    assert [listed(stage, name).troubles for name in ("m1", "m2", "m3")] == [found] * 3
+    leader = stage.fleet.do("cluster.status")["leader"]
+    stage.machine(leader).host.raft.tell(TransferLeadership())
+    for _ in range(20):
+        assert tuple(trouble.id for trouble in listed(stage).troubles) == ids
+        world.run(0.01)
+    assert stage.fleet.do("cluster.status")["leader"] not in ("", leader)
+    stage.fleet.do("machine.metadata", machine="m2", metadata={"gpu": "yes"})
+    stage.do("unit.stop", "sick")
+    until(stage)
+
+
+def test_lost_machines_full_disks_and_a_lost_quorum(world: World) -> None:
+    stage = Stage(world, 1, agents=1)
+    stage.wait(lambda: [row["state"] for row in stage.fleet.do("machine.list")] == ["ready"] * 4)
+    stage.put(db="StateDirectory=db\n[X-Fleet]\nMachineID=m3\n")
+    stage.do("unit.start", "db")
+    until(stage)
+    stage.machine("a1").host.system.problems.report("disk", "disk full: /data has no space", cannot_write=True)
+    (full,) = until(stage, "disk-full/a1")
+    assert full.reason == "/data has no space"
+    stage.machine("a1").host.system.problems.clear("disk")
+    stage.machine("m3").crash()
+    lost, waiting = until(stage, "machine-lost/m3", "unit-unplaced/db.service")
+    assert lost.since is not None and waiting.reason == "its volume /var/lib/db is on m3, which is lost"
+    stage.machine("m2").crash()
+    world.run(8)
+    alone = listed(stage, "m1")
+    assert alone.troubles[0].id == "no-quorum" and set(alone.unchecked) == set(Kind) - {Kind.NO_QUORUM}
+    stage.machine("m2").start()
+    stage.machine("m3").start()
+    until(stage)
+
+
+def test_a_failed_release_names_its_job_until_another_succeeds(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop = Shop(Stage(world, 1, 1), monkeypatch)
+    shop.deploy(replicas=1)
+    until(shop.stage)
+    shop.deploy(replicas=1, migrate="bad")
+    (trouble,) = until(shop.stage, "release-failed/shop/2")
+    assert (trouble.app, trouble.unit) == ("shop", "shop-migrate.service") and "exit status" in trouble.reason
+    shop.deploy(replicas=1, migrate="2")
+    until(shop.stage)
+
+
+def test_a_route_is_down_only_while_its_unit_should_run(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    edge = Edge(world, monkeypatch)
+    edge.ask("ingress.enable")
+    edge.ask("unit.submit", files=[file("web", "Port=http\nRoute=shop.example.com,tls=none")])
+    edge.do("unit.start", "web")
+    until(edge)
+    edge.end("web")
+    _, down = until(edge, "unit-failed/web.service", "route-down/shop.example.com")
+    assert down.unit == "web.service"
+    edge.do("unit.stop", "web")
+    until(edge)
+
+
+def test_the_answer_is_bounded_and_only_changes_are_examined(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage, nowhere = Stage(world, 1, 1), "[X-Fleet]\nMachineMetadata=a=b\n"
+    stage.put(many_=nowhere, one=nowhere, other=nowhere)
+    stage.do("unit.start", "many@{1..300}", "one", "other", no_block=True)
+    ids = (f"unit-unplaced/{name}.service" for name in ("many@", "one", "other"))
+    assert [trouble.count for trouble in until(stage, *ids)] == [300, 1, 1]
+    examined, examine = [], Examiner.examine
+    monkeypatch.setattr(Examiner, "examine", lambda *args: examined.append(args[1]) or examine(*args))
+    cut = listed(stage, limit=2)
+    assert cut.omitted == {Kind.UNIT_UNPLACED: 1} and not cut.is_complete(Kind.UNIT_UNPLACED)
+    assert len(examined) == len(cut.troubles) == 2
+    assert not listed(stage, kinds=["machine-lost"]).troubles
