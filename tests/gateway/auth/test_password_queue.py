@@ -179,7 +179,9 @@ def test_one_password_too_many_is_refused_by_v2_and_v3(passwords: list[bytes]) -
     assert refused == [429]
 
     call = SimpleNamespace(
-        backend=backend, exchange=SimpleNamespace(client="b", refuse=refused.append), when_current=lambda then: then()
+        backend=backend,
+        exchange=SimpleNamespace(client="b", refuse=refused.append),
+        when_current_or_alone=lambda then: then(),
     )
     for number in range(CHECKS_PER_CLIENT_MAX + 1):
         authenticate(call, {"name": "root", "password": f"wrong {number}"})  # type: ignore[arg-type]
