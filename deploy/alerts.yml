@@ -55,6 +55,32 @@ groups:
           summary: "Machine {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
           description: "Free some: on a full disk, units lose lines of their logs and a voter stores no entries."
 
+      - alert: ArgosyDiskFilling
+        expr: argosy_machine_disk_used_ratio > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: >-
+            Its space or its inodes are running out. 'argosy machine show' says what it holds; 'argosy image prune'
+            removes unused images.
+
+      - alert: ArgosyMachineMemoryLow
+        expr: argosy_machine_memory_bytes / argosy_machine_memory_total_bytes > 0.95
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Machine {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+          description: "The kernel is about to kill a process. 'argosy top --sort memory' shows the largest units."
+
+      - alert: ArgosyMachineBusy
+        expr: avg_over_time(argosy_machine_cpus_busy[10m]) / argosy_machine_cpus > 0.95
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The processors of {{ $labels.instance }} are {{ $value | humanizePercentage }} busy"
+          description: "'argosy top --sort cpu' shows the busiest units. Move some, or limit them with CPUQuota=."
+
   - name: argosy-store
     rules:
       - alert: ArgosyNoLeader
@@ -259,6 +285,15 @@ groups:
             Unit {{ $labels.unit }} on {{ $labels.instance }} was restarted {{ $value | humanize }} times in
             10 minutes
           description: "'argosy unit logs {{ $labels.unit }}' shows how it ends."
+
+      - alert: ArgosyUnitNearMemoryLimit
+        expr: argosy_unit_memory_bytes / argosy_unit_memory_limit_bytes > 0.95
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Unit {{ $labels.unit }} on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit
+          description: "Above the limit, the kernel kills it. Raise MemoryMax=, or Memory= of its container."
 
       - alert: ArgosyUnitsUnplaced
         expr: max by (cluster) (argosy_scheduler_unplaced_units) > 0

@@ -15,6 +15,7 @@ from kernel.atomic_file import write_atomically
 
 from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..images.port import HostImages
+from ..machine.memory_kills import KERNEL_LOG
 from ..machine.processes import is_same_process
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
 from .bridge import MachineBridge
@@ -135,7 +136,9 @@ class ContainerRecord(msgspec.Struct):
 
     def note_end(self, container: ContainerState | RunningContainer, end: Exit, fenced: bool) -> Ended:
         """Record how the container of this run ended; returns the event."""
-        event = Ended(container.step, True, end.code, end.signal, oom=end.oom, fenced=fenced)
+        pid = container.pid or (self.running.pid if self.running is not None else 0)
+        oom = end.oom or (end.signal == signal.SIGKILL and KERNEL_LOG.was_killed(pid, container.id))
+        event = Ended(container.step, True, end.code, end.signal, oom=oom, fenced=fenced)
         self.ends["main"] = event
         self.running = None
         return event

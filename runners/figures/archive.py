@@ -54,6 +54,8 @@ class Archive:
         if int(now // MINUTE_S) != self._minute:
             self.flush()
             self._minute = int(now // MINUTE_S)
+        if not self._recent and (earlier := self._rings.written_in(self._minute)):  # by the previous host process
+            self._recent.append((self._minute * MINUTE_S, {name: pack(0, row) for name, row in earlier.items()}))
         if self._recent and now < self._recent[-1][0]:  # the clock was set back
             self._recent.clear()
         while self._recent and self._recent[0][0] < (now - RECENT_S) // MINUTE_S * MINUTE_S:

@@ -60,6 +60,11 @@ class Rings:
         """The series that may have rows."""
         return self._written.keys() | self._waiting.keys()
 
+    def written_in(self, minute: int) -> dict[str, Row]:
+        """The rows of a minute after which nothing was written."""
+        found = {name: self.read(name, minute, minute + 1) for name, last in self._written.items() if last >= minute}
+        return {name: rows[minute] for name, rows in found.items() if rows}
+
     def write(self, minute: int, rows: Mapping[str, Row]) -> None:
         """Store the rows of a minute, and those that could not be stored before."""
         for name, row in rows.items():
@@ -78,6 +83,7 @@ class Rings:
         if name in self._written:
             with suppress(OSError), open(self._path(name), "rb") as file:
                 data = file.read(FILE_BYTES)
+        first = max(first, 1)  # a slot that was never written has the minute 0
         slots = _SLOT.iter_unpack(data[: len(data) - len(data) % _SLOT.size])
         rows = {
             slot[0]: _row(slot) for at, slot in enumerate(slots) if first <= slot[0] < end and slot[0] % SLOTS == at

@@ -15,6 +15,7 @@ from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from ..fence import Fence, boottime
+from ..machine.memory_kills import KERNEL_LOG
 from ..machine.processes import descendants, parent_of, send_signal, start_time
 from . import child, notify
 from .child import EXEC, HANDLED
@@ -228,7 +229,8 @@ class Shim:
             }
             if os.WIFSIGNALED(status) and os.WCOREDUMP(status):
                 event["dumped"] = True
-            if self.group is not None and self.group.had_oom_kill():
+            is_counted = self.group is not None and self.group.had_oom_kill()
+            if is_counted or (code == -signal.SIGKILL and KERNEL_LOG.was_killed(pid)):
                 event["oom"] = True
             self.record_exit(tracked["step"], tracked["main"], event)
             self.read_output()

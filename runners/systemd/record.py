@@ -11,6 +11,8 @@ import msgspec
 from fleet.workloads import Ended
 from kernel._aliases import keep_old_names
 
+from ..machine.memory_kills import KERNEL_LOG
+
 #: Properties of a service, as systemd reports them.
 Properties = dict[str, Any]
 #: Prefix of steps that are sessions of operators, not part of the service.
@@ -92,7 +94,9 @@ class CommandRecord(msgspec.Struct):
         if not self.owns(found):
             return self.end(_KILLED, signal.SIGTERM)
         event = self.end(found["ExecMainCode"], found["ExecMainStatus"])
-        return msgspec.structs.replace(event, oom=found.get("Result") == "oom-kill")
+        pid = int(found.get("ExecMainPID", 0))
+        oom = found.get("Result") == "oom-kill" or (event.signal == signal.SIGKILL and KERNEL_LOG.was_killed(pid))
+        return msgspec.structs.replace(event, oom=oom)
 
 
 def setup_problem(code: int, status: int) -> str:

@@ -26,7 +26,7 @@ from .prometheus import Prometheus, QueryError, running
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 DASHBOARD = DEPLOY / "grafana" / "argosy.json"
-ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress"]
+ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress", "Usage"]
 #: Within this many seconds of the first scrape every query has data.
 DATA_S = 25.0
 #: What Grafana would fill in.
@@ -40,6 +40,10 @@ VARIABLES = {
 }
 #: Has data only after a unit was moved from a lost machine.
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
+#: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
+OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
+#: Alerts that depend on what else the machine of the tests does; ``test_usage_alerts`` checks them.
+OF_THIS_MACHINE = {"ArgosyDiskFilling", "ArgosyMachineMemoryLow", "ArgosyMachineBusy"}
 #: The comparison that ends a line of a rule's expression.
 COMPARISON = re.compile(r"\s*(?:==|!=|>=|<=|>|<)\s*-?[0-9.e]+$", re.IGNORECASE)
 NAME = re.compile(r"\b((?:argosy|etcd|process)_[a-z0-9_]+|up)\b(?:\{([^}]*)\})?")
@@ -286,7 +290,9 @@ def test_rules_are_loaded_and_evaluate(watched: Watched) -> None:
 
 def _await_data(prometheus: Prometheus, queries: dict[str, str]) -> None:
     """Ask every query until it has finite data; fail with those that have none at the deadline."""
-    open_ = dict(queries)
+    open_ = {name: query for name, query in queries.items() if not OF_CONTAINERS.search(query)}
+    for name in queries.keys() - open_.keys():
+        prometheus.query(queries[name])  # it is valid
 
     def found() -> bool:
         for name, query in list(open_.items()):
@@ -337,13 +343,13 @@ def test_every_metric_and_label_in_the_files_exists(watched: Watched) -> None:
     for text in texts:
         for name, labels in NAME.findall(text):
             selector = f"{name}{{{labels}}}" if labels else name
-            if not watched.prometheus.query(selector):
+            if not OF_CONTAINERS.match(name) and not watched.prometheus.query(selector):
                 missing.add(selector)
     assert not missing
 
 
 def _alerts(prometheus: Prometheus, state: str) -> set[str]:
-    return {a["metric"]["alertname"] for a in prometheus.query(f'ALERTS{{alertstate=~"{state}"}}')}
+    return {a["metric"]["alertname"] for a in prometheus.query(f'ALERTS{{alertstate=~"{state}"}}')} - OF_THIS_MACHINE
 
 
 def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:

@@ -205,6 +205,8 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
     details = [f"{state.active} ({state.sub}){held}"]
     if state.result != "success":
         details.append(f"result: {state.result}")
+    if state.runs and state.runs[-1].result == "oom-kill":
+        details.append(f"killed for lack of memory at {_utc(state.runs[-1].ended)}")
     if any(snapshot.machines[machine].draining for machine in alive):
         details.append("about to leave: its machine is drained")
     shown = {

@@ -354,3 +354,43 @@ def test_the_first_start_with_a_wrong_tag_says_why(cluster: Cluster, registry: R
     text = f"[Container]\nImage={registry.host}/box:wrong\n{ONCE}\n[X-Argosy]\n{STAYS}\n"
     refused = cluster.argosy("unit", "apply", "--yes", str(cluster.write_unit("first.container", text)))
     assert refused.returncode == 1 and "manifest unknown" in refused.stderr, refused.stdout + refused.stderr
+
+
+@pytest.mark.thorough
+def test_a_container_has_figures(cluster: Cluster, shared_engine: EngineHere) -> None:
+    """Its traffic counts only in a network namespace of its own."""
+    work = "head -c 20000000 /dev/zero | tail | sleep 1000 & httpd -p 80 -h /bin; while sleep 0.1; do :; done"
+    text = f"[Container]\nImage={IMAGE}\nPull=never\nMemory=64M\nExec=sh -c '{work}'\n[X-Argosy]\n{STAYS}\n"
+    cluster.ok("unit", "submit", str(cluster.write_unit("own.container", text)))
+    submit(cluster, "shared", "Exec=sleep 1000")
+    cluster.start("own", "shared")
+    [own] = [one for one in containers(shared_engine) if one["Labels"]["argosy.unit"] == "own.service"]
+    [network] = own["NetworkSettings"]["Networks"].values()
+
+    def sends() -> bool:
+        with urlopen(f"http://{network['IPAddress']}/busybox", timeout=30) as answer:
+            answer.read(50_000)
+        row = cluster.row("own")
+        return (row["network_out_bytes_per_s"] or 0) > 1000 and row["memory_bytes"] > 20_000_000
+
+    wait_until("its traffic and its memory", sends)
+    row, shared = cluster.row("own"), cluster.row("shared")
+    assert row["cpu"] > 0 and row["memory_bytes"] < row["memory_limit_bytes"] == 64 * 2**20
+    assert shared["memory_bytes"] < 20_000_000 and shared["network_in_bytes_per_s"] is None
+    page = cluster.http(1, "GET", "/metrics").text
+    for name in ("memory_limit_bytes", "network_received_bytes_total", "network_sent_bytes_total"):
+        assert f'argosy_unit_{name}{{unit="own.service"}}' in page
+    assert any("engine" in disk["uses"] for disk in cluster.json("machine", "show", "m1")["disks"])
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not os.access("/dev/kmsg", os.R_OK), reason="the kernel's log cannot be read")
+def test_every_kill_for_memory_is_recognized(cluster: Cluster) -> None:
+    """The engine misses some of those in which the container ends at once."""
+    service = "Restart=always\nRestartSec=0\nStartLimitInterval=1h\nStartLimitBurst=5"
+    submit(cluster, "greedy", "Memory=16M", "Exec=tail /dev/zero", service=service)
+    cluster.ask("unit.start", units=["greedy"], no_block=True)
+    reaches(cluster, "greedy", "failed/failed")
+    ends = [event["detail"] for event in cluster.ask("unit.history", unit="greedy") if event["event"] == "ended"]
+    assert set(ends) == {"oom-kill, SIGKILL"}
+    assert "killed for lack of memory" in cluster.ok("unit", "why", "greedy")

@@ -62,6 +62,15 @@ def test_a_unit_runs_again_after_systemctl_restart(machine: Cluster) -> None:
 
 
 @there
+def test_all_processes_of_a_unit_are_measured(machine: Cluster) -> None:
+    script = "head -c 20000000 /dev/zero | tail | sleep 1000"  # tail holds its one line until sleep reads it
+    machine.submit("large.service", f"[Service]\nExecStart=/bin/sh -c '{script}'\n")
+    machine.start("large")
+    wait_until("its memory", lambda: (machine.row("large.service")["memory_bytes"] or 0) > 20_000_000)
+    machine.destroy("large")
+
+
+@there
 def test_systemd_is_used_where_it_is_available(machine: Cluster) -> None:
     """The cluster's configuration says only ``auto``."""
     assert machine.json("machine", "show", "m1")["supervisor"] == "systemd"

@@ -1,0 +1,1 @@
+"""The usage of units and machines: reading it, and keeping it."""
