@@ -1,0 +1,121 @@
+// The graphs of a unit, an application or a machine, with deployments and restarts marked.
+
+import { call, isConsole } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { bytes, decimal, moment, plural, sentence } from "../core/format.js";
+import { watch } from "../core/queries.js";
+import { bounds } from "../core/range.js";
+import { redraw } from "../core/redraw.js";
+import { changed, go } from "../core/route.js";
+import { rangePicker } from "./filters.js";
+import { empty, loaded, notice, panel, shortName } from "./layout.js";
+import { COLOURS, plot } from "./plot.js";
+
+const POINTS = 240, MARKS_MAX = 100, EVERY_MS = 10000;
+const SPANS = ["15m", "1h", "6h", "24h"];
+const LIMIT_COLOUR = "#8892a6";
+const CORES = { format: (value) => String(Number(value.toFixed(3))), base: 10, least: 0.04 };
+const BYTES = { format: bytes, base: 1024, least: 4096 };
+const RATE = { format: (value) => `${bytes(value)}/s`, base: 1024, least: 4096 };
+const NUMBER = { format: decimal, base: 10, least: 1 };
+
+let pointed = null; // the index of the time under the pointer, in all graphs
+let failure = "";
+
+const line = (name, values, isLimit = false) => ({ name, values: values ?? [], isLimit });
+
+function ofUnits({ series }) {
+  return [
+    ["CPU, in cores", CORES, line("used", series.cpu)],
+    ["Memory", BYTES, line("used", series.memory_bytes), line("peak", series.memory_peak_bytes),
+      line("limit", series.memory_limit_bytes, true)],
+    ["Network", RATE, line("in", series.network_in_bytes_per_s), line("out", series.network_out_bytes_per_s)],
+  ];
+}
+
+function ofMachine({ series, disks }) {
+  const used = (disk) => disk.size_bytes.map((size, at) => (size === null ? null : size - disk.free_bytes[at]));
+  return [
+    ["CPU, in cores", CORES, line("used", series.cpu), line("cores", series.cpus, true)],
+    ["Memory", BYTES, line("used", series.memory_bytes), line("total", series.memory_total_bytes, true)],
+    ["Load", NUMBER, line("load", series.load)],
+    ...disks.map((disk) => [`Disk ${disk.path}`, BYTES, line("used", used(disk)), line("size", disk.size_bytes, true)]),
+  ];
+}
+
+async function load(subject, range) {
+  const [since, until] = bounds(range);
+  const kinds = ["restarted", "failed", "moved", "release", "rollout"];
+  const [figures, events] = await Promise.all([
+    call("figures.series", { ...subject, since, until, points: POINTS }),
+    call("events", { ...subject, since_time: since, until_time: until, kinds, lines: MARKS_MAX }).catch((error) => ({ error })),
+  ]);
+  const notices = [...figures.notices];
+  if (events.error) notices.push(`deployments and restarts are not marked: ${events.error.message}`);
+  else if (events.older) notices.push(`only the last ${MARKS_MAX} deployments and restarts are marked`);
+  const marks = (events.rows ?? []).map((row) => ({ ...row, kind: ["release", "rollout"].includes(row.kind) ? "release" : "restart" }));
+  return { ...figures, span: [since, until], marks, notices };
+}
+
+const handlers = {
+  onPoint(index) {
+    pointed = index;
+    redraw();
+  },
+  onZoom(since, until) {
+    pointed = null;
+    go(changed({ since: Math.floor(since), until: Math.ceil(Math.max(until, since + 60)) }));
+  },
+};
+
+function failed(error) {
+  if (!failure) redraw();
+  failure = `The graphs cannot be drawn: ${error.message}`;
+}
+
+function graph([title, scale, ...all], { times, span, marks }) {
+  const lines = all.filter(({ values }) => values.some((value) => value !== null))
+    .map((one, index) => ({ ...one, colour: one.isLimit ? LIMIT_COLOUR : COLOURS[index] }));
+  if (!lines.length) return null;
+  const reading = ({ values }) => {
+    const value = (pointed === null ? values.slice(-3).findLast((one) => one !== null) : values[pointed]) ?? null;
+    return value === null ? "–" : scale.format(value);
+  };
+  const data = { ...scale, times, span, lines, marks: marks.map(({ time, kind }) => ({ time, kind })) };
+  const highest = `${title}: at most ${scale.format(Math.max(...lines[0].values))} in this range`;
+  return h("figure", { key: title },
+    h("figcaption", null, h("h3", null, title), lines.map((one) =>
+      h("span", { class: one.isLimit ? "key limit" : "key", vars: { "--colour": one.colour } }, `${one.name} `, h("b", null, reading(one))))),
+    h("div", { class: "plot", role: "img", "aria-label": highest, draw: (element) => plot(element, data, handlers).catch(failed) }));
+}
+
+/** What the marks mean; under the pointer, its time and the nearest mark. */
+function legend({ times, span, marks }) {
+  const time = times[pointed ?? -1];
+  if (time === undefined) {
+    const restarts = marks.filter((mark) => mark.kind === "restart").length;
+    return [
+      h("span", { class: "mark release" }, "deployment"),
+      h("span", { class: "mark restart" }, restarts ? `${plural(restarts, "restart")} or failure${restarts > 1 ? "s" : ""}` : "restart"),
+      h("span", { class: "hint" }, "Drag over a graph to zoom"),
+    ];
+  }
+  const distance = (mark) => Math.abs(mark.time - time);
+  const [near] = marks.filter((mark) => distance(mark) < (span[1] - span[0]) / 40).sort((a, b) => distance(a) - distance(b));
+  return [h("b", null, moment(time)), near && h("span", { class: `mark ${near.kind}` }, `${shortName(near.unit) || near.app}: ${near.text}`)];
+}
+
+/** `subject`: `{unit}`, `{app}` or `{machine}`. */
+export function graphs(subject, range) {
+  if (!isConsole) return null;
+  const query = watch(`figures ${JSON.stringify(subject)}`, range, () => load(subject, range), EVERY_MS);
+  return panel("Figures", loaded(query, (answer) => {
+    const figures = (subject.machine ? ofMachine : ofUnits)(answer).map((one) => graph(one, answer)).filter(Boolean);
+    return [
+      failure && notice("warn", failure),
+      figures.length ? [h("div", { class: "graphs" }, figures), h("p", { class: "legend" }, legend(answer))]
+        : empty("No figures were collected in this range."),
+      answer.notices.map((text) => h("p", { class: "footnote" }, sentence(text))),
+    ];
+  }), rangePicker(range, SPANS));
+}

@@ -1,0 +1,77 @@
+// The tables of applications, units and machines, which several views show.
+
+import { call } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { bytes, count, decimal, duration, percent } from "../core/format.js";
+import { watch } from "../core/queries.js";
+import { route } from "../core/route.js";
+import { searchField, stateChoices } from "./filters.js";
+import { appLink, faint, loaded, machineLink, meter, NOTHING, panel, toolbar, unitLink } from "./layout.js";
+import { badge, unitState } from "./states.js";
+import { pager, pageWanted, table } from "./table.js";
+
+const isSeen = (figure) => typeof figure === "number";
+const APP_ORDER = ["failed", "degraded", "rolling-back", "unknown", "deploying"];
+const urgency = (app) => (APP_ORDER.includes(app.state) ? APP_ORDER.indexOf(app.state) : APP_ORDER.length + !app.detail);
+
+export const byUrgency = (apps) => [...apps].sort((a, b) => urgency(a) - urgency(b));
+export const cores = (figure) => (isSeen(figure) ? figure.toFixed(2) : NOTHING);
+
+export function memory(used, limit) {
+  if (!isSeen(used)) return NOTHING;
+  return limit ? meter([bytes(used), faint(` / ${bytes(limit)}`)], used / limit) : bytes(used);
+}
+
+export const APP_COLUMNS = [
+  ["Application", (row) => appLink(row.app), "tight name"],
+  ["State", (row) => badge(row.state), "tight"],
+  ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
+  ["Release", (row) => row.release || NOTHING, "number wide"],
+  ["Detail", (row) => faint(row.detail), "text wide"],
+];
+
+/** `without`: titles of columns to leave out. */
+export function unitTable(rows, without = []) {
+  const columns = [
+    ["Unit", (row) => unitLink(row.unit), "name"],
+    ["State", (row) => badge(unitState(row))],
+    ["Application", (row) => appLink(row.app), "wide"],
+    ["Machine", (row) => machineLink(row.machine)],
+    ["CPU", (row) => cores(row.cpu), "number wide"],
+    ["Memory", (row) => memory(row.memory_bytes, row.memory_limit_bytes), "number wide"],
+    ["Restarts", (row) => row.restarts || faint(0), "number wide"],
+    ["For", (row) => (isSeen(row.since_s) ? duration(row.since_s) : NOTHING), "number wide"],
+  ];
+  return table(rows, (row) => `${row.unit} ${row.machine}`, columns.filter(([title]) => !without.includes(title)), "No units.");
+}
+
+export function machineBadge(row) {
+  return row.state === "ready" && row.problems.length ? badge(row.problems[0].split(":")[0], "bad") : badge(row.state);
+}
+
+export function machineTable(rows, leader) {
+  const role = (row) => (row.name === leader ? "leader" : row.voter ? "voter" : row.role);
+  const disk = (row) => (isSeen(row.disk_used) ? meter(percent(row.disk_used), row.disk_used) : NOTHING);
+  return table(rows, (row) => row.id, [
+    ["Machine", (row) => machineLink(row.name), "name"],
+    ["State", (row) => h("span", { title: row.problems.join("\n") || null }, machineBadge(row))],
+    ["Role", role, "wide"],
+    ["Address", (row) => faint(row.address), "wide"],
+    ["Units", (row) => count(row.units), "number"],
+    ["CPU", (row) => (isSeen(row.cpu) && row.cpus ? meter(percent(row.cpu / row.cpus), row.cpu / row.cpus) : NOTHING), "number wide"],
+    ["Memory", (row) => memory(row.memory_bytes, row.memory_total_bytes), "number wide"],
+    ["Disk", disk, "number"],
+    ["Load", (row) => (isSeen(row.load) ? decimal(row.load) : NOTHING), "number wide"],
+    ["Version", (row) => faint(row.version), "number wide"],
+  ], "No machines.");
+}
+
+/** A listing that the cluster filters and pages as the address says. */
+export function serverListing(verb, scope, label, render) {
+  const { search = "", state = "" } = route().query, filters = { search, state, ...pageWanted() };
+  const query = watch(`${verb} ${JSON.stringify(scope)}`, filters, () => call(verb, { ...scope, ...filters }));
+  return [
+    toolbar(searchField(label), h("div", { class: query.isStale ? "stale" : "" }, stateChoices(query.value?.counts))),
+    panel("", loaded(query, ({ rows, total }) => [render(rows), pager(total)])),
+  ];
+}

@@ -1,0 +1,42 @@
+// The tables of routes, certificates and volumes, for the cluster and for one application.
+
+import { h } from "../core/dom.js";
+import { sentence } from "../core/format.js";
+import { address } from "../core/route.js";
+import { ago, faint, joined, link, machineLink, NOTHING, unitLink } from "./layout.js";
+import { badge, toneOf } from "./states.js";
+
+const INSTANCES_SHOWN = 4;
+
+const problems = (texts) => texts.filter(Boolean).map((text) => h("p", { class: "problem" }, sentence(text)));
+
+function unitLinks(units) {
+  const rest = units.length - INSTANCES_SHOWN;
+  return units.length ? [joined(units.slice(0, INSTANCES_SHOWN).map((unit) => unitLink(unit))), rest > 0 && faint(` and ${rest} more`)] : NOTHING;
+}
+
+export const ROUTE_COLUMNS = [
+  ["Route", (row) => [row.route, problems(row.problems)], "name"],
+  ["State", (row) => badge(row.state, row.state.startsWith("no ") ? "bad" : toneOf(row.state))],
+  ["Service", (row) => row.service, "wide"],
+  ["TLS", (row) => row.tls, "wide"],
+  ["Instances", (row) => unitLinks(row.endpoints.map(({ unit }) => unit)), "wide"],
+];
+
+export const CERTIFICATE_COLUMNS = [
+  ["Certificate", (row) => [row.name, problems([row.problem])], "name"],
+  ["State", (row) => badge(row.state)],
+  ["Source", (row) => row.source, "wide"],
+  ["Serves", (row) => row.serves.join(", ") || NOTHING, "wide"],
+  ["Renewal", (row) => ago(row.next_attempt_at ?? row.renew_at), "number wide"],
+  ["Expires", (row) => ago(row.not_after), "number"],
+];
+
+export const volumeKey = (row) => `${row.volume} ${row.machine}`;
+
+export const VOLUME_COLUMNS = [
+  ["Volume", (row) => [link(address("volumes", row.volume), row.volume), problems([row.operation])], "name"],
+  ["State", (row) => badge(row.state)],
+  ["Machine", (row) => [machineLink(row.machine), row.moving_to && [" → ", machineLink(row.moving_to)]]],
+  ["Used by", (row) => unitLinks(row.units), "wide"],
+];

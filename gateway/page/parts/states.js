@@ -1,0 +1,24 @@
+// The colour of each state. A state that is not listed is grey, so nothing is green by accident.
+
+import { h } from "../core/dom.js";
+
+const STATES = {
+  ok: "active running ready healthy serving valid current done passing",
+  busy: "activating deactivating reloading starting updating deploying fetching removing rebooting moving restoring "
+    + "rolling canary",
+  warn: "degraded draining drained waiting paused rolling-back rolled-back provisional ending withdrawn",
+  bad: "failed failing lost unreachable unhealthy expired unreadable missing forbidden bad",
+};
+const TONES = new Map(Object.entries(STATES).flatMap(([tone, states]) => states.split(" ").map((one) => [one, tone])));
+
+export const toneOf = (state) => TONES.get(state) ?? "off";
+
+export const badge = (state, tone = toneOf(state)) => h("span", { class: `badge ${tone}` }, state);
+
+/** One word for a row of a unit. */
+export function unitState(row) {
+  if (row.completed) return "completed";
+  if (row.active === "failed") return "failed";
+  if (row.waits) return "waiting";
+  return row.health === "failing" ? "failing" : row.active;
+}

@@ -1,0 +1,82 @@
+// What is wrong now, with its reason and its fix, and what was wrong recently.
+
+import { h } from "../core/dom.js";
+import { count, sentence } from "../core/format.js";
+import { ask } from "../core/queries.js";
+import { address } from "../core/route.js";
+import { drain, restartApp, restartUnit, rollBackApp, templateOf, undrain } from "./actions.js";
+import { command } from "./copy.js";
+import { actionButton } from "./dialog.js";
+import { askEvents, eventText, subjectLink } from "./events.js";
+import { icon } from "./icons.js";
+import { ago, at, faint, link, loaded, machineLink, panel } from "./layout.js";
+import { table } from "./table.js";
+
+const RECENT_EVENTS = 300, RECENT_ROWS = 8;
+
+export const askTroubles = () => ask("troubles");
+
+function addressOf({ subject, name, unit }) {
+  if (subject === "unit") return address("units", unit || name);
+  if (subject === "app") return address("apps", name);
+  if (subject === "machine") return address("machines", name);
+  if (subject === "volume") return address("volumes", name);
+  return address(["route", "certificate"].includes(subject) ? "routes" : "machines");
+}
+
+/** The action that does what the command of a trouble does. */
+function fixOf({ fix, name, unit, app, machine }) {
+  const actions = [restartUnit(unit), restartUnit(name), restartApp(app), rollBackApp(app), drain(machine), undrain(machine)];
+  return actions.find((action) => action.command("") === fix);
+}
+
+function card(trouble) {
+  const tone = trouble.severity === "critical" ? "bad" : "warn", action = fixOf(trouble);
+  return h("li", { class: `trouble ${tone}`, key: trouble.id },
+    icon(tone),
+    h("div", null,
+      h("div", { class: "summary" },
+        h("h3", null, link(addressOf(trouble), trouble.summary)),
+        faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
+      trouble.reason && h("p", null, trouble.reason),
+      trouble.remedy && h("p", { class: "faint" }, sentence(trouble.remedy)),
+      trouble.fix && h("div", { class: "fix" },
+        command(trouble.fix), trouble.fix_on && faint(`on ${trouble.fix_on}`), action && actionButton(action))));
+}
+
+export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));
+
+/** The troubles of which `concerns(trouble)` is true, for the head of a view. */
+export function troublesOf(concerns) {
+  const query = askTroubles(), own = query.value?.troubles.filter(concerns) ?? [];
+  return own.length > 0 && panel("", loaded(query, () => troubleList(own)));
+}
+
+export const concernsUnit = (unit) => (trouble) =>
+  trouble.unit === unit || (trouble.subject === "unit" && [unit, templateOf(unit)].includes(trouble.name));
+
+/** The newest of the events with the same subject and cause, and how many `times` there were such. */
+function grouped(rows) {
+  const groups = new Map();
+  for (const row of [...rows].reverse()) {
+    const key = JSON.stringify([row.unit || row.app || row.machine, row.cause || row.text]);
+    if (!groups.has(key)) groups.set(key, { ...row, key, times: 0 });
+    groups.get(key).times += 1;
+  }
+  return [...groups.values()];
+}
+
+/** The trouble of a subject in a range; `isShown(event)` selects among it. Without any, the panel needs `whenEmpty`. */
+export function pastTrouble(title, subject, range, { isShown = () => true, whenEmpty = "" } = {}) {
+  const query = askEvents(subject, range, { trouble: true, lines: RECENT_EVENTS });
+  const rows = grouped(query.value?.rows.filter(isShown) ?? []);
+  if (!rows.length && !whenEmpty) return null;
+  const more = rows.length > RECENT_ROWS ? `${count(rows.length - RECENT_ROWS)} more` : "All events";
+  return panel(title, loaded(query, ({ older }) => table(rows.slice(0, RECENT_ROWS), (row) => row.key, [
+    ["When", (row) => [h("span", { class: "dot warn" }), whenEmpty ? ago(row.time) : at(row.time)], "tight"],
+    ["Subject", subjectLink, "tight"],
+    ["What happened", (row) => [eventText(row), row.times > 1 && faint(` · ${row.times} times`)], "text"],
+    ["Machine", (row) => machineLink(row.machine), "tight wide"],
+  ], older ? `None among the last ${RECENT_EVENTS} events of trouble.` : whenEmpty)),
+  link(address("events", "", { ...subject, ...range, level: "trouble" }), more));
+}

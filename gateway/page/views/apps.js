@@ -1,0 +1,104 @@
+// The list of applications, and one of them.
+
+import { may } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { bytes, count, plural, sentence } from "../core/format.js";
+import { ask, SELDOM_MS } from "../core/queries.js";
+import { rangeOf } from "../core/range.js";
+import { askIfAllowed, refusal } from "../core/rights.js";
+import { address } from "../core/route.js";
+import { isTemplate, restartApp, restartUnit, rollBackApp, scale } from "../parts/actions.js";
+import { actionButton } from "../parts/dialog.js";
+import { eventBrowser } from "../parts/events.js";
+import { searched, searchField } from "../parts/filters.js";
+import { graphs } from "../parts/graphs.js";
+import { faint, heading, link, loaded, panel, tabs, toolbar, unitLink } from "../parts/layout.js";
+import { APP_COLUMNS, byUrgency, serverListing, unitTable } from "../parts/listings.js";
+import { logViewer } from "../parts/logs.js";
+import { CERTIFICATE_COLUMNS, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { badge } from "../parts/states.js";
+import { pagedTable, table } from "../parts/table.js";
+import { pastTrouble, troublesOf } from "../parts/troubles.js";
+import { failedRelease, releaseTable } from "./releases.js";
+
+export function apps() {
+  return [
+    heading("Applications"),
+    toolbar(searchField("Find an application")),
+    panel("", loaded(ask("app.list"), (rows) => pagedTable(byUrgency(searched(rows, (row) => row.app)), (row) => row.app, APP_COLUMNS,
+      rows.length ? "No application has that name." : "No applications. 'argosy app deploy' deploys a Compose file."))),
+  ];
+}
+
+function services({ services: rows }) {
+  const actions = ({ unit, units, state }) => h("div", { class: "actions" },
+    isTemplate(unit) && state !== "missing" && actionButton(scale(unit, units)),
+    units > 0 && !["completed", "missing"].includes(state) && !unit.endsWith(".timer") && actionButton(restartUnit(unit)));
+  return panel("Services", table(rows, (row) => row.unit, [
+    ["Service", (row) => unitLink(row.unit), "tight name"],
+    ["State", (row) => badge(row.state), "tight"],
+    ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
+    ["Detail", (row) => faint(row.detail), "text wide"],
+    may("unit.restart") && ["Actions", actions, "number wide"],
+  ]));
+}
+
+/** The routes, certificates and volumes of an application, as far as it has any. */
+function resources({ app: name, instances }) {
+  const units = new Set(instances.map(({ unit }) => unit));
+  const stems = new Set([...units].map((unit) => unit.replace(/(@.*)?\.\w+$/, "")));
+  const [ingress, certificates, volumes] = ["ingress.list", "certificate.list", "volume.list"].map((verb) => ask(verb, {}, SELDOM_MS));
+  const routes = ingress.value?.routes.filter((row) => stems.has(row.service) || row.endpoints.some(({ unit }) => units.has(unit)));
+  const part = (title, query, rows, keyOf, columns) =>
+    (rows?.length > 0 || query.error) && panel(title, loaded(query, () => table(rows, keyOf, columns)));
+  return [
+    part("Routes", ingress, routes, (row) => row.route, ROUTE_COLUMNS),
+    part("Certificates", certificates, certificates.value?.filter((row) => routes?.some(({ host }) => row.serves.includes(host))),
+      (row) => row.certificate + row.name, CERTIFICATE_COLUMNS),
+    part("Volumes", volumes, volumes.value?.filter((row) => row.volume.startsWith(`${name}.`) || row.units.some((unit) => units.has(unit))),
+      volumeKey, VOLUME_COLUMNS),
+  ];
+}
+
+function summary(status) {
+  return [
+    status.release ? `Release ${status.release}` : "No release is live",
+    `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
+    typeof status.memory_bytes === "number" && `${status.cpu?.toFixed(2)} cores, ${bytes(status.memory_bytes)}`,
+    status.detail && !status.detail.startsWith("release ") && sentence(status.detail),
+  ].filter(Boolean).join(" · ");
+}
+
+export function app({ name, query }) {
+  const mayRead = refusal("app.status", { name }) === "", range = rangeOf(query, "1h");
+  const asked = mayRead ? askIfAllowed("app.status", { name }) : ask("app.list");
+  const status = mayRead ? asked.value : asked.value?.find((row) => row.app === name);
+  const newest = status?.releases?.at(-1), earlier = status?.releases?.findLast(({ state, release }) => state === "superseded" && release < status.release);
+  const units = () => serverListing("unit.page", { app: name }, "Find a unit", (rows) => unitTable(rows, ["Application"]));
+  const overview = () => [
+    mayRead && status && newest.reason && failedRelease(status),
+    troublesOf((trouble) => trouble.app === name && !(mayRead && trouble.kind === "release-failed")),
+    mayRead ? loaded(asked, services) : units(),
+    status && graphs({ app: name }, range),
+    pastTrouble("Trouble in this range", { app: name }, range),
+    mayRead && status && resources(status),
+  ];
+  return [
+    heading(name, {
+      above: [link(address("apps"), "Applications")],
+      state: status && badge(status.state, asked.isStale ? "off" : undefined),
+      about: status && summary(status),
+      actions: newest && [
+        newest.state === "deploying" ? actionButton(rollBackApp(name)) : earlier && actionButton(rollBackApp(name, earlier.release)),
+        status.release > 0 && actionButton(restartApp(name)),
+      ],
+    }),
+    tabs({
+      overview,
+      units,
+      releases: mayRead && (() => [newest?.reason && failedRelease(status), panel("", loaded(asked, releaseTable))]),
+      logs: may("unit.logs") && (() => logViewer({ app: name })),
+      events: () => eventBrowser({ app: name }),
+    }),
+  ];
+}

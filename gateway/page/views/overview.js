@@ -1,0 +1,96 @@
+// The first page: what is wrong, what was wrong, and the state of everything else.
+
+import { h } from "../core/dom.js";
+import { count, plural } from "../core/format.js";
+import { ask } from "../core/queries.js";
+import { address } from "../core/route.js";
+import { askCluster } from "../parts/connection.js";
+import { icon } from "../parts/icons.js";
+import { heading, link, loaded, machineLink, notice, panel, unitLink } from "../parts/layout.js";
+import { APP_COLUMNS, byUrgency, machineTable } from "../parts/listings.js";
+import { badge, toneOf } from "../parts/states.js";
+import { table } from "../parts/table.js";
+import { askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
+
+const ROWS = 8;
+const LAST_DAY = { since: "24h", until: "" };
+const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+
+function trouble(query) {
+  return panel("", loaded(query, ({ troubles, omitted, unchecked }) => {
+    const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
+    const isCalm = !troubles.length && !reasons.length;
+    return [
+      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing was wrong at the last answer" : "Nothing is wrong"),
+      troubleList(troubles),
+      more > 0 && notice("warn", `${count(more)} more of the same kinds are not listed.`),
+      reasons.map((why) => notice("warn", `Not everything could be checked: ${why}`)),
+    ];
+  }));
+}
+
+/** A number, and a bar of the `counts` by state that make it up. */
+function tile(section, title, query, describe) {
+  const { figure, of, counts } = query.value === undefined ? { figure: "–", counts: {} } : describe(query.value);
+  const states = Object.entries(counts).filter(([, number]) => number);
+  const others = states.filter(([state]) => toneOf(state) !== "ok").map(([state, number]) => `${count(number)} ${state}`);
+  return h("a", { class: query.isStale ? "tile stale" : "tile", href: address(section) },
+    h("span", { class: "faint" }, title),
+    h("span", null, h("b", null, figure), of && ` ${of}`),
+    h("span", { class: "shares" }, states.map(([state, number]) => h("span", { key: state, class: toneOf(state), vars: { "--share": number } }))),
+    h("small", null, others.join(", ")));
+}
+
+function share(counts, state, word = state) {
+  return { figure: count(counts[state] ?? 0), of: `of ${count(sum(Object.values(counts)) - (counts.completed ?? 0))} ${word}`, counts };
+}
+
+function tally(states) {
+  const counts = {};
+  for (const state of states) counts[state] = (counts[state] ?? 0) + 1;
+  return counts;
+}
+
+function quorum({ members, quorum_margin: margin }) {
+  const voters = members.filter(({ role }) => role !== "learner");
+  const counts = tally(voters.map((member) => (member.cannot_write ? "failing" : member.state)));
+  return margin < 0 ? { figure: "Lost", counts } : { figure: count(margin), of: `more ${margin === 1 ? "voter" : "voters"} may fail`, counts };
+}
+
+function underWay() {
+  const rollouts = (ask("unit.rollouts", {}, 5000).value ?? []).filter((row) => !row.ended).map((row) => ({
+    key: row.unit, what: ["Rollout of ", unitLink(row.unit)], state: badge(row.phase),
+    detail: `${count(row.changed)} of ${count(row.targets)} changed${row.reason && `: ${row.reason}`}`,
+  }));
+  const locks = (ask("lock.status", {}, 5000).value ?? []).flatMap(({ group, holders, queue }) => holders.map((holder) => ({
+    key: `${group} ${holder.machine}`, what: [`Lock ${group}, held by `, machineLink(holder.machine)],
+    state: holder.overdue ? badge("overdue", "bad") : badge("held", "busy"),
+    detail: [holder.reason, queue.length && `${count(queue.length)} waiting`].filter(Boolean).join("; "),
+  })));
+  const rows = [...rollouts, ...locks];
+  return rows.length > 0 && panel("Under way", table(rows.slice(0, 50), (row) => row.key, [
+    ["What", (row) => row.what, "tight"], ["State", (row) => row.state, "tight"], ["Detail", (row) => row.detail, "text"],
+  ]));
+}
+
+export function overview() {
+  const troubles = askTroubles(), cluster = askCluster();
+  const apps = ask("app.list", {}, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
+  const current = troubles.value?.troubles ?? [];
+  const isPast = (event) => !current.some(({ unit, name, since }) =>
+    [unit, name].includes(event.unit || event.app || event.machine) && event.time >= (since ?? 0) - 60);
+  return [
+    heading("Overview", { about: current.length > 0 && `${plural(current.length, "problem")} ${current.length > 1 ? "need" : "needs"} attention` }),
+    trouble(troubles),
+    h("div", { class: "tiles" },
+      tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
+      tile("units", "Units", units, ({ counts }) => share(counts, "active")),
+      tile("machines", "Machines", machines, ({ counts }) => share(counts, "ready")),
+      tile("machines", "Quorum", cluster, quorum)),
+    underWay(),
+    pastTrouble("Earlier trouble", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other trouble in the last 24 hours." }),
+    apps.value?.length > 0 && panel("Applications",
+      loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),
+    panel("Machines", loaded(machines, ({ rows }) => machineTable(rows, cluster.value?.leader)), link(address("machines"), "All machines")),
+  ];
+}

@@ -1,0 +1,41 @@
+// How requests reach units: routes, certificates, and the addresses of services.
+
+import { ask } from "../core/queries.js";
+import { searched, searchField } from "../parts/filters.js";
+import { heading, loaded, machineLink, mono, NOTHING, notice, panel, tabs, toolbar } from "../parts/layout.js";
+import { CERTIFICATE_COLUMNS, ROUTE_COLUMNS } from "../parts/resources.js";
+import { badge } from "../parts/states.js";
+import { pagedTable } from "../parts/table.js";
+import { troublesOf } from "../parts/troubles.js";
+
+const EVERY_MS = 5000;
+
+const SERVICE_COLUMNS = [
+  ["Service", (row) => row.service, "name"],
+  ["Address", (row) => (row.address ? mono(row.address) : NOTHING)],
+  ["Healthy", ({ endpoints }) => `${endpoints.filter(({ healthy }) => healthy).length} / ${endpoints.length}`, "number"],
+];
+const PROXY_COLUMNS = [
+  ["Machine", (row) => machineLink(row.machine), "tight name"],
+  ["State", (row) => badge(row.state), "tight"],
+  ["Problem", (row) => row.problem, "text"],
+];
+
+const listing = (verb, label, rowsOf, keyOf, columns) => () => [
+  toolbar(searchField(`Find a ${label}`)),
+  panel("", loaded(ask(verb, {}, EVERY_MS), (answer) => pagedTable(searched(rowsOf(answer), keyOf), keyOf, columns, `No ${label}s.`))),
+];
+
+export function routes() {
+  return [
+    heading("Routes"),
+    ask("ingress.list", {}, EVERY_MS).value?.enabled === false && notice("off", "The ingress is disabled. 'argosy ingress enable' starts it."),
+    troublesOf(({ subject }) => ["route", "certificate"].includes(subject)),
+    tabs({
+      routes: listing("ingress.list", "route", (answer) => answer.routes, (row) => row.route, ROUTE_COLUMNS),
+      certificates: listing("certificate.list", "certificate", (rows) => rows, (row) => `${row.certificate} ${row.name}`, CERTIFICATE_COLUMNS),
+      services: listing("service.list", "service", (rows) => rows, (row) => row.service, SERVICE_COLUMNS),
+      ingress: listing("ingress.list", "machine", (answer) => answer.machines, (row) => row.machine, PROXY_COLUMNS),
+    }),
+  ];
+}

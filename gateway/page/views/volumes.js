@@ -1,0 +1,48 @@
+// The list of volumes, and one of them with its backups.
+
+import { may } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { quoted } from "../core/format.js";
+import { ask } from "../core/queries.js";
+import { address } from "../core/route.js";
+import { command } from "../parts/copy.js";
+import { searched, searchField } from "../parts/filters.js";
+import { ago, at, empty, heading, link, loaded, mono, panel, toolbar } from "../parts/layout.js";
+import { VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { pagedTable, table } from "../parts/table.js";
+import { troublesOf } from "../parts/troubles.js";
+
+/** Listing backups runs restic on the volume's machine. */
+const BACKUPS_MS = 300000;
+
+export function volumes() {
+  return [
+    heading("Volumes"),
+    troublesOf(({ subject }) => subject === "volume"),
+    toolbar(searchField("Find a volume")),
+    panel("", loaded(ask("volume.list"), (rows) => pagedTable(searched(rows, volumeKey), volumeKey, VOLUME_COLUMNS, "No volumes."))),
+  ];
+}
+
+function backups(name) {
+  if (!may("volume.backups")) return empty("Administrators see the backups in 'argosy console'.");
+  const query = ask("volume.backups", { volume: name }, BACKUPS_MS);
+  if (query.error?.code === "missing") {
+    return h("div", { class: "empty" }, h("p", null, "No backups of this volume are set up."), command(`argosy volume backup ${quoted(name)} REPOSITORY`));
+  }
+  return loaded(query, (rows) => pagedTable([...rows].reverse(), (row) => row.id, [
+    ["Backup", (row) => mono(row.id.slice(0, 8)), "tight"],
+    ["Made", (row) => at(row.time), "text"],
+    ["Age", (row) => ago(row.time), "number"],
+  ], "The repository has no backup of this volume yet."));
+}
+
+export function volume({ name }) {
+  return [
+    heading(name, { above: [link(address("volumes"), "Volumes")] }),
+    troublesOf((trouble) => trouble.subject === "volume" && trouble.name === name),
+    panel("", loaded(ask("volume.list"), (rows) =>
+      table(rows.filter((row) => row.volume === name), volumeKey, VOLUME_COLUMNS, "No machine has this volume."))),
+    panel("Backups", backups(name)),
+  ];
+}
