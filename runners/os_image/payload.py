@@ -15,6 +15,8 @@ HOME = "usr/lib/argosy"
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: Files of an installed package that only make sense where it is installed.
 _LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json", "RECORD", "REQUESTED"}
+#: Of these packages Argosy needs only the files that match, and not what they require.
+_PARTLY = {"plotly": re.compile(r"plotly/(__init__\.py|package_data/plotly\.min\.js)$|plotly-[^/]*\.dist-info/")}
 #: What Terraform leaves among the examples of a source tree; it may contain secrets.
 _TERRAFORM_STATE = re.compile(r"/\.terraform|\.tfstate|\.tfvars")
 #: A requirement of a package: its name, and the condition under which it is needed.
@@ -63,9 +65,9 @@ def _installed_files(package: str) -> Iterator[tuple[str, Path]]:
         seen.add(name)
         found = metadata.distribution(name)
         for file in found.files or []:
-            if not _LEFT_OUT & {*file.parts, file.suffix}:
+            if not _LEFT_OUT & {*file.parts, file.suffix} and (name not in _PARTLY or _PARTLY[name].match(str(file))):
                 yield str(file), Path(str(found.locate_file(file)))
-        left += _requirements(found)
+        left += () if name in _PARTLY else _requirements(found)
     if '"editable": true' in (metadata.distribution(package).read_text("direct_url.json") or ""):
         root = Path(__file__).parents[2]
         for name in PACKAGES:

@@ -32,7 +32,7 @@ function backups(name) {
   }
   return loaded(query, (rows) => pagedTable([...rows].reverse(), (row) => row.id, [
     ["Backup", (row) => mono(row.id.slice(0, 8)), "tight"],
-    ["Made", (row) => at(row.time), "text"],
+    ["Made", (row) => [at(row.time), row.is_complete === false && h("p", { class: "problem" }, "Some files could not be read")], "text"],
     ["Age", (row) => ago(row.time), "number"],
   ], "The repository has no backup of this volume yet."));
 }
