@@ -5,6 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 _OF_STATE = {"failed": 0, "unknown": 1, "activating": 2, "deactivating": 2, "reloading": 2, "inactive": 3, "active": 4}
+#: What pages of units are ordered, filtered and counted by; the most urgent first.
+UNIT_STATES = ("failed", "failing", "waiting", "starting", "inactive", "active", "completed")
+
+
+def unit_state(active: str, health: str, waits: bool, completed: bool) -> str:
+    """One of :data:`UNIT_STATES`; ``starting`` also stands for stopping and reloading."""
+    if completed:
+        return "completed"
+    if active == "failed":
+        return "failed"
+    if health == "failing":
+        return "failing"
+    if waits:
+        return "waiting"
+    return active if active in ("active", "inactive") else "starting"
 
 
 def severity(active: str, health: str, waits: bool, completed: bool = False) -> int:

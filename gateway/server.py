@@ -22,6 +22,7 @@ from .http.request import Request
 from .http.tls import TlsAddresses
 from .listener import ListeningActor
 from .policy import FleetAccess
+from .public_views import PublicViews
 from .settings import ApiSettings
 from .v2.admin import AdminRequest
 from .v2.keys import Keys
@@ -59,7 +60,8 @@ class Gateway(ListeningActor):
         if fleet is not None:
             refusal = self.backend.policy.administrators_only
             self._fleet_api = fleet_api.FleetApi(fleet.control, fleet_api.Stops(loop.time), refusal)
-            self._page = web.Page(self.backend, fleet.control, web.OverviewCache(fleet.control, loop.time))
+            overview, views = web.OverviewCache(fleet.control, loop.time), PublicViews(fleet.control, loop.time)
+            self._page = web.Page(self.backend, fleet.control, overview, views)
 
     def on_start(self) -> None:
         """Open the sockets, and follow restarts of the Raft peer."""

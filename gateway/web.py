@@ -1,6 +1,6 @@
 """The web page of a host: a read-only overview of the fleet.
 
-The page is three files beside this module, and asks for what it shows once a second.  Reading is
+The page is the console's, with only the verbs of :mod:`.public_views`.  Reading is
 for everybody who reaches the port, as with fleet's API; with authentication on, for its users.
 Logs and contents of units are not shown here: they may hold secrets.
 """
@@ -12,7 +12,6 @@ import json
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from importlib.resources import files
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -23,11 +22,16 @@ from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import unit as unit_verbs
 from fleet.severity import severity, up_and_wanted
+from fleet.version import VERSION
 from kernel.address import Address
-from kernel.errors import code_of, outcome_of
+from kernel.errors import BadRequest, code_of, outcome_of
 
+from . import page_calls, page_files, public_views
 from .backend import Backend
 from .http.request import Request
+from .page_calls import Reply
+from .page_files import HEADERS
+from .public_views import PublicViews
 from .v2.keys import identify
 
 #: Seconds for which one overview is served to all clients.
@@ -43,20 +47,6 @@ PARTS = {
     "units": unit_verbs.LIST(),
     "locks": lock_verbs.STATUS(),
     "rollouts": deploy_verbs.ROLLOUTS(),
-}
-_ASSETS = {
-    "/": ("index.html", "text/html; charset=utf-8"),
-    "/ui/page.css": ("page.css", "text/css; charset=utf-8"),
-    "/ui/page.js": ("page.js", "text/javascript; charset=utf-8"),
-    "/ui/icon.svg": ("icon.svg", "image/svg+xml"),
-}
-#: Nothing from elsewhere, nothing inline, in no other page's frame.
-_HEADERS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-    "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "no-referrer",
-    "Cache-Control": "no-cache",
 }
 #: What of a unit's row the page shows; ages and process ids would make every overview differ.
 _SHOWN = (
@@ -160,6 +150,7 @@ class Page:
     backend: Backend
     control: Address
     overview: OverviewCache
+    views: PublicViews
 
 
 class PageRequest:
@@ -182,10 +173,12 @@ class PageRequest:
             self._text(401, "a user's name and password are needed", {"WWW-Authenticate": 'Basic realm="Argosy"'})
             return
         path = self.request.path
-        asset = _ASSETS.get(path)
-        if asset is not None:
-            name, kind = asset
-            self.request.answer(200, (files(__package__) / "page" / name).read_bytes(), kind, _HEADERS)
+        if file := page_files.find(path, "index.html"):
+            page_files.serve(self.request, file, HEADERS)
+        elif path == "/ui/v1/session":
+            self._page.views.get(cluster_verbs.STATUS(), self._session)
+        elif path == "/ui/v1/call":
+            self._call()
         elif path == "/ui/v1/overview":
             self._page.overview.get(self._overview)
         elif path == "/ui/v1/events":
@@ -195,11 +188,29 @@ class PageRequest:
         else:
             self._text(404, "no such page; the web page is at /")
 
+    def _session(self, status: Reply) -> None:
+        """What the console says about its caller, for a visitor."""
+        cluster = json.loads(status.body).get("name", "")
+        visitor = {"name": "", "role": "public", "units": [], "applications": [], "verbs": sorted(public_views.VERBS)}
+        self._json({**visitor, "cluster": cluster, "context": "", "version": VERSION})
+
+    def _call(self) -> None:
+        """``?verb=VERB&arguments=JSON``."""
+        try:
+            command = page_calls.read_query(self._argument("verb"), self._argument("arguments"))
+        except BadRequest as error:
+            self._reply(page_calls.failure(error))
+        else:
+            self._page.views.get(command, self._reply)
+
+    def _reply(self, reply: Reply) -> None:
+        self.request.answer(reply.status, reply.body, headers=HEADERS)
+
     def _overview(self, body: bytes, tag: str) -> None:
         if self.request.header("if-none-match") == tag:
-            self.request.answer(304, b"", "", {**_HEADERS, "ETag": tag})
+            self.request.answer(304, b"", "", {**HEADERS, "ETag": tag})
         else:
-            self.request.answer(200, body, headers={**_HEADERS, "ETag": tag})
+            self.request.answer(200, body, headers={**HEADERS, "ETag": tag})
 
     def _events(self) -> None:
         """``?since=REVISION``: what happened after it; without it the latest events."""
@@ -241,7 +252,7 @@ class PageRequest:
         self._text(outcome_of(error).http, str(error) or code_of(error))
 
     def _json(self, value: object) -> None:
-        self.request.answer(200, json.dumps(value, separators=(",", ":")).encode(), headers=_HEADERS)
+        self.request.answer(200, json.dumps(value, separators=(",", ":")).encode(), headers=HEADERS)
 
     def _text(self, status: int, text: str, headers: dict[str, str] | None = None) -> None:
-        self.request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", {**_HEADERS, **(headers or {})})
+        self.request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", {**HEADERS, **(headers or {})})

@@ -7,6 +7,10 @@ from typing import ClassVar
 from msgspec import Struct
 
 from fleet.unitfile.dropins import Origins, merge
+from kernel.errors import BadRequest
+
+#: The most entries on a page of a listing, and the longest text to search for.
+PAGE_MAX, SEARCH_CHARS_MAX = 500, 256
 
 
 class Arguments(Struct, frozen=True, omit_defaults=True):
@@ -109,3 +113,23 @@ class MachineArguments(Arguments, frozen=True):
     """A command about one machine, by its name, its id or a unique prefix of its id."""
 
     machine: str
+
+
+class PageArguments(Arguments, frozen=True):
+    """``limit`` entries of a listing from ``offset`` on, of those in a ``state`` that have ``search`` in their name."""
+
+    search: str = ""
+    state: str = ""
+    offset: int = 0
+    limit: int = 100
+
+    def check(self, states: tuple[str, ...]) -> None:
+        """Raise :class:`BadRequest` if an argument is out of range."""
+        if not 0 <= self.limit <= PAGE_MAX:
+            raise BadRequest(f"limit: 0 to {PAGE_MAX}, not {self.limit}")
+        if self.offset < 0:
+            raise BadRequest(f"offset: 0 or more, not {self.offset}")
+        if len(self.search) > SEARCH_CHARS_MAX:
+            raise BadRequest(f"search: at most {SEARCH_CHARS_MAX} characters, not {len(self.search)}")
+        if self.state and self.state not in states:
+            raise BadRequest(f"state: one of {', '.join(states)}, not {self.state[:40]!r}")

@@ -21,7 +21,7 @@ import msgspec
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Store
-from fleet.records import Role
+from fleet.records import Access, Role
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 from kernel.task import Wait
@@ -30,7 +30,7 @@ from transport.router import Router
 from ..ports import Ports
 from ..replica.messages import Propose, Query, ReplicaStatus, Status
 from ..store_client import StoreClient
-from .access import Principal
+from .access import ADMINISTRATOR, Principal
 from .arguments import Arguments
 from .audit import Logged
 from .command import Command
@@ -106,6 +106,11 @@ class Call:
     def caller(self) -> str:
         """The name of who sent the command."""
         return self._who.name if self._who is not None else "a host"
+
+    @property
+    def access(self) -> Access:
+        """The caller's role, and an operator's units."""
+        return self._who.access if self._who is not None else ADMINISTRATOR
 
     @property
     def applications(self) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -112,6 +113,7 @@ class FleetMirror:
         self._clock = clock
         self._mirrors: dict[bytes, Mirror] = {}
         self._by_unit = {PLACES: UnitKeys(), STATES: UnitKeys()}
+        self._on_machine = {PLACES: Counter[str](), STATES: Counter[str]()}  # the number of keys
         self._stored: StoredUnits | None = None  # made when first asked for, and again when aliases change
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
         self._indexes: dict[object, Index] = {}
@@ -127,7 +129,7 @@ class FleetMirror:
 
     def _on_reset(self, prefix: bytes, items: dict[bytes, Item]) -> None:
         if prefix in self._by_unit:
-            self._by_unit[prefix] = UnitKeys()
+            self._by_unit[prefix], self._on_machine[prefix] = UnitKeys(), Counter()
             for key in items:
                 self._index(prefix, key, True)
         if prefix == UNITS:
@@ -137,7 +139,7 @@ class FleetMirror:
         self._plan_check()
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
-        if item is None or before is None:
+        if (item is None) != (before is None):
             self._index(prefix, key, item is not None)
         if prefix == UNITS and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
             self._stored = None
@@ -154,8 +156,9 @@ class FleetMirror:
     def _index(self, prefix: bytes, key: bytes, exists: bool) -> None:
         """Keep the keys of a unit together: listings ask about each of thousands of units."""
         if prefix in self._by_unit:
-            keys, unit = self._by_unit[prefix], names_in(prefix, key)[1]
+            keys, (machine, unit) = self._by_unit[prefix], names_in(prefix, key)
             (keys.add if exists else keys.remove)(unit, key)
+            self._on_machine[prefix][machine] += 1 if exists else -1
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -312,9 +315,15 @@ class FleetMirror:
             out[unit, machine] = self._record(StateRecord, key, item)
         return out
 
-    def states_of(self, unit: str) -> dict[str, StateRecord]:
-        """The state of one unit, by machine."""
-        items, keys = self.items(STATES), self._by_unit[STATES].of(unit)
+    def _keys_of(self, prefix: bytes, unit: str, on: str) -> tuple[bytes, ...]:
+        if not on:
+            return self._by_unit[prefix].of(unit)
+        key = key_of(prefix, on, unit)
+        return (key,) if key in self.items(prefix) else ()
+
+    def states_of(self, unit: str, on: str = "") -> dict[str, StateRecord]:
+        """The state of one unit, by machine; ``on``: only on that machine."""
+        items, keys = self.items(STATES), self._keys_of(STATES, unit, on)
         return {names_in(STATES, key)[0]: self._record(StateRecord, key, items[key]) for key in keys}
 
     def has_state(self, unit: str) -> bool:
@@ -330,14 +339,22 @@ class FleetMirror:
         keys = self._by_unit[PLACES]
         return {unit: [names_in(PLACES, key)[0] for key in keys.of(unit)] for unit in keys}
 
-    def placements_of(self, unit: str) -> dict[str, PlaceRecord]:
-        """The placements of one unit, by machine."""
-        items, keys = self.items(PLACES), self._by_unit[PLACES].of(unit)
+    def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
+        """The placements of one unit, by machine; ``on``: only on that machine."""
+        items, keys = self.items(PLACES), self._keys_of(PLACES, unit, on)
         return {names_in(PLACES, key)[0]: self._record(PlaceRecord, key, items[key]) for key in keys}
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""
         return [names_in(prefix, key)[0] for prefix, keys in self._by_unit.items() for key in keys.of(unit)]
+
+    def count_placed(self, machine: str) -> int:
+        """The number of units that are placed on a machine."""
+        return self._on_machine[PLACES][machine]
+
+    def has_units(self, machine: str) -> bool:
+        """Whether any unit is placed on a machine, or still stopping there."""
+        return any(counts[machine] for counts in self._on_machine.values())
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -41,6 +42,13 @@ class HttpServer(Clients):
 
         server = await loop.create_server(accept, host, port, reuse_address=True, backlog=backlog)
         self._servers.append(server)
+        if self._ticking is None:
+            self._tick()
+
+    async def listen_with(self, listening: socket.socket, accept: Callable[[], asyncio.Protocol]) -> None:
+        """Serve a bound socket through a protocol that decides which clients get a :class:`Connection`."""
+        loop = asyncio.get_running_loop()
+        self._servers.append(await loop.create_server(accept, sock=listening))
         if self._ticking is None:
             self._tick()
 

@@ -13,11 +13,11 @@ from fleet.unitfile import names, parser, timer
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 
-from ..arguments import UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs.unit import ExplainArguments
 from .edits import finished_run, is_timer
-from .snapshots import take_snapshot
+from .snapshots import take_part, take_snapshot
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
@@ -35,10 +35,17 @@ class Explanation(Struct):
     machines: dict[str, str] = {}
 
 
-async def why(call: Call, args: UnitArguments) -> Explanation:
+async def why(call: Call, args: ExplainArguments) -> Explanation:
     """Why a unit is where it is."""
-    unit = call.fleet.known_unit(args.unit)
-    return explain(call.fleet, unit, await take_snapshot(call))
+    fleet = call.fleet
+    unit = fleet.known_unit(args.unit)
+    if args.brief:
+        snapshot = await take_part(call, fleet.placements_of(unit), [unit])
+        record = fleet.unit(unit)
+        is_placed = not snapshot.machines.keys().isdisjoint(fleet.placements_of(unit))
+        if record is None or is_placed or _why_not_wanted(fleet, unit, record) or finished_run(fleet, unit, record):
+            return Explanation(unit, explain(fleet, unit, snapshot).reason)
+    return explain(fleet, unit, await take_snapshot(call))
 
 
 def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:

@@ -11,8 +11,9 @@ from fleet.records import SECRETS
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 
+from ..arguments import PAGE_MAX
 from ..call import Call
-from ..verbs.kv import DeleteArguments, GetArguments, ListKeysArguments, PutArguments, WatchArguments
+from ..verbs.kv import BrowseArguments, DeleteArguments, GetArguments, ListKeysArguments, PutArguments, WatchArguments
 
 #: Largest value and key an operator may write, in bytes.
 VALUE_BYTES_MAX = 1536 * 1024
@@ -92,6 +93,55 @@ async def list_keys(call: Call, args: ListKeysArguments) -> KeyList:
         return KeyList(store.revision, [_shown(key, item) for key, item in found if not _is_hidden(key, prefix)])
 
     return await call.read(read, not args.local)
+
+
+class FolderEntry(Struct):
+    """A key without its value; or a folder, which stands for all keys that begin with ``key``."""
+
+    key: str
+    folder: bool
+    bytes: int = 0
+    mod_revision: int = 0
+    lease: int = 0
+
+
+class Folder(Struct):
+    """A page of entries; ``next`` is empty on the last one."""
+
+    items: list[FolderEntry]
+    next: str
+
+
+async def browse(call: Call, args: BrowseArguments) -> Folder:
+    """One level of the keys, with ``/`` as the separator, and without Argosy's own; an entry costs one lookup."""
+    if not 1 <= args.limit <= PAGE_MAX:
+        raise BadRequest(f"limit: 1 to {PAGE_MAX}, not {args.limit}")
+    prefix = _checked(args.prefix) if args.prefix else b""
+    try:
+        start = max(prefix, bytes.fromhex(args.after))  # a key need not be text
+    except ValueError:
+        raise BadRequest("after: the value of 'next' in the previous page") from None
+
+    def read(store: Store) -> Folder:
+        at, end = start, prefix_end(prefix) if prefix else b""
+        entries: list[FolderEntry] = []
+        while found := store.range(at, end, 0, 1):
+            key, item = found[0]
+            if key.startswith(OWN_PREFIX):
+                at = prefix_end(OWN_PREFIX)
+            elif len(entries) == args.limit:
+                return Folder(entries, key.hex())
+            elif (slash := key.find(b"/", len(prefix))) >= 0:
+                entries.append(FolderEntry(key[: slash + 1].decode("utf-8", "replace"), True))
+                at = prefix_end(key[: slash + 1])
+            else:
+                entries.append(
+                    FolderEntry(key.decode("utf-8", "replace"), False, len(item.value), item.mod, item.lease)
+                )
+                at = key + b"\0"
+        return Folder(entries, "")
+
+    return await call.read(read, linearizable=False)
 
 
 class KeyEvent(KeyValue):

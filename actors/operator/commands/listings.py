@@ -22,11 +22,10 @@ from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
 from ..verbs import unit as unit_verbs
-from ..verbs.unit import RecordsArguments
+from ..verbs.unit import ExplainArguments, RecordsArguments
 from .edits import is_timer
-from .explanations import Explanation, explain
+from .explanations import Explanation, why
 from .logs import LogReply, LogRow
-from .snapshots import take_snapshot
 
 #: The most requests to machines for one ``unit status``.
 STATUS_SOURCES_MAX = 40
@@ -71,7 +70,11 @@ def list_units(call: Call, _: Arguments) -> list[UnitRow]:
 def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
     """One row for each unit and machine."""
     completion = Completion(fleet)
-    found = [row for unit in units for row in _rows_of(fleet, unit, completion)]
+    return as_seen(fleet, [row for unit in units for row in rows_of(fleet, unit, completion)])
+
+
+def as_seen(fleet: FleetMirror, found: list[UnitRow]) -> list[UnitRow]:
+    """Add the age of the mirrors to rows; their states are unknown if those are outdated."""
     for row in found:
         row.last_seen_s = fleet.last_seen_s
         if fleet.is_outdated and row.machine:
@@ -79,14 +82,15 @@ def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
     return found
 
 
-def _rows_of(fleet: FleetMirror, unit: str, completion: Completion) -> list[UnitRow]:
+def rows_of(fleet: FleetMirror, unit: str, completion: Completion, on: str = "") -> list[UnitRow]:
+    """The rows of a unit as they are stored; ``on``: only that of the machine with this id."""
     record = fleet.unit(unit) or UnitRecord("", "", Desired.INACTIVE)
-    states = fleet.states_of(unit)
+    states = fleet.states_of(unit, on)
     found = [_row(fleet, unit, machine, record, state) for machine, state in states.items()]
     for row, state in zip(found, states.values(), strict=True):
         row.completed = completion.is_completed(unit, record, state)
     found.sort(key=lambda row: row.machine)
-    for machine in sorted(fleet.placements_of(unit).keys() - states.keys()):
+    for machine in sorted(fleet.placements_of(unit, on).keys() - states.keys()):
         found.append(UnitRow(unit, fleet.machine_name(machine), record.desired, hash=record.hash))
     if not found:
         found = [UnitRow(unit, "", record.desired, hash=record.hash)]
@@ -275,12 +279,12 @@ class UnitStatus(Struct):
     log: list[LogRow]
 
 
-async def show_status(call: Call, args: UnitArguments) -> UnitStatus:
+async def show_status(call: Call, args: ExplainArguments) -> UnitStatus:
     """A unit's rows, reason, history, processes and last log lines."""
     fleet = call.fleet
     unit = fleet.known_unit(args.unit)
     found = await _status_rows(call, unit)
-    status = UnitStatus(unit, found, explain(fleet, unit, await take_snapshot(call)), _history(fleet, unit), [], [])
+    status = UnitStatus(unit, found, await why(call, args), _history(fleet, unit), [], [])
     log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES), unit_verbs.PROCESSES_HERE(unit)
     asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
     answers = await call.on_all(asked)

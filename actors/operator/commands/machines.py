@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Callable
 
 from msgspec import UNSET, Struct, UnsetType
@@ -26,7 +25,7 @@ from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
-from .snapshots import take_snapshot
+from .snapshots import take_part, units_on
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -84,19 +83,21 @@ class MachineDetails(MachineRow, kw_only=True):
 
 async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
     """All machines, by name."""
+    return sorted(await rows(call, call.fleet.machines()), key=lambda row: row.name)
+
+
+async def rows(call: Call, records: dict[str, MachineRecord]) -> list[MachineRow]:
+    """The rows of these machines, in their order."""
     fleet = call.fleet
     try:
         voters = set((await call.status()).voters)
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
-    records = fleet.machines()
     found = await conditions(call, records, _members(fleet, records))
-    units = Counter(machine for placed_on in fleet.machines_by_unit().values() for machine in placed_on)
-    rows = [
-        _row(fleet, machine, record, machine in voters, units[machine], found[machine])
+    return [
+        _row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine])
         for machine, record in records.items()
     ]
-    return sorted(rows, key=lambda row: row.name)
 
 
 def _members(fleet: FleetMirror, records: dict[str, MachineRecord]) -> list[str]:
@@ -154,19 +155,21 @@ def state_of(fleet: FleetMirror, machine: str) -> str:
         return "unknown"
     if order.drain is None:
         return "ready"
-    return "draining" if fleet.units_on(machine) else "drained"
+    return "draining" if fleet.has_units(machine) else "drained"
 
 
 async def show(call: Call, args: MachineArguments) -> MachineDetails:
     """One machine."""
-    fleet, snapshot = call.fleet, await take_snapshot(call)
+    fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     record = fleet.machines()[machine]
+    units = sorted(await units_on(call, machine))
+    snapshot = await take_part(call, [machine], units)
     found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
     if machine not in found:
         raise Missing(f"machine {record.name} has just been removed")
     drain = fleet.orders(machine).drain
-    running = sorted(unit for unit, placed_on in fleet.machines_by_unit().items() if machine in placed_on)
+    running = [unit for unit in units if fleet.placements_of(unit, machine)]
     cpus, memory = snapshot.reserved(machine)
     details = MachineDetails(
         **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])) | {"cpus": record.cpus},
@@ -182,7 +185,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     )
     if drain is not None:
         details.drain_reason, details.drain_deadline = drain.reason, drain.deadline
-        details.leaving = sorted(fleet.units_on(machine))
+        details.leaving = units
     return details
 
 

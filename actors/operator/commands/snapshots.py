@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+
+from brain.store import Item
+from fleet.records import MACHINES, MOVES, PLACES, STATES, key_of, names_in
 from fleet.scheduling.placement import Placements
 
 from ...leader.inventory import placements
 from ..call import Call
 from ..pace import Pace
+
+#: The keys that are compared in one turn.
+TURN_KEYS = 100_000
 
 
 async def take_snapshot(call: Call) -> Placements:
@@ -24,3 +31,38 @@ async def take_snapshot(call: Call) -> Placements:
         for unit in stored
     }
     return placements(fleet.items, specs, fleet.wall())
+
+
+async def units_on(call: Call, machine: str) -> set[str]:
+    """Like :meth:`FleetMirror.units_on`, in short turns."""
+    found = set()
+    for prefix in (PLACES, STATES):
+        keys, start = list(call.fleet.items(prefix)), key_of(prefix, machine, "")
+        for at in range(0, len(keys), TURN_KEYS):
+            if at:
+                await call.actor.sleep(0)
+            found |= {names_in(prefix, key)[1] for key in keys[at : at + TURN_KEYS] if key.startswith(start)}
+    return found
+
+
+async def take_part(call: Call, machines: Iterable[str], units: Iterable[str]) -> Placements:
+    """A snapshot of only these machines and units; its cost does not depend on the others."""
+    fleet, pace = call.fleet, Pace(call.actor)
+    specs = {}
+    for unit in units:
+        stored = fleet.stored_units()
+        if unit in stored:
+            specs[unit] = stored.spec(unit)
+            await pace.spend(stored.size(unit))
+    machines = list(machines)
+    names = {MACHINES: [(machine,) for machine in machines], MOVES: []}
+    pairs = [(machine, unit) for machine in machines for unit in specs]
+
+    def items(prefix: bytes) -> Mapping[bytes, Item]:
+        known = fleet.items(prefix)
+        wanted = pairs if prefix in (PLACES, STATES) else names.get(prefix)
+        if wanted is None:
+            return known
+        return {key: known[key] for name in wanted if (key := key_of(prefix, *name)) in known}
+
+    return placements(items, specs, fleet.wall())

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+from typing import Any
+
+from msgspec import Struct
 
 from kernel.errors import BadRequest
 
@@ -45,7 +48,38 @@ class AuditLogArguments(Arguments, frozen=True):
     refused: bool = True
 
 
+class WhoamiArguments(Arguments, frozen=True):
+    """``verbs``: those that the caller would like to use."""
+
+    verbs: list[str] = []
+
+
+class Caller(Struct):
+    """The answer to ``access.whoami``; ``units`` and ``applications`` are an operator's."""
+
+    name: str
+    role: str
+    units: list[str]
+    applications: list[str]
+    verbs: list[str]
+
+
+class Intent(Struct, frozen=True):
+    """A command that the caller might send."""
+
+    verb: str
+    arguments: dict[str, Any] = {}
+
+
+class CheckArguments(Arguments, frozen=True):
+    """The commands to check against the caller's role."""
+
+    commands: list[Intent]
+
+
 GRANT = Verb("access.grant", GrantArguments)
 REVOKE = Verb("access.revoke", NameArguments)
 LIST = Verb("access.list", Arguments)
 LOG = Verb("access.log", AuditLogArguments)
+WHOAMI = Verb("access.whoami", WhoamiArguments)
+CHECK = Verb("access.check", CheckArguments)

@@ -23,6 +23,14 @@ class ListKeysArguments(Arguments, frozen=True):
     local: bool = False
 
 
+class BrowseArguments(Arguments, frozen=True):
+    """The keys and folders directly below ``prefix``; ``after``: ``next`` of the previous page."""
+
+    prefix: str = ""
+    after: str = ""
+    limit: int = 100
+
+
 class WatchArguments(Arguments, frozen=True):
     """A key or a ``prefix``, the first ``revision`` (0: the next one), and the seconds to ``wait`` for an event."""
 
@@ -49,6 +57,7 @@ class DeleteArguments(Arguments, frozen=True):
 
 GET = Verb("kv.get", GetArguments)
 LIST = Verb("kv.ls", ListKeysArguments)
+BROWSE = Verb("kv.browse", BrowseArguments)
 WATCH = Verb("kv.watch", WatchArguments)
 PUT = Verb("kv.put", PutArguments)
 DELETE = Verb("kv.del", DeleteArguments)

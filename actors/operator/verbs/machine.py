@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..arguments import Arguments, MachineArguments
+from ..arguments import Arguments, MachineArguments, PageArguments
 from ..verb import Verb
 
 #: Seconds after which a drain stops the remaining units, by default.
@@ -34,6 +34,7 @@ class MetadataArguments(MachineArguments, frozen=True):
 
 
 LIST = Verb("machine.list", Arguments)
+PAGE = Verb("machine.page", PageArguments)
 SHOW = Verb("machine.show", MachineArguments)
 DRAIN = Verb("machine.drain", DrainArguments)
 UNDRAIN = Verb("machine.undrain", MachineArguments)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..arguments import Arguments, FilesArguments, UnitArguments, UnitsArguments
+from ..arguments import Arguments, FilesArguments, PageArguments, UnitArguments, UnitsArguments
 from ..verb import Verb
 
 
@@ -22,6 +22,20 @@ class ChangeArguments(UnitsArguments, frozen=True):
     within: float = 60.0
     no_block: bool = False
     report: bool = False
+
+
+class UnitPageArguments(PageArguments, frozen=True):
+    """Only the units of an application, those on a machine, or one ``unit``; a template stands for its instances."""
+
+    unit: str = ""
+    app: str = ""
+    machine: str = ""
+
+
+class ExplainArguments(UnitArguments, frozen=True):
+    """``brief``: for a unit on a live machine, omit what all machines say about it, which costs a look at the fleet."""
+
+    brief: bool = False
 
 
 class RecordsArguments(Arguments, frozen=True):
@@ -96,12 +110,13 @@ RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments)
 RELOAD_HERE = Verb("host.reload", UnitArguments)
 LIST = Verb("unit.list", Arguments)
+PAGE = Verb("unit.page", UnitPageArguments)
 FILES = Verb("unit.files", Arguments)
 HISTORY = Verb("unit.history", UnitArguments)
-WHY = Verb("unit.why", UnitArguments)
+WHY = Verb("unit.why", ExplainArguments)
 CAT = Verb("unit.cat", UnitArguments)
 RECORDS = Verb("unit.records", RecordsArguments)
-STATUS = Verb("unit.status", UnitArguments)
+STATUS = Verb("unit.status", ExplainArguments)
 PROCESSES_HERE = Verb("host.processes", UnitArguments)
 LOGS = Verb("unit.logs", LogsArguments)
 LOG_HERE = Verb("host.log", LogArguments)

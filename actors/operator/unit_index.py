@@ -1,0 +1,90 @@
+"""The names of all units by state and by application, so that a page of them costs the same in any fleet.
+
+The index exists only while somebody asks for pages.  A change merely marks its unit; the next page rereads that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import NamedTuple
+
+from sortedcontainers import SortedList
+
+from fleet.records import DONE, PLACES, STATES, TIMERS, UNITS, name_in, names_in
+from fleet.severity import UNIT_STATES
+
+from .fleet_mirror import FleetMirror
+
+#: Seconds for which the index follows changes after its last use.
+KEPT_S = 900.0
+
+
+class Entry(NamedTuple):
+    """What the index knows of a unit."""
+
+    state: str  # one of UNIT_STATES
+    app: str
+
+
+#: Most units have the same entry as many others.
+shared_entry = lru_cache(10_000)(Entry)
+#: The records on which an entry depends.
+FOLLOWED = (UNITS, PLACES, STATES, DONE, TIMERS)
+
+
+class UnitIndex:
+    """Sorted names for each state."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget everything, until the next :meth:`use`."""
+        self.entries: dict[str, Entry] = {}
+        self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in UNIT_STATES}
+        self.by_app: dict[str, set[str]] = {}
+        self._unread: list[bytes] = []
+        self._changed: set[str] = set()
+        self._used: float | None = None
+
+    def use(self) -> None:
+        """Follow the units from now on, or for longer."""
+        if self._used is None:
+            self._unread = list(self._fleet.items(UNITS))
+        self._used = self._fleet.wall()
+
+    @property
+    def pending(self) -> int:
+        """The number of units whose entries are missing or outdated."""
+        return len(self._unread) + len(self._changed)
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Note that a record has changed."""
+        if self._used is None or prefix not in FOLLOWED:
+            return
+        if self._fleet.wall() - self._used > KEPT_S:
+            self.reset()
+            return
+        unit = names_in(prefix, key)[1] if prefix in (PLACES, STATES) else name_in(prefix, key)
+        self._changed.add(unit)
+        if unit.endswith(".timer"):  # a timer's service that has exited counts as completed
+            self._changed.add(unit.removesuffix(".timer") + ".service")
+
+    def read_next(self, entry_of: Callable[[str], Entry | None]) -> None:
+        """Bring one pending unit up to date; ``entry_of`` gives None for one that is not listed."""
+        unit = self._changed.pop() if self._changed else name_in(UNITS, self._unread.pop())
+        old, new = self.entries.get(unit), entry_of(unit)
+        if old == new:
+            return
+        if old is not None:
+            del self.entries[unit]
+            self.by_state[old.state].remove(unit)
+            if old.app:
+                self.by_app[old.app].remove(unit)
+        if new is not None:
+            self.entries[unit] = new
+            self.by_state[new.state].add(unit)
+            if new.app:
+                self.by_app.setdefault(new.app, set()).add(unit)

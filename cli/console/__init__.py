@@ -1,0 +1,1 @@
+"""The server behind ``argosy console``: it serves the web page on loopback, and calls verbs as its user."""

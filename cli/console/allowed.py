@@ -1,0 +1,86 @@
+"""The verbs that the console's page may call.  The host still checks each call against the caller's role."""
+
+from __future__ import annotations
+
+from actors.operator.access import Forbidden
+from actors.operator.command import Command
+from actors.operator.verbs import (
+    access,
+    app,
+    certificate,
+    cluster,
+    deploy,
+    figures,
+    ingress,
+    kv,
+    lock,
+    machine,
+    network,
+    release,
+    service,
+    unit,
+    volume,
+)
+from brain.store import OWN_PREFIX
+
+#: These change nothing, so they may be sent again.
+VIEWS = frozenset(
+    verb.name
+    for verb in (
+        access.CHECK,
+        access.LOG,
+        app.FAILURE_LOG,
+        app.LIST,
+        app.RELEASES,
+        app.STATUS,
+        certificate.LIST,
+        cluster.EVENTS,
+        cluster.STATUS,
+        deploy.ROLLOUTS,
+        deploy.VERSIONS,
+        figures.SERIES,
+        ingress.LIST,
+        kv.BROWSE,
+        kv.GET,
+        lock.STATUS,
+        machine.PAGE,
+        machine.SHOW,
+        network.STATUS,
+        release.STATUS,
+        service.LIST,
+        unit.CAT,
+        unit.HISTORY,
+        unit.LOGS,
+        unit.PAGE,
+        unit.STATUS,
+        unit.WHY,
+        volume.BACKUPS,
+        volume.LIST,
+    )
+)
+#: None of these takes a file or a command to run.
+ACTIONS = frozenset(
+    verb.name
+    for verb in (
+        app.RESTART,
+        app.ROLLBACK,
+        deploy.ROLLBACK,
+        deploy.SCALE,
+        machine.DRAIN,
+        machine.UNDRAIN,
+        unit.RESTART,
+        unit.RESTART_ROLLING,
+        unit.START,
+        unit.STOP,
+    )
+)
+
+
+def check(command: Command) -> None:
+    """Raise :class:`Forbidden` unless the page may send a command."""
+    if command.verb not in VIEWS and command.verb not in ACTIONS:
+        raise Forbidden(f"the console does not offer {command.verb[:60]!r}; use the command line")
+    if command.verb == kv.GET.name and str(command.args.get("key")).startswith(OWN_PREFIX.decode()):
+        raise Forbidden(f"the console does not show Argosy's own keys, below {OWN_PREFIX.decode()}")
+    if command.verb == volume.BACKUPS.name and command.args.get("repository"):  # it would get the stored password
+        raise Forbidden("the console lists only the repository that a volume is backed up to")

@@ -1,0 +1,118 @@
+"""The console's connections to a cluster.  They move to another host when theirs dies, hangs or loses its leader."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from queue import Empty, LifoQueue
+from typing import Protocol
+
+from actors.operator.command import Command
+from actors.operator.verbs import cluster as cluster_verbs
+from kernel.errors import CodedError
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+#: Seconds that a host has to say whether it knows a leader, and for which its answer is trusted.
+PROBE_S, TRUST_S = 5.0, 2.0
+#: Seconds that a host has to answer a view, and an action.
+VIEW_S, ACTION_S = 30.0, 70.0
+
+
+class Client(Protocol):
+    """A connection to one host."""
+
+    def ask(self, message: Command, timeout: float) -> object:
+        """Execute a command; raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``."""
+
+    def close(self) -> None:
+        """Drop the connection."""
+
+
+@dataclass(slots=True)
+class _Link:
+    client: Client
+    probed: float  # monotonic seconds
+
+
+class Links:
+    """A pool of connections; each calling thread takes one for the time of its command."""
+
+    def __init__(self, endpoints: Sequence[str], connect: Callable[[str], Client]) -> None:
+        self._endpoints = tuple(endpoints)  # the last good one first
+        self._connect = connect
+        self._idle: LifoQueue[_Link] = LifoQueue()
+
+    def view(self, command: Command) -> object:
+        """Execute a command that changes nothing, once more if the link breaks; raises ``ArgosyError``."""
+        try:
+            try:
+                return self._send(self._take(TRUST_S), command, VIEW_S)
+            except UnreachableError:
+                return self._send(self._take(0.0), command, VIEW_S)
+        except (UnreachableError, ClientTimeout) as error:
+            raise CodedError("unreachable", f"the cluster does not answer: {error}") from None
+
+    def act(self, command: Command) -> object:
+        """Execute a command at most once, on a host that has just answered; raises ``ArgosyError``."""
+        try:
+            return self._send(self._take(0.0), command, ACTION_S)
+        except (UnreachableError, ClientTimeout) as error:
+            text = f"{command.verb} was sent, but not answered ({error}); check its effect before you repeat it"
+            raise CodedError("no_answer", text) from None
+
+    def _send(self, link: _Link, command: Command, seconds: float) -> object:
+        try:
+            answer = link.client.ask(command, seconds)
+        except RemoteError:
+            self._idle.put(link)
+            raise
+        except BaseException:
+            link.client.close()
+            raise
+        self._idle.put(link)
+        return answer
+
+    def _take(self, trust_s: float) -> _Link:
+        """An idle link if its host is still well, or else a new one."""
+        try:
+            link = self._idle.get_nowait()
+        except Empty:
+            return self._open()
+        if time.monotonic() - link.probed < trust_s:
+            return link
+        try:
+            if _knows_leader(link.client):
+                return _Link(link.client, time.monotonic())
+        except (UnreachableError, ClientTimeout):
+            pass  # the search reports it, unless another host answers
+        link.client.close()
+        return self._open()
+
+    def _open(self) -> _Link:
+        """A link to the first host that knows a leader; without a quorum, to the first that answers."""
+        endpoints, reasons, leaderless = self._endpoints, [], None
+        for at, endpoint in enumerate(endpoints):
+            client = self._connect(endpoint)
+            try:
+                if _knows_leader(client):
+                    self._endpoints = endpoints[at:] + endpoints[:at]
+                    return _Link(client, time.monotonic())
+                leaderless = leaderless or endpoint
+            except UnreachableError as error:
+                reasons.append(str(error))
+            except ClientTimeout as error:
+                reasons.append(f"{endpoint}: {error}")
+            client.close()
+        if leaderless is None:
+            raise CodedError("unreachable", f"the cluster is not reachable: {'; '.join(reasons)}")
+        return _Link(self._connect(leaderless), time.monotonic())
+
+
+def _knows_leader(client: Client) -> bool:
+    try:
+        status = client.ask(cluster_verbs.RAFT_STATUS(), PROBE_S)
+    except RemoteError:  # it is starting, or refuses the caller, which the command itself will report
+        return False
+    return isinstance(status, dict) and bool(status.get("leader"))

@@ -1,0 +1,120 @@
+"""The console's HTTP server.  Whoever it answers acts with the caller's role, so it refuses other users and sites.
+
+The kernel names the user of each connection, and the browser the site of each request.  There is no token or cookie.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from typing import cast
+
+from gateway import page_files
+from gateway.http.connection import Connection
+from gateway.http.request import Request
+from gateway.http.server import HttpServer
+from gateway.page_calls import Reply
+
+from . import peers
+from .calls import Calls
+
+ADDRESS = "127.0.0.1"
+#: Connections of the console's own user.
+CONNECTIONS_MAX = 128
+#: Connections of other users that stay open so that they can read their refusal, and for how many seconds.
+STRANGERS_MAX, STRANGER_S = 16, 1.0
+_HEADERS = {**page_files.HEADERS, "Cross-Origin-Opener-Policy": "same-origin"}
+_ANSWER_HEADERS = {**_HEADERS, "Cache-Control": "no-store"}  # logs and keys stay out of the browser's cache
+_PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip")
+_STRANGER = (
+    b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n"
+    b"this console belongs to another user of this machine; start your own with 'argosy console'\n"
+)
+
+
+class ConsoleServer:
+    """Serves the page, and its calls, to ``users``."""
+
+    def __init__(self, calls: Calls, users: frozenset[int]) -> None:
+        self._calls = calls
+        self._users = users
+        self._http = HttpServer(self._dispatch)
+        self._http.connections_max = min(self._http.connections_max, CONNECTIONS_MAX)
+        self._strangers = 0
+
+    async def serve(self, listening: socket.socket) -> None:
+        """Accept connections at a bound socket."""
+        await self._http.listen_with(listening, lambda: _Gate(self))
+
+    def close(self) -> None:
+        """Close the socket and all connections."""
+        self._http.close()
+
+    def admit(self, transport: asyncio.Transport) -> None:
+        """Speak HTTP on a new connection if it is one of our users'; nothing that others send is parsed."""
+        client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+        if client is not None and peers.owner_of(client, server) in self._users:
+            connection = Connection(self._http)
+            transport.set_protocol(connection)
+            connection.connection_made(transport)
+        elif self._strangers >= STRANGERS_MAX:
+            transport.abort()
+        else:
+            self._strangers += 1
+            transport.write(_STRANGER)
+            asyncio.get_running_loop().call_later(STRANGER_S, self._dismiss, transport)
+
+    def _dismiss(self, transport: asyncio.Transport) -> None:
+        self._strangers -= 1
+        transport.abort()
+
+    def _dispatch(self, request: Request) -> None:
+        def reply(answer: Reply) -> None:
+            request.answer(answer.status, answer.body, headers=_ANSWER_HEADERS)
+
+        path = request.path
+        method = "POST" if path == "/ui/v1/call" else "GET"
+        if reason := refusal(request):
+            _text(request, 403, reason)
+        elif request.method != method and (request.method, method) != ("HEAD", "GET"):
+            _text(request, 405, f"only {method} is accepted here", {"Allow": method})
+        elif path == "/ui/v1/session":
+            self._calls.session(reply)
+        elif method == "POST" and request.header("content-type").partition(";")[0].strip() != "application/json":
+            _text(request, 415, "a call has the type application/json")  # which no form can send
+        elif method == "POST":
+            self._calls.call(request.body, reply)
+        elif file := page_files.find(path, "console.html") or page_files.find_library(path):
+            page_files.serve(request, file, _HEADERS)
+        else:
+            _text(request, 404, "no such page; the console is at /")
+
+
+class _Gate(asyncio.Protocol):
+    """A connection whose user is not known yet, or is refused."""
+
+    def __init__(self, server: ConsoleServer) -> None:
+        self._server = server
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._server.admit(cast("asyncio.Transport", transport))
+
+
+def refusal(request: Request) -> str:
+    """Why a request is refused that the console's own page may not have sent; empty if it is accepted."""
+    host, origin = request.header("host"), request.header("origin")
+    name, _, port = host.partition(":")  # any port, for ssh -L
+    if name not in (ADDRESS, "localhost") or (port and not port.isdigit()):  # DNS rebinding
+        return f"the console answers only as {ADDRESS} or localhost"
+    if any(request.header(header) for header in _PROXY_HEADERS):
+        return "the console does not answer through a proxy, which would give its role to the proxy's clients"
+    if origin != f"http://{host}" and (origin or request.method == "POST"):
+        return f"the console accepts calls only from its own page, with the header Origin: http://{host}"
+    is_link = request.path == "/" and request.header("sec-fetch-dest") == "document"
+    if request.header("sec-fetch-site") not in ("", "none", "same-origin") and not is_link:
+        return "other sites may link to the console, and nothing else"
+    return ""
+
+
+def _text(request: Request, status: int, text: str, headers: dict[str, str] | None = None) -> None:
+    request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", {**_HEADERS, **(headers or {})})

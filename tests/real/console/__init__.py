@@ -1,0 +1,1 @@
+"""The console: its server, and its page in a browser."""
