@@ -40,7 +40,7 @@ class ConsoleServer:
         self._users = users
         self._http = HttpServer(self._dispatch)
         self._http.connections_max = min(self._http.connections_max, CONNECTIONS_MAX)
-        self._strangers = 0
+        self._strangers: set[asyncio.Transport] = set()
 
     async def serve(self, listening: socket.socket) -> None:
         """Accept connections at a bound socket."""
@@ -49,6 +49,8 @@ class ConsoleServer:
     def close(self) -> None:
         """Close the socket and all connections."""
         self._http.close()
+        for transport in list(self._strangers):
+            self._dismiss(transport)
 
     def admit(self, transport: asyncio.Transport) -> None:
         """Speak HTTP on a new connection if it is one of our users'; nothing that others send is parsed."""
@@ -57,15 +59,15 @@ class ConsoleServer:
             connection = Connection(self._http)
             transport.set_protocol(connection)
             connection.connection_made(transport)
-        elif self._strangers >= STRANGERS_MAX:
+        elif len(self._strangers) >= STRANGERS_MAX:
             transport.abort()
         else:
-            self._strangers += 1
+            self._strangers.add(transport)
             transport.write(_STRANGER)
             asyncio.get_running_loop().call_later(STRANGER_S, self._dismiss, transport)
 
     def _dismiss(self, transport: asyncio.Transport) -> None:
-        self._strangers -= 1
+        self._strangers.discard(transport)
         transport.abort()
 
     def _dispatch(self, request: Request) -> None:

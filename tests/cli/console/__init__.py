@@ -1,0 +1,1 @@
+"""The server of the console, without a cluster."""
