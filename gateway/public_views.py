@@ -8,14 +8,15 @@ import msgspec
 
 from actors.operator.access import Forbidden
 from actors.operator.command import Command
-from actors.operator.verbs import app, cluster, deploy, figures, lock, machine, unit
+from actors.operator.verbs import app, cluster, deploy, figures, lock, machine, trouble, unit
+from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
 from kernel.address import Address
 from kernel.errors import CodedError
 
 from . import page_calls
 from .page_calls import Reply
 
-#: They run without a role, for everybody who reaches the port: none may show logs, files, keys, routes or backups.
+#: They run without a role, for everybody who reaches the port: none may show logs, files, keys or the names of sites.
 VERBS = frozenset(
     verb.name
     for verb in (
@@ -27,6 +28,7 @@ VERBS = frozenset(
         lock.STATUS,
         machine.PAGE,
         machine.SHOW,
+        trouble.LIST,
         unit.HISTORY,
         unit.PAGE,
         unit.WHY,
@@ -63,10 +65,12 @@ class PublicViews:
             then(page_calls.failure(CodedError("overloaded", f"calls_max: {CALLS_MAX} views are being read")))
         else:
             self._waiting[key] = [then]
-            self._control.ask_back(command, lambda value, error: self._done(key, value, error))
+            self._control.ask_back(command, lambda value, error: self._done(command.verb, key, value, error))
 
-    def _done(self, key: bytes, value: object, error: BaseException | None) -> None:
+    def _done(self, verb: str, key: bytes, value: object, error: BaseException | None) -> None:
         waiting = self._waiting.pop(key)
+        if verb == trouble.LIST.name and error is None:
+            value = without_sites(msgspec.convert(value, Troubles))
         reply = page_calls.result(value) if error is None else page_calls.failure(error)
         self._answers.pop(key, None)
         self._answers[key] = self._now(), reply
@@ -74,3 +78,25 @@ class PublicViews:
             del self._answers[next(iter(self._answers))]
         for then in waiting:
             then(reply)
+
+
+def without_sites(found: Troubles) -> Troubles:
+    """Troubles of routes and certificates are listed, but without their host names and the errors of ACME."""
+
+    def shown(number: int, one: Trouble) -> Trouble:
+        if one.subject not in (Subject.ROUTE, Subject.CERTIFICATE):
+            return one
+        return Trouble(
+            id=id_of(one.kind, str(number)),
+            kind=one.kind,
+            severity=one.severity,
+            subject=Subject.CLUSTER,
+            name="",
+            summary=f"a {one.subject} of the ingress needs attention",
+            reason="this page does not show the names of sites",
+            since=one.since,
+            remedy="To see which one, and why",
+            fix="argosy doctor",
+        )
+
+    return msgspec.structs.replace(found, troubles=[shown(*pair) for pair in enumerate(found.troubles)])

@@ -18,6 +18,7 @@ from actors.operator.verbs import (
     network,
     release,
     service,
+    trouble,
     unit,
     volume,
 )
@@ -48,6 +49,7 @@ VIEWS = frozenset(
         network.STATUS,
         release.STATUS,
         service.LIST,
+        trouble.LIST,
         unit.CAT,
         unit.HISTORY,
         unit.LOGS,
