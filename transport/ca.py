@@ -218,6 +218,12 @@ def validity(certificate: bytes) -> Validity:
     return Validity(parsed.not_valid_before_utc, parsed.not_valid_after_utc)
 
 
+def common_name(certificate: bytes) -> str:
+    """The name in a certificate that :func:`validity` accepts; empty if it has none."""
+    names = x509.load_pem_x509_certificate(certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(names[0].value) if names else ""
+
+
 def _authorities(certificates: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(certificates)

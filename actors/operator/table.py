@@ -14,6 +14,7 @@ from .commands import (
     blobs,
     certificates,
     cluster,
+    doctor,
     drains,
     events,
     explanations,
@@ -157,6 +158,9 @@ _ROWS = (
     # troubles
     _define(trouble_verbs.LIST, LOOK, troubles.list_troubles),
     _define(trouble_verbs.LIST_HERE, ADMINISTER, troubles.list_here, is_logged=False),
+    _define(trouble_verbs.DOCTOR, LOOK, doctor.check),
+    _define(trouble_verbs.CLOCK_HERE, ADMINISTER, doctor.clock_here, is_logged=False),
+    _define(trouble_verbs.PROBE_HERE, ADMINISTER, doctor.probe_here, is_logged=False),
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes

@@ -14,7 +14,7 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 NEARLY_FULL = 0.9
 _MIB = 1024 * 1024
 _FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses"
-_RESTART_HOST = "systemctl restart argosy"
+RESTART_HOST = "systemctl restart argosy"
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
     "engine down": ("Start the container engine", "systemctl restart docker"),
@@ -57,7 +57,7 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
         kind, fix = Kind.DISK_FULL, argosy("image", "prune")
         return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, _FREE_SPACE, fix)
     kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
-    remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", _RESTART_HOST))
+    remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", RESTART_HOST))
     found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
     if summary in _BEYOND_REPAIR:
         return replace(found, remedy="Move its units away, and repair it", fix=argosy("machine", "drain", name))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 import msgspec
 from msgspec.structs import replace
@@ -50,6 +50,22 @@ async def list_here(call: Call, args: TroublesArguments) -> Troubles:
     return survey.answer()
 
 
+async def low_disks(call: Call, known: Iterable[Trouble]) -> tuple[list[Trouble], list[str]]:
+    """The disks that are nearly full, unless they are ``known`` to be full; and the machines without figures."""
+    fleet, found, unseen = call.fleet, [], []
+    board, full = fleet.figures, {one.name for one in known if one.kind is Kind.DISK_FULL}
+    for number, key in enumerate(list(fleet.items(MACHINES)), 1):
+        figures = board.machine(machine := name_in(MACHINES, key))
+        disk = max(figures.disks, key=lambda one: one.used, default=None) if figures is not None else None
+        if disk is None:
+            unseen.append(machine)
+        elif disk.used >= machines.NEARLY_FULL and (name := fleet.machine_name(machine)) not in full:
+            found.append(machines.disk_low(machine, name, disk))
+        if number % TURN_MACHINES == 0:
+            await call.actor.sleep(0)
+    return found, unseen
+
+
 class _Survey:
     """Collects the troubles of some kinds, and notes what could not be checked."""
 
@@ -78,7 +94,7 @@ class _Survey:
         await self._read_index(status)
         await self._add_reasons(status.leader == call.host.machine)
         if Kind.DISK_LOW in self._kinds:
-            await self._check_disks()
+            self._found += (await low_disks(call, self._found))[0]
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):
             await self._check_locks()
         if any(kind in self._kinds for kind in _OF_INGRESS):
@@ -119,18 +135,6 @@ class _Survey:
             trouble = self._found[at]
             if unit in reasons and "volume" not in trouble.reason:
                 self._found[at] = replace(trouble, reason=f"{trouble.reason}: {reasons[unit]}")
-
-    async def _check_disks(self) -> None:
-        """From the figures that machines report; a disk that is full is not nearly full as well."""
-        fleet = self._call.fleet
-        board, full = fleet.figures, {one.name for one in self._found if one.kind is Kind.DISK_FULL}
-        for number, key in enumerate(list(fleet.items(MACHINES)), 1):
-            figures = board.machine(machine := name_in(MACHINES, key))
-            if figures is not None and (figures.disk_used or 0.0) >= machines.NEARLY_FULL:
-                if (name := fleet.machine_name(machine)) not in full:
-                    self._found.append(machines.disk_low(machine, name, max(figures.disks, key=lambda disk: disk.used)))
-            if number % TURN_MACHINES == 0:
-                await self._call.actor.sleep(0)
 
     async def _check_locks(self) -> None:
         try:

@@ -79,9 +79,7 @@ class Examiner:
 
     def copy(self, unit: str, machine: str = "") -> Copy:
         """A unit with its application, and the name of a machine."""
-        records = (self._fleet.unit(name) for name in (unit, family(unit)))
-        app = next((owner for record in records if record is not None and (owner := owner_of(record))), "")
-        return Copy(unit, app, machine and self._fleet.machine_name(machine))
+        return Copy(unit, app_of(self._fleet, unit), machine and self._fleet.machine_name(machine))
 
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
@@ -165,6 +163,12 @@ class Examiner:
         if record.phase.is_over and wanted is not None and wanted.hash not in (record.old, record.new):
             return None  # another file was submitted since
         return releases.of_rollout(unit, record, now)
+
+
+def app_of(fleet: FleetMirror, unit: str) -> str:
+    """The application that has deployed a unit or its template; empty if none has."""
+    records = (fleet.unit(name) for name in (unit, family(unit)))
+    return next((owner for record in records if record is not None and (owner := owner_of(record))), "")
 
 
 def _first_volume(unit: str, record: UnitRecord) -> str:

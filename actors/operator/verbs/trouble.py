@@ -18,5 +18,14 @@ class TroublesArguments(Arguments, frozen=True):
     limit: int = LIMIT
 
 
+class ProbeArguments(Arguments, frozen=True):
+    """``machines``: the ids of those that a host should try to reach."""
+
+    machines: tuple[str, ...]
+
+
 LIST = Verb("troubles", TroublesArguments)
 LIST_HERE = Verb("host.troubles", TroublesArguments)
+DOCTOR = Verb("doctor", Arguments)
+CLOCK_HERE = Verb("host.clock", Arguments)
+PROBE_HERE = Verb("host.probe", ProbeArguments)

@@ -1,0 +1,114 @@
+"""The command that checks the whole cluster, and its parts on other hosts.
+
+It changes nothing, and needs no quorum.  The private network and the caller's certificate are left to the client.
+"""
+
+from __future__ import annotations
+
+import math
+
+from msgspec.structs import replace
+
+from fleet.records import MachineRecord
+from fleet.troubles import advice
+from fleet.troubles.report import Check, Findings, Report, as_problem, some
+from fleet.troubles.trouble import Kind, Troubles
+from kernel.errors import ArgosyError
+
+from ..arguments import Arguments
+from ..call import Call
+from ..troubles import precautions
+from ..troubles.network import MEMBERS_MAX, Network
+from ..troubles.probes import probe_all
+from ..verbs.trouble import ProbeArguments, TroublesArguments
+from .cluster import ClusterStatus, show_status
+from .troubles import list_troubles, low_disks
+
+#: The versions whose hosts do not check themselves.
+_RETICENT = ("0.1.0", "0.2.0")
+#: The checks that rest on the stored records.
+_OF_RECORDS = (Check.VERSIONS, Check.CERTIFICATES, Check.BACKUPS, Check.HEALTH_CHECKS)
+
+
+async def check(call: Call, _: Arguments) -> Report:
+    """Make all checks that a host can make."""
+    findings = Findings()
+    troubles, status = await list_troubles(call, TroublesArguments()), await show_status(call, Arguments())
+    network = Network(call, status)
+    await network.probe()
+    voters = voters_of(status, network.silent())
+    findings.add_troubles(_with_voters(troubles, voters))
+    if status.leader or voters.silent or voters.unable:
+        findings.made(Check.QUORUM, advice.of_quorum(voters))
+    else:
+        findings.skip(Check.QUORUM, "all voters answer, and have not elected a leader yet")
+    network.report(findings)
+    findings.add(advice.of_authority(status.authority_end, status.leader, call.wall()))
+    try:
+        await call.fleet.wait_until_ready()
+    except ArgosyError as error:
+        for one in _OF_RECORDS:
+            findings.skip(one, str(error))
+    else:
+        await _check_machines(call, findings, call.fleet.machines(), troubles)
+        await _check_units(call, findings)
+        for one in _OF_RECORDS if not status.leader else ():
+            findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
+    ends = call.access.ends
+    return replace(findings.report(call.host.cluster), access_ends=ends if math.isfinite(ends) else None)
+
+
+def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:
+    """The members in a status; ``silent``: the ids of those that do not answer, which only a leader knows itself."""
+    down = {one.id for one in status.members if one.state == "unreachable" or (not status.leader and one.id in silent)}
+    voting = [one for one in status.members if one.role != "learner"]
+    return advice.Voters(
+        status.quorum_margin,
+        [one.name for one in voting],
+        sorted(one.name for one in voting if one.id in down),
+        sorted(one.name for one in voting if one.id not in down and one.cannot_write),
+        [one.name for one in status.members if one.role == "learner" and one.id not in down],
+    )
+
+
+def _with_voters(troubles: Troubles, voters: advice.Voters) -> Troubles:
+    """Name the voters that a lost quorum lacks."""
+    lacking = f"; silent voters: {some(voters.silent)}" if voters.silent else ""
+    found = [replace(t, reason=t.reason + lacking) if t.kind is Kind.NO_QUORUM else t for t in troubles.troubles]
+    return replace(troubles, troubles=found)
+
+
+async def _check_machines(
+    call: Call, findings: Findings, machines: dict[str, MachineRecord], troubles: Troubles
+) -> None:
+    fleet = call.fleet
+    findings.made(Check.MACHINES)
+    findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
+    findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
+    if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
+        findings.skip(Check.MACHINES, f"{some(older)}: their version reports few of their problems")
+    low, unseen = await low_disks(call, troubles.troubles)
+    findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
+    if unseen:
+        findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current figures")
+
+
+async def _check_units(call: Call, findings: Findings) -> None:
+    services = await precautions.survey(call)
+    findings.made(Check.UNITS)
+    findings.made(Check.HEALTH_CHECKS, precautions.without_health_check(call.fleet, services))
+    problems, spread = await precautions.without_backup(call, services)
+    findings.made(Check.BACKUPS, problems)
+    if spread:
+        findings.skip(Check.BACKUPS, f"{some(spread)}: on several machines, which 'volume backup' does not support")
+
+
+def clock_here(call: Call, _: Arguments) -> float:
+    """This machine's Unix time."""
+    return call.wall()
+
+
+async def probe_here(call: Call, args: ProbeArguments) -> list[str]:
+    """Those of some machines that do not answer this host."""
+    probes = await probe_all(call, args.machines[:MEMBERS_MAX])
+    return [machine for machine, probe in probes.items() if not probe.answers]

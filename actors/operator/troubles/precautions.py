@@ -1,0 +1,110 @@
+"""Finds the services without a health check and the volumes without a backup, in short turns."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from fleet.ingress.claims import family
+from fleet.ingress.records import UNIT as INGRESS_UNIT
+from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, name_in, names_in
+from fleet.troubles import advice
+from fleet.troubles.report import Problem
+from fleet.unitfile import parser
+from fleet.volumes import backups
+
+from ...leader.stored_units import unit_record
+from ..call import Call
+from ..commands.edits import is_timer
+from ..fleet_mirror import FleetMirror
+from ..pace import Pace
+from .examiner import app_of
+
+#: Units that are passed over in one turn.
+TURN_UNITS = 2_000
+_WITH_VOLUMES = re.compile(r"^WithVolumes=(.*)", re.MULTILINE)
+
+
+@dataclass(slots=True)
+class Services:
+    """The services that are started, and those that timers start."""
+
+    #: those that are meant to keep running and have no health check: a unit for each template
+    unchecked: dict[str, str] = field(default_factory=dict)
+    timed: set[str] = field(default_factory=set)
+    scheduled: set[str] = field(default_factory=set)  # by a timer that is started
+
+
+async def survey(call: Call) -> Services:
+    """Read each file once, however many instances have it."""
+    found, pace, seen = Services(), Pace(call.actor), set[tuple[bytes, str]]()
+    for number, key in enumerate(list(call.fleet.items(UNITS)), 1):
+        if number % TURN_UNITS == 0:
+            await call.actor.sleep(0)
+        if (item := call.fleet.items(UNITS).get(key)) is None:
+            continue
+        record, is_service = unit_record(item.value), key.endswith(b".service")
+        identity = key.partition(b"@")[0], record.hash
+        if is_service and (record.desired is not Desired.LAUNCHED or identity in seen):
+            continue
+        if is_service:
+            seen.add(identity)
+        _read(call.fleet, found, name_in(UNITS, key), record)
+        await pace.spend(len(record.content))
+    return found
+
+
+def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) -> None:
+    try:
+        if is_timer(unit):
+            service = parser.load_timer(unit, record.content).unit
+            found.timed.add(service)
+            found.scheduled.update([service] if record.desired is Desired.LAUNCHED else [])
+            return
+        spec = parser.load_shared(unit, record.content)
+    except ValueError:  # a template of a timer, or a file that only another version can read
+        return
+    if spec.type == "oneshot" or spec.is_checked or spec.watchdog_sec or unit == INGRESS_UNIT:
+        return
+    if spec.container is not None and (spec.container.is_pod or _has_health(fleet, unit)):
+        return
+    found.unchecked[family(unit)] = unit
+
+
+def _has_health(fleet: FleetMirror, unit: str) -> bool:
+    """Whether the engine runs a check of the image."""
+    return any(state.health != "none" for state in fleet.states_of(unit).values())
+
+
+def without_health_check(fleet: FleetMirror, services: Services) -> list[Problem]:
+    """One problem for each service or template."""
+    units = ((name, unit) for name, unit in sorted(services.unchecked.items()) if unit not in services.timed)
+    return [advice.no_health_check(name, app_of(fleet, unit)) for name, unit in units]
+
+
+async def without_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:
+    """The volumes in use that no scheduled unit backs up; and those of them that several machines have."""
+    fleet, pace, covered, homes = call.fleet, Pace(call.actor), set[str](), dict[str, list[str]]()
+    for service in services.scheduled:
+        if (record := fleet.unit(service) or fleet.unit(family(service))) is not None:
+            covered.update(volume for line in _WITH_VOLUMES.findall(record.content) for volume in line.split())
+            await pace.spend(0)
+    for key, item in list(fleet.items(VOLUMES).items()):
+        volume, copy = names_in(VOLUMES, key)[1], VolumeCopy.load(item.value)
+        is_used = any(unit != INGRESS_UNIT and fleet.unit(unit) is not None for unit in copy.units)
+        if is_used and covered.isdisjoint(_with_parents(volume)):
+            homes.setdefault(volume, []).append(copy.machine)
+        await pace.spend(len(item.value))
+    problems = []
+    for volume, machines in sorted(homes.items()):
+        if len(machines) == 1:
+            has_service = fleet.unit(f"{backups.unit_stem(volume)}.service") is not None
+            problems.append(advice.no_backup(volume, machines[0], has_service))
+            await pace.spend(0)
+    return problems, [volume for volume, machines in homes.items() if len(machines) > 1]
+
+
+def _with_parents(volume: str) -> list[str]:
+    """The backup of a state directory includes the ones inside it."""
+    parts = volume.split("/")
+    return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]

@@ -1,0 +1,78 @@
+"""``argosy doctor``: checks the cluster, and prints each problem with the command that fixes it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+import msgspec
+
+from fleet.troubles.report import Check, Outcome, Problem, Report
+from fleet.troubles.trouble import Severity
+
+from ..doctor import local
+from ..doctor.examination import UNREACHABLE as NO_HOST
+from ..doctor.examination import Examination
+from ..output import screen
+from ..output.terminal import visible_line
+from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, default_context, die, print_json
+from .options import as_json_option, pass_session
+
+_STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
+
+
+@click.command("doctor")
+@click.option(
+    "--skip",
+    multiple=True,
+    type=click.Choice([check.value for check in Check]),
+    metavar="CHECK",
+    help=f"Leave a check out; repeatable.  One of {', '.join(Check)}.",
+)
+@as_json_option
+@pass_session
+def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None:
+    """Check the cluster, and print each problem with its fix.
+
+    It changes nothing, and needs no quorum.  What cannot be checked is listed as such.  Exits with 1 if there is a
+    problem, and with 3 if no host answers.  In a fix, words in capitals are for you to fill in.
+    """
+    if session.is_http:
+        die(f"{session.endpoint} is an HTTP endpoint, which serves keys only; give a transport endpoint", USAGE)
+    report = Examination(session, [check for check in Check if check not in skip]).run()
+    if report.problems:
+        report = local.adapted(report, Path(session.context) if session.context else default_context())
+    if as_json:
+        print_json(msgspec.to_builtins(report))
+    else:
+        for line, style in _lines(report):
+            screen.console.print(visible_line(line), style=style, markup=False, highlight=False, soft_wrap=True)
+    if report.problems:
+        raise SystemExit(UNREACHABLE if any(problem.id == NO_HOST for problem in report.problems) else FAILED)
+
+
+def _lines(report: Report) -> Iterator[tuple[str, str]]:
+    """The lines for people, each with its style."""
+    for problem in report.problems:
+        yield from _problem(problem)
+    by_reason: dict[str, list[str]] = {}
+    for gap in report.unchecked:
+        by_reason.setdefault(gap.reason, []).append(gap.check)
+    for reason, checks in by_reason.items():
+        yield f"not checked: {', '.join(checks)} ({reason})", "yellow"
+    if fine := [check for check, outcome in report.checks.items() if outcome is Outcome.OK]:
+        yield f"ok: {', '.join(fine)}", "green"
+    count = len(report.problems)
+    found = f"{count} problem{'s' * (count != 1)}" if count else "no problems"
+    yield found + (" in what could be checked" if report.unchecked else ""), "bold"
+
+
+def _problem(problem: Problem) -> Iterator[tuple[str, str]]:
+    yield f"{problem.severity}: {problem.summary}", _STYLES[problem.severity]
+    yield f"  {problem.reason}", ""
+    if problem.details:
+        yield f"  see: {problem.details}", "dim"
+    yield f"  {problem.remedy}{f' (as root on {problem.fix_on})' if problem.fix_on else ''}:", ""
+    yield f"    {problem.fix}", "cyan"
+    yield "", ""

@@ -1,0 +1,1 @@
+"""The parts of ``argosy doctor`` that run in the client."""

@@ -1,0 +1,155 @@
+"""Gets a host's report, and adds what only the client can check, or must check because the host is too old."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Collection
+
+import msgspec
+from msgspec.structs import replace
+
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import network as network_verbs
+from actors.operator.verbs import trouble as trouble_verbs
+from fleet.network.check import Result
+from fleet.troubles import advice
+from fleet.troubles.machines import RESTART_HOST
+from fleet.troubles.report import Check, Findings, Problem, Report, some
+from fleet.troubles.trouble import Severity, argosy
+from fleet.version import VERSION
+from transport import ca
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..session import ClientSession, default_context
+
+#: The id of the problem that no host answers.
+UNREACHABLE = "unreachable"
+_NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
+
+
+class Examination:
+    """One run of the doctor."""
+
+    def __init__(self, session: ClientSession, checks: Collection[Check]) -> None:
+        self._session, self._checks = session, checks
+        self._findings = Findings()
+        self._cluster = ""
+        self._access_ends: float | None = None
+
+    def run(self) -> Report:
+        """Make the checks."""
+        checks = self._checks
+        try:
+            self._ask_host()
+        except _NO_ANSWER as error:
+            self._skip_all("no host has answered")
+            self._findings.add([_unreachable(self._session.endpoints, error)])
+            checks = list(Check)  # to leave one out might hide this problem
+        else:
+            if Check.PRIVATE_NETWORK in checks:
+                self._check_private_network()
+        self._check_context()
+        return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
+
+    def _check_context(self) -> None:
+        """The caller's access ends with its certificate, or with its role."""
+        if (identity := self._session.identity()) is not None:
+            valid, path = ca.validity(identity.certificate), self._session.context or str(default_context())
+            name = ca.common_name(identity.certificate).partition(".")[0]
+            end = self._access_ends = min(valid.end.timestamp(), self._access_ends or math.inf)
+            self._findings.add(advice.of_context(path, name, valid.start.timestamp(), end, time.time()))
+
+    def _ask_host(self) -> None:
+        """Ask a host that knows the verb; during an upgrade, that may be another than the first."""
+        first = self._session
+        first.client()
+        for endpoint in ["", *first.endpoints[1:]]:
+            session = ClientSession(first.context, endpoint, first.timeout) if endpoint else first
+            try:
+                report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
+            except _NO_ANSWER as error:
+                if session is first and not _is_too_old(error):
+                    raise
+            else:
+                self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
+                self._findings.add_report(report)
+                return
+        self._ask_old_host()
+
+    def _ask_old_host(self) -> None:
+        """Check what its status tells."""
+        status, version = (self._session.try_call(verb()) for verb in (cluster_verbs.STATUS, cluster_verbs.VERSION))
+        self._cluster, members = status["name"], status["members"]
+        voting = [member for member in members if member["role"] != "learner"]
+        silent = [member["name"] for member in voting if member["state"] == "unreachable"]
+        standby = [member["name"] for member in members if member["role"] == "learner"]
+        voters = advice.Voters(status["quorum_margin"], [member["name"] for member in voting], silent, [], standby)
+        self._findings.made(Check.QUORUM, advice.of_quorum(voters))
+        self._findings.add(advice.of_authority(status.get("authority_end", 0.0), status["leader"], time.time()))
+        self._findings.add([advice.older_cluster(version["version"], VERSION)])
+        self._skip_all(f"the hosts that answer have Argosy {version['version']}", but=Check.QUORUM)
+
+    def _skip_all(self, reason: str, but: Check | None = None) -> None:
+        for check in Check:
+            if check is not but:
+                self._findings.skip(check, reason)
+
+    def _check_private_network(self) -> None:
+        check, findings = Check.PRIVATE_NETWORK, self._findings
+        try:
+            states = self._session.try_call(network_verbs.STATUS())
+            if any(row["state"] == "unknown" for row in states):
+                findings.skip(check, "the cluster has no leader")
+                return
+            rows = self._session.try_call(network_verbs.CHECK()) if states else []
+        except _NO_ANSWER as error:
+            if not _is_too_old(error):
+                findings.skip(check, str(error))
+            return
+        lost = {row["machine"] for row in states if row["state"] == "lost"}
+        failed = [row for row in rows if row["result"] == Result.FAILED and row["machine"] not in lost]
+        findings.made(check, [_broken(row) for row in failed])
+        skipped: dict[str, set[str]] = {"lost": lost} if lost else {}
+        for row in rows:
+            if row["result"] == Result.SKIPPED:
+                skipped.setdefault(row["detail"], set()).add(row["machine"])
+        for why, machines in skipped.items():
+            findings.skip(check, f"{some(machines)}: {why}" if any(machines) else why)
+
+
+def _is_too_old(error: Exception) -> bool:
+    return isinstance(error, RemoteError) and "no command is called" in str(error)
+
+
+def _unreachable(endpoints: list[str], error: Exception) -> Problem:
+    is_refused = isinstance(error, RemoteError) and error.code == "unknown_caller"
+    return Problem(
+        check=Check.QUORUM,
+        id=UNREACHABLE,
+        severity=Severity.CRITICAL,
+        summary="the cluster refuses your context" if is_refused else f"no answer from {some(endpoints)}",
+        reason=str(error),
+        remedy="An administrator writes a new one"
+        if is_refused
+        else "Check --context and the network; start the hosts",
+        fix=argosy("access", "grant", "NAME", "--role", "ROLE") if is_refused else RESTART_HOST,
+        fix_on="" if is_refused else "each voter",
+    )
+
+
+def _broken(row: dict[str, str]) -> Problem:
+    """A failed step of ``network check``, whose text names the cause."""
+    machine, peer = row["machine"], row["peer"]
+    where = f"from {machine} to {peer}" if peer else f"on {machine}"
+    return Problem(
+        check=Check.PRIVATE_NETWORK,
+        id=f"private-network/{machine}/{peer}/{row['step']}",
+        severity=Severity.CRITICAL,
+        machine=machine,
+        summary=f"the private network is broken {where} ({row['step']})",
+        reason=row["detail"],
+        remedy="Remove that cause; this sets the machines up again, and tests them",
+        fix=argosy("network", "check", *filter(None, (machine, peer))),
+    )

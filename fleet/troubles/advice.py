@@ -1,0 +1,188 @@
+"""The rules of ``argosy doctor`` for what works today, and will not survive a fault or a date."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from ..records import MachineRecord
+from ..updates import drift
+from ..version import is_older
+from .machines import RESTART_HOST
+from .report import Check, Problem, some
+from .trouble import Kind, Severity, argosy, deploy_again, id_of
+
+_DAY_S = 86400
+#: Seconds before its end from which a certificate is a problem: a host's, the authority's, and a context's.  All but
+#: those of ``access grant`` are renewed much earlier by themselves.
+HOST_CERTIFICATE_S, AUTHORITY_S, CONTEXT_S = 60 * _DAY_S, 365 * _DAY_S, 30 * _DAY_S
+
+
+class Voters(NamedTuple):
+    """The members of a cluster, by their names."""
+
+    margin: int  # as in ``cluster status``
+    voting: Sequence[str]
+    silent: Sequence[str]  # voters that do not answer
+    unable: Sequence[str]  # voters that answer, and cannot write
+    standby: Sequence[str]  # members without a vote that answer
+
+
+def of_quorum(voters: Voters) -> list[Problem]:
+    """The cluster cannot write, or would not survive the loss of one more voter."""
+    if voters.margin > 0:
+        return []
+    count, working = len(voters.voting), len(voters.voting) - len(voters.silent) - len(voters.unable)
+    causes = [
+        f"{some(names)}: {what}"
+        for names, what in ((voters.silent, "silent"), (voters.unable, "cannot write"))
+        if names
+    ]
+    reason = f"{working} of {count} voters work" + (f" ({'; '.join(causes)})" if causes else "")
+    if voters.margin < 0:
+        remedy, fix = "Start or repair these machines, and check", argosy("cluster", "status")
+    elif voters.silent:
+        remedy = f"Start {voters.silent[0]}; if it is gone for good, replace it"
+        fix = f"{argosy('machine', 'remove', voters.silent[0])} && {argosy('cluster', 'add')}"
+    elif voters.unable:
+        remedy, fix = f"Repair {voters.unable[0]}, or add two voters", argosy("cluster", "add")
+    elif count + len(voters.standby) >= 3:
+        remedy, fix = "Let the machines that stand by vote", argosy("cluster", "voters", "3")
+    else:
+        remedy, fix = "Add machines until three vote; this prints the command for one", argosy("cluster", "add")
+    is_lost = voters.margin < 0
+    return [
+        Problem(
+            check=Check.QUORUM,
+            id=id_of(Kind.NO_QUORUM) if is_lost else "quorum-margin",
+            severity=Severity.CRITICAL if is_lost else Severity.WARNING,
+            summary="the cluster has no quorum" if is_lost else "the cluster stops if one more voter fails",
+            reason=reason,
+            remedy=remedy,
+            fix=fix,
+            details="" if is_lost else argosy("cluster", "status"),
+        )
+    ]
+
+
+def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
+    """Machines with an earlier Argosy than others, or with another system than most."""
+    newest = "0"
+    for version in sorted({machine.argosy for machine in machines if _is_version(machine.argosy)}):
+        newest = version if is_older(newest, version) else newest
+    behind = [machine for machine in machines if machine.argosy != newest]
+    if behind:
+        summary = f"not all machines have Argosy {newest}"
+        reason = f"{some(f'{one.name} has {one.argosy}' for one in behind)}; newer features stay off until all have it"
+        return [_of_version("versions", summary, reason, bool(behind[0].slot))]
+    with_slots = [machine for machine in machines if machine.slot and not machine.system_damaged]
+    if differing := drift.find(with_slots):
+        reason = some(f"{one.machine} {one.reason}" for one in differing)
+        return [_of_version("systems", "the machines run different systems", reason, True)]
+    return []
+
+
+def older_cluster(version: str, own: str) -> Problem:
+    """No host that answers has the version of the command line."""
+    reason = f"this command has {own}, and most checks need that on one voter"
+    return _of_version("versions", f"the cluster has Argosy {version}", reason, False)
+
+
+def _is_version(text: str) -> bool:
+    """An agent may write anything."""
+    return len(text) < 20 and all(part.isascii() and part.isdigit() for part in text.split("."))
+
+
+def _of_version(ident: str, summary: str, reason: str, has_slots: bool) -> Problem:
+    if has_slots:
+        remedy, fix = "Roll the release out, unless that is under way", argosy("release", "rollout", "VERSION")
+    else:
+        remedy = "Install the package on them, one after another"
+        fix = argosy("machine", "add", "USER@HOST", "--package", "FILE")
+    details = argosy("release", "status") if has_slots else argosy("machine", "list")
+    return Problem(
+        check=Check.VERSIONS, id=ident, summary=summary, reason=reason, remedy=remedy, fix=fix, details=details
+    )
+
+
+def of_host_certificates(machines: Mapping[str, MachineRecord], now: float) -> list[Problem]:
+    """Hosts whose certificates end soon; this also finds those that are lost, or too old to report it."""
+    return [
+        Problem(
+            check=Check.CERTIFICATES,
+            id=id_of(Kind.CERTIFICATE, machine, "certificate not renewed"),
+            machine=record.name,
+            summary=f"{record.name}: certificate not renewed",
+            reason=f"it ends {_day(record.certificate_end)}, and the machine must then join again",
+            remedy="Its host renews it when it reaches a voter; its log says why it has not",
+            fix=RESTART_HOST,
+            fix_on=record.name,
+        )
+        for machine, record in machines.items()
+        if 0 < record.certificate_end < now + HOST_CERTIFICATE_S
+    ]
+
+
+def of_authority(end: float, leader: str, now: float) -> list[Problem]:
+    """The cluster's authority has no successor; ``end`` is 0 without TLS."""
+    if not 0 < end < now + AUTHORITY_S:
+        return []
+    return [
+        Problem(
+            check=Check.CERTIFICATES,
+            id="authority",
+            severity=Severity.CRITICAL if end < now + HOST_CERTIFICATE_S else Severity.WARNING,
+            summary="the cluster's authority has no successor",
+            reason=f"it ends {_day(end)}, and hosts then refuse each other",
+            remedy="A voter makes one with identity/ca.key; if that is missing, copy it from another",
+            fix=RESTART_HOST,
+            fix_on=leader,
+        )
+    ]
+
+
+def of_context(path: str, name: str, start: float, end: float, now: float) -> list[Problem]:
+    """The caller's access has ended, or is in the last fifth of its time and ends soon."""
+    if end - now > min(CONTEXT_S, (end - start) / 5):
+        return []
+    return [
+        Problem(
+            check=Check.CERTIFICATES,
+            id="context",
+            severity=Severity.CRITICAL if end <= now else Severity.WARNING,
+            summary=f"your access {'has ended' if end <= now else 'ends soon'}",
+            reason=f"{path} is valid until {datetime.fromtimestamp(end, UTC):%Y-%m-%d %H:%M} UTC",
+            remedy="An administrator, or root on a voter, writes a new context file",
+            fix=argosy("access", "grant", name, "--role", "ROLE"),
+        )
+    ]
+
+
+def no_backup(volume: str, machine: str, has_service: bool) -> Problem:
+    """No timer backs a volume up; ``has_service``: a backup was made by hand."""
+    return Problem(
+        check=Check.BACKUPS,
+        id=f"no-backup/{volume}",
+        machine=machine,
+        summary=f"volume {volume} has no {'regular ' * has_service}backup",
+        reason=f"its data is only on {machine}" if not has_service else "no timer that is started repeats it",
+        remedy="Set a password once (argosy secret set restic-password), and choose a repository off that machine",
+        fix=argosy("volume", "backup", volume, "REPOSITORY", "--every", "daily"),
+    )
+
+
+def no_health_check(unit: str, app: str) -> Problem:
+    """A service counts as well for as long as its process exists."""
+    return Problem(
+        check=Check.HEALTH_CHECKS,
+        id=f"no-health-check/{unit}",
+        summary=f"{unit} has no health check",
+        reason="if it hangs, it keeps getting requests, and an update that breaks it is not undone",
+        remedy=f"Add {'healthcheck: to its Compose service, or ' * bool(app)}HealthCheck= to [X-Argosy] in its file",
+        fix=deploy_again(app),
+    )
+
+
+def _day(moment: float) -> str:
+    return f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d}"

@@ -1,0 +1,151 @@
+"""The report of ``argosy doctor``: the problems that it has found, and what it could not check."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from .trouble import TEXT_CHARS_MAX, Kind, Severity, Trouble, Troubles
+
+#: Problems that a report has of one check, beside the troubles; and the names in one sentence.
+PROBLEMS_MAX, NAMES_MAX = 100, 5
+
+
+class Check(StrEnum):
+    """What is checked, in the order of the report."""
+
+    QUORUM = "quorum"
+    MACHINES = "machines"
+    DISKS = "disks"
+    CLOCKS = "clocks"
+    VERSIONS = "versions"
+    CERTIFICATES = "certificates"
+    NETWORK = "network"
+    PRIVATE_NETWORK = "private-network"
+    UNITS = "units"
+    BACKUPS = "backups"
+    HEALTH_CHECKS = "health-checks"
+
+
+class Outcome(StrEnum):
+    """The result of a check."""
+
+    OK = "ok"
+    PROBLEM = "problem"
+    UNCHECKED = "unchecked"  # wholly or in part, and no problem was found
+
+
+#: The check that reports each kind of trouble.
+CHECK_OF = {
+    Kind.NO_QUORUM: Check.QUORUM,
+    Kind.MACHINE_LOST: Check.MACHINES,
+    Kind.DISK_FULL: Check.DISKS,
+    Kind.DISK_LOW: Check.DISKS,
+    Kind.STORE_FULL: Check.DISKS,
+    Kind.MACHINE_PROBLEM: Check.MACHINES,
+    Kind.RELEASE_FAILED: Check.UNITS,
+    Kind.RESTART_LOOP: Check.UNITS,
+    Kind.UNIT_FAILED: Check.UNITS,
+    Kind.UNIT_UNPLACED: Check.UNITS,
+    Kind.UNIT_UNHEALTHY: Check.UNITS,
+    Kind.ROUTE_DOWN: Check.UNITS,
+    Kind.BACKUP_FAILED: Check.BACKUPS,
+    Kind.CERTIFICATE: Check.CERTIFICATES,
+    Kind.LOCK_OVERDUE: Check.MACHINES,
+}
+
+
+class Problem(Struct, frozen=True, kw_only=True):
+    """A trouble, or a piece of advice.  The fields are those of :class:`~fleet.troubles.trouble.Trouble`."""
+
+    check: Check
+    id: str
+    severity: Severity = Severity.WARNING
+    machine: str = ""
+    summary: str
+    reason: str
+    remedy: str
+    fix: str
+    fix_on: str = ""
+    details: str = ""
+
+
+class Gap(Struct, frozen=True):
+    """Something that was not checked, and why."""
+
+    check: Check
+    reason: str
+
+
+class Report(Struct, frozen=True):
+    """The answer of the doctor; the critical problems come first."""
+
+    cluster: str
+    checks: dict[Check, Outcome]
+    problems: list[Problem]
+    unchecked: list[Gap]
+    access_ends: float | None = None  # when the caller's role expires, in seconds since 1970
+
+
+class Findings:
+    """Collects a report.  A check is not fine until :meth:`made` says that it was made."""
+
+    def __init__(self) -> None:
+        self._problems: dict[str, Problem] = {}
+        self._gaps: dict[Gap, None] = {}
+        self._made: set[Check] = set()
+
+    def add(self, problems: Iterable[Problem]) -> None:
+        """Add problems; of two with the same id, the first counts."""
+        for problem in problems:
+            self._problems.setdefault(problem.id, problem)
+
+    def made(self, check: Check, problems: Sequence[Problem] = ()) -> None:
+        """Note that a check was made, and what it has found."""
+        self._made.add(check)
+        self.add(problems[:PROBLEMS_MAX])
+        if len(problems) > PROBLEMS_MAX:
+            self.skip(check, f"{len(problems) - PROBLEMS_MAX} more problems are not listed")
+
+    def skip(self, check: Check, reason: str) -> None:
+        """Note that a check, or a part of it, could not be made."""
+        self._gaps[Gap(check, reason[:TEXT_CHARS_MAX])] = None
+
+    def add_troubles(self, troubles: Troubles) -> None:
+        """Add the current troubles."""
+        self.add(map(as_problem, troubles.troubles))
+        for kind, reason in troubles.unchecked.items():
+            self.skip(CHECK_OF[kind], reason)
+        for kind, count in troubles.omitted.items():
+            self.skip(CHECK_OF[kind], f"{count} more problems of the kind {kind} are not listed")
+
+    def add_report(self, report: Report) -> None:
+        """Add what a host has found."""
+        self.add(report.problems)
+        self._gaps |= dict.fromkeys(report.unchecked)
+        self._made |= {check for check, outcome in report.checks.items() if outcome is Outcome.OK}
+
+    def report(self, cluster: str, checks: Iterable[Check] = Check) -> Report:
+        """The report of some checks."""
+        order = {check: rank for rank, check in enumerate(checks)}
+        problems = [problem for problem in self._problems.values() if problem.check in order]
+        problems.sort(key=lambda problem: (problem.severity is not Severity.CRITICAL, order[problem.check]))
+        gaps = sorted((gap for gap in self._gaps if gap.check in order), key=lambda gap: order[gap.check])
+        outcomes = {check: Outcome.OK if check in self._made else Outcome.UNCHECKED for check in order}
+        outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
+        outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
+        return Report(cluster, outcomes, problems, gaps)
+
+
+def as_problem(trouble: Trouble) -> Problem:
+    """A trouble as the report has it."""
+    fields = {name: getattr(trouble, name) for name in Problem.__struct_fields__ if name != "check"}
+    return Problem(check=CHECK_OF[trouble.kind], **fields)
+
+
+def some(names: Iterable[str]) -> str:
+    """The first few names, and the number of the others."""
+    ordered = sorted(names)
+    return ", ".join(ordered[:NAMES_MAX]) + (f" and {len(ordered) - NAMES_MAX} more" if ordered[NAMES_MAX:] else "")

@@ -1,0 +1,161 @@
+"""The rules of troubles and of the doctor's advice, and the commands that they print."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import click
+import pytest
+from msgspec.structs import replace
+
+from cli.main import cli
+from fleet.apps.records import AppRecord, Release
+from fleet.apps.release import CANCELED
+from fleet.figures.values import Disk
+from fleet.ingress.certificate_plan import Inventory
+from fleet.ingress.certificate_status import CertificateRow, State
+from fleet.ingress.certificates import OrderRecord
+from fleet.ingress.records import IngressConfig
+from fleet.records import (
+    MachineRecord,
+    Orders,
+    RolloutKind,
+    RolloutPhase,
+    RolloutPolicy,
+    RolloutRecord,
+    Run,
+    StateRecord,
+)
+from fleet.troubles import advice, ingress, links, machines, releases, units
+from fleet.troubles.links import Reading
+from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
+from fleet.troubles.trouble import Kind, Severity, Troubles
+from fleet.troubles.units import Copy
+
+NOW, DAY = 1_700_000_000.0, 86400.0
+COPY = Copy("api@a\\x2db.service", "", "m1")
+FAILED = StateRecord("u", "loaded", "failed", "failed", "exit-code", "none", 0, "h", 0, 1, 0, {}, NOW)
+MACHINE = MachineRecord("m1", "10.0.0.1:7001", "", {}, "0.3.0", argosy="0.3.0", certificate_end=NOW + DAY)
+ROLLOUT = RolloutRecord(
+    old="a", new="b", kind=RolloutKind.UNIT, targets=(), policy=RolloutPolicy(), phase=RolloutPhase.PAUSED, resume="",
+    reason="it has failed", began=NOW, ended=0.0, changed={}, ailing=(), failed=(), surge=0,
+)  # fmt: skip
+LIVE, BAD = Release(1, "ann", NOW, {}, ended=NOW), Release(2, "ann", NOW, {}, ended=NOW, failure="no", culprit="job")
+
+
+def restarted(result: str, lasting: float, pause: float) -> StateRecord:
+    """A unit that waits for its fourth run."""
+    runs = tuple(Run(NOW + n * (lasting + pause), NOW + n * (lasting + pause) + lasting, result, "") for n in range(3))
+    return replace(FAILED, active="activating", sub="auto-restart", restarts=2, runs=runs)
+
+
+def certificate(state: State, source: str = "acme", problem: str = "ACME", order: str = "refused") -> Any:
+    inventory = Inventory()
+    inventory.config = IngressConfig(acme="https://acme.example.com" if order != "no server" else "")
+    inventory.order_of = lambda host: OrderRecord("", "", problem=order)  # type: ignore[method-assign]
+    row = CertificateRow("", "a.example.com", source, state, [], ["a.example.com"], problem)
+    return ingress.of_certificate(row, inventory)
+
+
+def everything() -> Iterator[Any]:
+    """Each trouble and each piece of advice, with each of its commands."""
+    for copy in (COPY, COPY._replace(app="shop")):
+        for state in (FAILED, restarted("exit-code", 1, 1), restarted("oom-kill", 1, 1)):
+            yield units.of_state(copy, state, NOW)
+    yield units.of_state(COPY, replace(FAILED, active="active", health="failing"), NOW)
+    yield units.of_state(COPY, replace(FAILED, active="activating", problem="no secret"), NOW + units.STUCK_S)
+    yield from (units.shared(units.exited(COPY, FAILED), [COPY.unit], count) for count in (2, 1000))
+    yield from (units.unplaced(COPY), units.unplaced(COPY, "/var/lib/db"), units.unplaced(Copy("a.service", "")))
+    yield units.of_backup(COPY, "WithVolumes=db", FAILED)
+    summaries = ("disk full", "disk fault", "engine down", "store damaged", "certificate not renewed", "other")
+    yield from machines.of_problems("id", "m1", [f"{summary}: why" for summary in summaries], False)
+    yield from (machines.lost("id", "m1", Orders()), machines.disk_low("id", "m1", Disk("/", (), 100, 5, 0.95)))
+    yield from (machines.no_quorum("c", "m1", NOW), machines.lock_overdue("db", "--help; ls", "", NOW))
+    yield from (machines.of_store("c", 101, live, 100) for live in (1, 100))
+    found = [releases.of_app("shop", AppRecord((LIVE, BAD), 1), NOW), releases.of_rollout("a.service", ROLLOUT, NOW)]
+    yield from (one and one[0] for one in found)
+    yield from (ingress.route_down("a.example.com", COPY), ingress.not_running())
+    yield from (certificate(State.FAILING), certificate(State.UNREADABLE), certificate(State.ENDING, "operator"))
+    yield certificate(State.PROVISIONAL, order="no server")
+    for voters in ((-1, "abc", "bc", "", ""), (0, "abc", "c", "", ""), (0, "a", "", "", ""), (0, "a", "", "", "bc")):
+        yield from advice.of_quorum(advice.Voters(*voters))
+    for slot in ("", "a"):
+        yield from advice.of_versions([MACHINE, replace(MACHINE, argosy="0.2.0", slot=slot)])
+    yield from advice.of_host_certificates({"id": MACHINE}, NOW) + advice.of_authority(NOW + DAY, "m1", NOW)
+    yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW)
+    yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))
+
+
+def parse(words: list[str]) -> None:
+    """Let the command line check a command without running it."""
+    command: Any = cli
+    while isinstance(command, click.Group):
+        name, *words = words
+        command = command.get_command(click.Context(command), name)
+        assert command is not None, name
+    command.make_context("argosy", words)
+
+
+def test_every_command_is_one_of_the_command_line(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    blanks = {"FILE": str(tmp_path / "file"), "PATH": str(tmp_path), "ROLE": "reader"}
+    found = list(everything())
+    assert {one.kind for one in found if hasattr(one, "kind")} == set(Kind) == set(CHECK_OF)
+    for command in {part for one in found for text in (one.fix, one.details) for part in text.split(" && ") if part}:
+        program, *words = shlex.split(command)
+        if program != "systemctl":
+            assert program == "argosy"
+            parse([blanks.get(word, word) for word in words])
+    assert all(one.fix_on for one in found if one.fix.startswith("systemctl"))
+
+
+@pytest.mark.parametrize(
+    ("result", "lasting", "pause", "loops"),
+    [("exit-code", 1, 600, True), ("success", 1, 1, True), ("success", 1, 3600, False), ("signal", DAY, 1, False)],
+)
+def test_a_loop_is_short_runs_that_fail_or_follow_quickly(
+    result: str, lasting: float, pause: float, loops: bool
+) -> None:
+    assert (units.of_state(COPY, restarted(result, lasting, pause), NOW) is not None) == loops
+
+
+def test_a_backup_has_failed_until_a_run_succeeds() -> None:
+    again = replace(restarted("exit-code", 1, 1), sub="start")
+    assert (found := units.of_backup(COPY, "WithVolumes=db\n", again)) and found.name == "db"
+    assert units.of_backup(COPY, "", replace(again, active="inactive", result="success")) is None
+
+
+def test_a_failed_release_counts_for_a_day_unless_none_is_live() -> None:
+    assert releases.of_app("shop", AppRecord((LIVE, BAD), 1), NOW + DAY) is None
+    assert releases.of_app("shop", AppRecord((LIVE, replace(BAD, failure=CANCELED)), 1), NOW) is None
+    assert releases.of_app("shop", AppRecord((LIVE, BAD, Release(3, "ann", NOW, {})), 1), NOW) is not None
+    found = releases.of_app("shop", AppRecord((BAD,)), NOW + DAY)
+    assert found is not None and found[0].severity is Severity.CRITICAL
+
+
+def test_a_first_order_is_no_trouble_until_it_fails() -> None:
+    assert certificate(State.PROVISIONAL, "internal", order="") is None
+    assert certificate(State.PROVISIONAL, "internal").id == certificate(State.FAILING).id
+
+
+def test_a_long_round_trip_neither_blames_nor_clears_a_clock() -> None:
+    assert links.reading(100.0, 100.4, 0.8) == pytest.approx((0.0, 0.4))
+    readings = {"a": Reading(0, 0), "b": Reading(0.01, 0.01), "far": Reading(1.2, 0.9), "wrong": Reading(3, 0.9)}
+    problems, unknown = links.of_clocks(readings)
+    assert [problem.machine for problem in problems] == ["wrong"] and unknown == ["far"]
+
+
+def test_a_version_that_an_agent_has_invented_is_reported() -> None:
+    (problem,) = advice.of_versions([MACHINE, replace(MACHINE, name="a1", argosy="x.²")])
+    assert problem.reason.startswith("a1 has")
+
+
+def test_a_check_is_fine_only_if_all_of_it_was_made() -> None:
+    findings = Findings()
+    findings.made(Check.UNITS)
+    findings.made(Check.QUORUM)
+    findings.add_troubles(Troubles([], unchecked={Kind.UNIT_FAILED: "not yet"}))
+    assert [check for check, outcome in findings.report("c").checks.items() if outcome is Outcome.OK] == [Check.QUORUM]

@@ -1,0 +1,87 @@
+"""What the doctor measures between hosts, and what it says when it cannot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+import pytest
+
+from actors.operator.command import Command
+from fleet.troubles.report import Check, Outcome, Report
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+
+@pytest.fixture
+def stage() -> Iterator[Stage]:
+    """The voters m1 to m3, and an agent."""
+    with World(1, Faults()) as world:
+        made = Stage(world, 1, agents=1)
+        made.wait(lambda: [row["state"] for row in made.fleet.do("machine.list")] == ["ready"] * 4)
+        yield made
+
+
+def report(stage: Stage, on: str = "m1") -> Report:
+    answer = stage.machine(on).host.control.ask(Command("doctor", {}), block=False)
+    stage.wait(lambda: answer.done)
+    assert answer.error is None
+    return msgspec.convert(answer.value, Report)
+
+
+def ids(found: Report) -> list[str]:
+    return [problem.id for problem in found.problems]
+
+
+def test_a_wrong_clock_is_blamed_whichever_host_measures(stage: Stage) -> None:
+    well = report(stage)
+    assert not well.problems and well.checks[Check.CLOCKS] is well.checks[Check.NETWORK] is Outcome.OK
+    assert well.checks[Check.DISKS] is Outcome.UNCHECKED  # simulated machines report no figures
+    stage.machine("m1").offset, stage.machine("a1").offset = -5.0, 0.5
+    for asked in ("m1", "m2"):
+        assert [one.summary for one in report(stage, asked).problems] == ["the clock of m1 is 5.0 s behind the others"]
+
+
+def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    leader, carry = stage.fleet.do("cluster.status")["leader"], stage.world.carry
+    one, other = cut = sorted({"m1", "m2", "m3"} - {leader})
+    monkeypatch.setattr(
+        stage.world, "carry", lambda source, to, *rest: sorted((source.name, to)) == cut or carry(source, to, *rest)
+    )
+    found = [problem.summary for problem in report(stage, leader).problems]
+    assert found == [f"{one} does not answer {other}", f"{other} does not answer {one}"]
+
+
+def test_without_a_quorum_the_silent_voters_are_named_and_nothing_is_fine(stage: Stage) -> None:
+    stage.machine("m3").crash()
+    stage.wait(lambda: stage.state("m3") == "lost")
+    found = report(stage)
+    assert ids(found) == ["machine-lost/m3", "quorum-margin"] and found.checks[Check.CLOCKS] is Outcome.UNCHECKED
+    stage.machine("m2").pause(1000)
+    stage.world.run(8)
+    for is_restarted in (False, True):
+        if is_restarted:  # it cannot read the store
+            stage.machine("m1").crash()
+            stage.machine("m1").start()
+            stage.world.run(1)
+        found = report(stage)
+        assert ids(found)[0] == "no-quorum" and "m2, m3" in found.problems[0].reason
+        assert Outcome.OK not in found.checks.values()
+
+
+def test_advice_is_for_services_and_volumes_in_use(stage: Stage) -> None:
+    stage.put(
+        api_="",
+        db="StateDirectory=db\n[X-Argosy]\nHealthCheck=exec:/bin/true\n",
+        job="Type=oneshot\n",
+        nightly="[X-Argosy]\nWithVolumes=/var/lib/db\n",
+        stopped="",
+    )
+    stage.fleet.do("unit.submit", files=[{"name": "nightly.timer", "content": "[Timer]\nOnActiveSec=1d\n"}])
+    stage.do("unit.start", "api@1", "api@2", "db", "job")
+    stage.do("unit.start", "nightly")
+    assert ids(report(stage)) == ["no-backup//var/lib/db", "no-health-check/api@.service"]
+    stage.fleet.do("unit.start", units=["nightly.timer"])
+    stage.world.run(1)
+    assert ids(report(stage)) == ["no-health-check/api@.service"]
