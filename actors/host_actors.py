@@ -23,6 +23,8 @@ from transport.router import Router
 from .agent.agent import Agent, Voters
 from .agent.control import AgentControl
 from .agent.server import AgentServer
+from .events.messages import RECORDER
+from .events.recorder import EventRecorder
 from .figures.collector import COLLECTOR, FigureCollector
 from .figures.monitor import MONITOR, Monitor
 from .images.cleaner import ImageCleaner
@@ -136,6 +138,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         SecretKeys, identity.id, ports.rng, ports.keyring, raft, router, name="secret-keys", limit=LIMIT
     )
     actors.desk = system.spawn(AgentServer, raft, actors.secret_keys, name="desk", limit=LIMIT)
+    if ports.events is not None:
+        system.spawn(EventRecorder, identity.id, ports.events, ports.clock, raft, router, name=RECORDER, limit=LIMIT)
     if ports.meter is not None:
         system.spawn(FigureCollector, ports.clock, raft, name=COLLECTOR, limit=LIMIT)
     _start_machine(actors, ports, identity)

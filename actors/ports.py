@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fleet.events.port import EventArchive
 from fleet.figures.port import Meter
 from fleet.files.layout import UnitFolders
 from fleet.images.port import Images
@@ -51,3 +52,5 @@ class Ports:
     files: UnitFolders | None = None
     #: None where only the store runs
     meter: Meter | None = None
+    #: used on voters; None where only the store runs
+    events: EventArchive | None = None

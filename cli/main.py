@@ -41,7 +41,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "certificate": ("commands.certificate", "certificate"),
     "ingress": ("commands.ingress", "ingress"),
     "access": ("commands.access", "access"),
-    "events": ("commands.overview", "events"),
+    "events": ("commands.events", "events"),
     "console": ("commands.console", "console"),
     "doctor": ("commands.doctor", "doctor"),
     "top": ("commands.overview", "top"),

@@ -352,6 +352,14 @@ class LogPage(NamedTuple):
     notices: tuple[str, ...] = ()
 
 
+class LogFilter(NamedTuple):
+    """Selects the lines up to a Unix time that match a regular expression; 0 and an empty one select all."""
+
+    until: float = 0.0
+    pattern: str = ""
+    ignore_case: bool = False
+
+
 class Credentials(Protocol):
     """The directories in which units find their secrets."""
 
@@ -398,8 +406,19 @@ class Processes(Runner, Protocol):
     def read_log(self, unit: str, lines: int, after: str, since: float, done: Callable[[LogPage], None]) -> None:
         """The last ``lines`` since a Unix time, or what follows the position ``after``."""
 
+    def search_log(
+        self,
+        unit: str,
+        lines: int,
+        after: str,
+        since: float,
+        wanted: LogFilter,
+        done: Callable[[LogPage | None, BaseException | None], None],
+    ) -> None:
+        """As :meth:`read_log`, of the ``wanted`` lines; ``done(page, error)`` is called on any thread."""
+
     def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
-        """Those of the units that have a log on this machine."""
+        """The units that have a log on this machine, of these names and patterns."""
 
 
 class Containers(Runner, Protocol):

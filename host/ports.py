@@ -23,6 +23,7 @@ from runners.slots.loader_port import LoaderSlots
 from runners.slots.port import HostSlots
 from runners.storage.disk import RealDisk
 from runners.storage.etcd import EtcdAccess, EtcdClient
+from runners.storage.event_archive import SqliteArchive
 from runners.storage.sealing import SealedFile
 from runners.units.shipped_files import ShippedFiles, root_of
 from runners.volumes.port import MachineVolumes
@@ -59,6 +60,7 @@ class HostPorts:
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
+        self._events = SqliteArchive(folder / "events" / "events.db", machine)
         self._meter = HostMeter(folder, config.engine)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
@@ -85,6 +87,7 @@ class HostPorts:
             volumes=self._volumes,
             files=self._files,
             meter=self._meter,
+            events=self._events,
             etcd=self._etcd,
             issuer=HostIssuer(),
             proxy=self._proxy,
@@ -101,6 +104,7 @@ class HostPorts:
         self._volumes.close()
         self._files.close()
         self._meter.close()
+        self._events.close()
         self._containers.images.close()
         self._proxy.close()
         if self._names is not None:

@@ -103,6 +103,11 @@ class Call:
         return self._who is not None and self._who.access.role is not Role.ADMINISTRATOR
 
     @property
+    def is_administrator(self) -> bool:
+        """Whether a client with that role has sent the command; the open web page is none."""
+        return self._who is not None and self._who.access.role is Role.ADMINISTRATOR
+
+    @property
     def caller(self) -> str:
         """The name of who sent the command."""
         return self._who.name if self._who is not None else "a host"

@@ -1,187 +1,175 @@
-"""Events of the fleet.  They are derived from the store's own history, so they are complete and exact."""
+"""Derives events of the fleet from the store's revisions.  Every voter derives the same ones from a revision."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import lru_cache, partial
+from itertools import islice
 from typing import Any
 
-from msgspec import Struct
+import msgspec
 
 from brain import locks
+from brain.keyspace import OWN_PREFIX
 from brain.locks import Group
-from brain.store import Event, Item
-from fleet.records import (
-    ALIVE,
-    LOCKS,
-    MACHINES,
-    ORDERS,
-    PLACES,
-    ROLLOUTS,
-    STATES,
-    TIMERS,
-    UNITS,
-    AliveRecord,
-    Desired,
-    MachineRecord,
-    Orders,
-    PlaceRecord,
-    RolloutRecord,
-    StateRecord,
-    TimerRecord,
-    UnitRecord,
-)
+from brain.store import Event, Item, Store
+from fleet import records
+from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.deploy.restart import RESTARTS, RestartRecord
+from fleet.events import machines, operations, units
+from fleet.events.rows import COMMAND, EventRow, Level, Note, template_of
+from fleet.records import ALIVE, AUDIT, MACHINES, STATES, UNITS, AuditEntry, MachineRecord, UnitRecord, key_of
 from kernel._aliases import keep_old_names
 
+from ..replica.state import Replica
+
+logger = logging.getLogger("argosy.events")
+
 Name = Callable[[str], str]
+Descriptions = Iterator[Note]
+#: Decides whether a change is described; it gets the prefix, the name, and the value unless that was deleted.
+Admit = Callable[[bytes, bytes, bytes], bool]
+
+#: The most events of one change, and the most characters of a text and of a name in one.  Agents write some of them.
+NOTES_MAX, TEXT_CHARS_MAX, NAME_CHARS_MAX = 16, 600, 256
+#: Seconds by which the log's time may differ from this host's clock, and still count as the time of an event.
+DRIFT_S = 2.0
 
 
-class EventRow(Struct):
-    """An event; ``unit`` and ``machine`` are empty if it concerns none."""
-
-    revision: int
-    time: float  # Unix time
-    kind: str
-    unit: str
-    machine: str
-    text: str
+def clock_offset(replica: Replica, wall: float) -> float:
+    """Seconds to add to the log's time, which does not follow a clock that is set, or a machine that is suspended."""
+    offset = wall - replica.log_time_ms() / 1000
+    return offset if abs(offset) > DRIFT_S else 0.0
 
 
-def describe(event: Event, name_of: Name) -> list[EventRow]:
+def describe(
+    event: Event, name_of: Name, app_of: Name = lambda unit: "", offset: float = 0.0, admit: Admit | None = None
+) -> list[EventRow]:
     """What one revision means to an operator, in the order of its keys; nothing for most revisions.
 
-    ``name_of`` gives a machine's name for its id.
+    ``name_of`` gives a machine's name for its id, ``app_of`` a unit's application.
     """
-    rows = []
+    time = round(event.at_ms / 1000 + offset, 3)
+    notes: list[tuple[int, Note]] = []
+    command: AuditEntry | None = None
+    position = 0
     for change in event.changes:
-        key, item, before = change.key, change.item, change.prev
-        for prefix, (read, describe_change) in _KINDS.items():
-            if key.startswith(prefix):
-                name = key[len(prefix) :].decode()
-                for unit, machine, kind, text in describe_change(name, _read(read, item), _read(read, before)):
-                    where = name_of(machine) if machine else ""
-                    rows.append(EventRow(event.revision, event.at_ms / 1000, kind, unit, where, text))
+        prefix = change.key[: change.key.find(b"/", len(OWN_PREFIX)) + 1]
+        if prefix not in _KINDS and (prefix != AUDIT or change.item is None):
+            continue
+        position += NOTES_MAX
+        name = change.key[len(prefix) :]
+        if admit is not None and not admit(prefix, name, change.item.value if change.item is not None else b""):
+            continue
+        try:
+            if prefix == AUDIT and change.item is not None:
+                command = AuditEntry.load(change.item.value)
+            else:
+                notes += enumerate(_notes(prefix, name.decode(), change.item, change.prev, time), position)
+        except (msgspec.DecodeError, ValueError, LookupError) as error:
+            logger.warning("revision %d: %r has no event: %s", event.revision, change.key[:NAME_CHARS_MAX], error)
+    if command is not None and not notes:
+        notes += enumerate(operations.of_command(command))
+    by = operations.author_of(command) if command is not None else ""
+    lost = {note.machine for _, note in notes if note.kind == "lost"}
+    has_elapsed = any(note.kind == "elapsed" for _, note in notes)
+    rows = []
+    for number, note in notes:
+        if note.kind == "gone" and note.machine in lost:
+            note = note._replace(reason=units.MACHINE_LOST, cause="machine-lost")
+        elif note.kind == "desired" and has_elapsed:
+            note = note._replace(level=Level.ROUTINE, cause="timer")
+        where = name_of(note.machine) if note.machine else ""
+        app = note.app or (app_of(note.unit) if note.unit else "")
+        kind, unit, where, cause = (_cut(text, NAME_CHARS_MAX) for text in (note.kind, note.unit, where, note.cause))
+        text, reason = _cut(note.text, TEXT_CHARS_MAX), _cut(note.reason, TEXT_CHARS_MAX)
+        rows.append(EventRow(event.revision, time, kind, unit, where, text, number, note.level, app, reason, cause, by))
     return rows
 
 
-def _read(read: Callable[[bytes], Any], item: Item | None) -> Any:
-    return read(item.value) if item is not None else None
+def _notes(prefix: bytes, name: str, item: Item | None, prev: Item | None, time: float) -> list[Note]:
+    read, describe_change = _KINDS[prefix]
+    now, before = (read(one.value) if one is not None else None for one in (item, prev))
+    found = describe_change(name, now, before, time) if prefix == STATES else describe_change(name, now, before)
+    return list(islice(found, NOTES_MAX))
 
 
-#: (unit, machine, kind, text)
-Descriptions = Iterator[tuple[str, str, str, str]]
-
-_ASKED = {
-    Desired.LAUNCHED: "is to run",
-    Desired.LOADED: "is to be placed, and not to run",
-    Desired.INACTIVE: "is to be unloaded",
-}
+def _cut(text: str, chars: int) -> str:
+    return (text if len(text) <= chars else text[: chars - 1] + "…").replace("\0", " ")
 
 
-def _unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Descriptions:
-    if now is None:
-        yield unit, "", "destroyed", "destroyed"
-        return
-    if before is None:
-        yield unit, "", "submitted", f"submitted as version {now.hash[:8]}"
-    elif now.hash != before.hash:
-        yield unit, "", "updated", f"version {before.hash[:8]} becomes {now.hash[:8]}"
-    if now.desired != (before.desired if before is not None else Desired.INACTIVE):
-        yield unit, "", "desired", _ASKED[now.desired]
-    elif now.run != (before.run if before is not None else 0):
-        yield unit, "", "desired", "is to be restarted"
-    if now.replicas is not None and (before is None or now.replicas != before.replicas):
-        yield unit, "", "scaled", f"is to have {now.replicas} instances"
+def without_authors(rows: list[EventRow]) -> list[EventRow]:
+    """The events for somebody who may not read the audit log."""
+    return [msgspec.structs.replace(row, by="") if row.by else row for row in rows if row.kind != COMMAND]
 
 
-def _placement(names: str, now: PlaceRecord | None, before: PlaceRecord | None) -> Descriptions:
-    machine, _, unit = names.partition("/")
-    if before is None:
-        yield unit, machine, "placed", "placed"
-    elif now is None:
-        yield unit, machine, "unplaced", "taken off"
-    elif now.hold and now.hold != before.hold:
-        yield unit, machine, "held", f"held: {now.hold}"
+class Names:
+    """Looks up machines and applications in a store, also for records that were deleted lately."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def machine(self, machine: str) -> str:
+        """The name of a machine, or its id if it has none."""
+        value = self._last(key_of(MACHINES, machine))
+        return (_machine_name(value) if value else "") or machine
+
+    def app(self, unit: str) -> str:
+        """The application of a unit; empty if it has none."""
+        for name in dict.fromkeys((template_of(unit), unit)):
+            if b'"set":"app:' in (value := self._last(key_of(UNITS, name))):
+                return _owner(value)
+        return ""
+
+    def _last(self, key: bytes) -> bytes:
+        item: Item | None = self._store.live.get(key)
+        if item is None and (versions := self._store.history.get(key)):
+            item = versions[-1][1]
+        return item.value if item is not None else b""
 
 
-def _state(names: str, now: StateRecord | None, before: StateRecord | None) -> Descriptions:
-    machine, _, unit = names.partition("/")
-    if now is None:
-        yield unit, machine, "gone", "removed"
-        return
-    if before is None or (now.active, now.sub) != (before.active, before.sub):
-        detail = "" if now.result == "success" else f": {now.result}"
-        if now.active == "failed" and now.last_exit:
-            detail += f" ({now.last_exit})"
-        yield unit, machine, now.active, f"{now.active} ({now.sub}){detail}"
-    if _health(now) not in ("none", _health(before)):
-        yield unit, machine, "health", f"health: {now.health}"
+@lru_cache(256)
+def _machine_name(value: bytes) -> str:
+    try:
+        return MachineRecord.load(value).name
+    except (msgspec.DecodeError, ValueError):
+        return ""
 
 
-def _health(state: StateRecord | None) -> str:
-    """A unit that is starting is not expected to be healthy yet."""
-    return "none" if state is None or state.starting else state.health
+@lru_cache(64)
+def _owner(value: bytes) -> str:
+    return owner_of(UnitRecord.load(value))
 
 
-def _alive(machine: str, now: AliveRecord | None, before: AliveRecord | None) -> Descriptions:
-    if now is None:
-        yield "", machine, "lost", "the machine's lease has expired"
-    elif before is None:
-        yield "", machine, "ready", "the machine holds its lease"
-
-
-def _machine(machine: str, now: MachineRecord | None, before: MachineRecord | None) -> Descriptions:
-    if now is not None:
-        earlier = before.problems if before is not None else ()
-        yield from (("", machine, "resolved", f"resolved: {text}") for text in earlier if text not in now.problems)
-        yield from (("", machine, "problem", text) for text in now.problems if text not in earlier)
-
-
-def _order(machine: str, now: Orders | None, before: Orders | None) -> Descriptions:
-    now, before = now or Orders(), before or Orders()
-    if now.drain is not None and before.drain is None:
-        yield "", machine, "draining", "is to be drained" + (f": {now.drain.reason}" if now.drain.reason else "")
-    elif now.drain is None and before.drain is not None:
-        yield "", machine, "undrained", "is to be used again"
-    if now.metadata != before.metadata:
-        text = " ".join(f"{key}={value}" for key, value in sorted(now.metadata.items()))
-        yield "", machine, "metadata", f"metadata over its own: {text or 'none'}"
-
-
-def _lock(group: str, now: Group | None, before: Group | None) -> Descriptions:
+def _of_lock(group: str, now: Group | None, before: Group | None) -> Descriptions:
     now, before = now or Group(group), before or Group(group)
     for machine, holder in sorted(now.holders.items()):
         if machine not in before.holders:
             reason = f" ({holder.reason})" if holder.reason else ""
-            yield "", machine, "lock", f"lock {group}: granted, token {holder.token}{reason}"
+            yield Note("lock", f"lock {group}: granted, token {holder.token}{reason}", machine=machine)
     for machine in sorted(before.holders.keys() - now.holders.keys()):
-        yield "", machine, "lock", f"lock {group}: released"
+        yield Note("lock", f"lock {group}: released", machine=machine)
     if now.max != before.max:
-        yield "", "", "lock", f"lock {group}: max {before.max} becomes {now.max}"
-
-
-def _rollout(unit: str, now: RolloutRecord | None, before: RolloutRecord | None) -> Descriptions:
-    if now is not None and (before is None or now.phase != before.phase):
-        reason = f": {now.reason}" if now.reason else ""
-        yield unit, "", "rollout", f"rollout to {now.new[:8]} is {now.phase}{reason}"
-
-
-def _timer(unit: str, now: TimerRecord | None, before: TimerRecord | None) -> Descriptions:
-    if now is not None and before is not None and now.fired != before.fired:
-        yield unit, "", "elapsed", "elapsed"
+        yield Note("lock", f"lock {group}: max {before.max} becomes {now.max}")
 
 
 #: How the values below a prefix are read, and what a change of one means.
-_KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[[str, Any, Any], Descriptions]]] = {
-    UNITS: (UnitRecord.load, _unit),
-    PLACES: (PlaceRecord.load, _placement),
-    STATES: (StateRecord.load, _state),
-    ALIVE: (AliveRecord.load, _alive),
-    MACHINES: (MachineRecord.load, _machine),
-    ORDERS: (Orders.load, _order),
-    LOCKS: (partial(locks.load, group=""), _lock),
-    ROLLOUTS: (RolloutRecord.load, _rollout),
-    TIMERS: (TimerRecord.load, _timer),
+_KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[..., Descriptions]]] = {
+    UNITS: (UnitRecord.load, units.of_unit),
+    records.PLACES: (records.PlaceRecord.load, units.of_placement),
+    STATES: (records.StateRecord.load, units.of_state),
+    records.MOVES: (records.load_moves, units.of_moves),
+    records.ROLLOUTS: (records.RolloutRecord.load, units.of_rollout),
+    RESTARTS: (RestartRecord.load, units.of_restart),
+    records.TIMERS: (records.TimerRecord.load, units.of_timer),
+    ALIVE: (records.AliveRecord.load, machines.of_lease),
+    MACHINES: (MachineRecord.load, machines.of_machine),
+    records.ORDERS: (records.Orders.load, machines.of_orders),
+    records.UPDATES: (records.UpdateStatus.load, machines.of_update),
+    records.LOCKS: (partial(locks.load, group=""), _of_lock),
+    APPS: (AppRecord.load, operations.of_app),
+    records.VOLUME_OPERATIONS: (records.VolumeOperation.load, operations.of_volume),
 }
 
 

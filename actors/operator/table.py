@@ -151,6 +151,7 @@ _ROWS = (
     _define(machine.METADATA, ADMINISTER, machines.set_metadata),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(cluster_verbs.EVENTS, LOOK, events.show),
+    _define(cluster_verbs.EVENTS_HERE, ADMINISTER, events.copy, is_logged=False),
     _define(name_verbs.LIST, LOOK, names.list_names),
     # figures
     _define(figure_verbs.SERIES, LOOK, figures.show_series),

@@ -28,6 +28,9 @@ from .status import Status
 from .timers import ServiceTimers
 from .workload import Link
 
+#: The values of HealthOnFailure= with which a failed check ends the container.
+_ENDS_A_RUN = ("kill", "restart", "stop")
+
 
 @dataclass(frozen=True, slots=True)
 class Callbacks:
@@ -144,6 +147,9 @@ class Executor:
                 service.status = ""
             case workloads.HealthChanged():
                 self._health.on_engine_check(event.status, event.detail)
+                ends = service.spec.container is not None and service.spec.container.health_on_failure in _ENDS_A_RUN
+                if ends and event.status == "unhealthy" and service.is_up:
+                    self._health.fatal = self._health.detail
                 self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())
@@ -250,6 +256,8 @@ class Executor:
         self.status.enter(service.sub)
         workload.note(workload.notes.followed(service, self.status.since))
         is_restarting = service.sub is Sub.AUTO_RESTART
+        if service.active == "activating" and not is_restarting:
+            self._health.fatal = ""
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
         if service.sub is not Sub.START_POST:  # the engine may have reported the health of this run already

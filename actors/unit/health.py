@@ -26,6 +26,8 @@ class Health:
         self.starting = False
         #: the unit was found running: its last reported health holds until the first check
         self.unchecked = False
+        #: the result of the check for which the current run is ended (HealthOnFailure=); empty if it is not
+        self.fatal = ""
         self._turns = turns
         self._ports = ports
         self._commands = commands
@@ -40,6 +42,7 @@ class Health:
         """Check the unit while it is up; ``since``: when its sub-state changed, in seconds since 1970."""
         self._since = since
         self.unchecked = self.unchecked and is_up
+        self.fatal = "" if is_up else self.fatal
         if not is_up and self.status != "none":
             self.status, self._is_checking = "none", False
             self._round += 1

@@ -75,7 +75,7 @@ class Reporter:
             container=(workload.container or None) if workload.main_pid else None,
             runs=workload.notes.runs,
             problem=problem or None,
-            health_detail=health.detail if is_failing else None,
+            health_detail=health.detail if is_failing else health.fatal or None,
             starting=health.starting if is_failing else None,
         )
         if service is None:

@@ -39,7 +39,9 @@ _RELEASE_COLUMNS: show.Columns = [
 
 def _more() -> Iterator[click.Command]:
     """The commands whose modules take long to import."""
-    yield from ()
+    from .logs import app_logs
+
+    yield app_logs
 
 
 @click.group(cls=LazyGroup, load=_more)
@@ -222,31 +224,6 @@ def app_releases(session: ClientSession, name: str) -> Answer:
     """List the releases of an application: who changed what, and when."""
     rows = session.call(app_verbs.RELEASES(name))
     return Answer(rows, Table(rows, _RELEASE_COLUMNS))
-
-
-@app.command("logs")
-@click.argument("name", metavar="APP", shell_complete=complete.applications)
-@click.argument("services", nargs=-1, shell_complete=complete.services)
-@click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
-@click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
-@click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
-@as_json_option
-@pass_session
-def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **options: Any) -> None:
-    """Print the output of an application's units, or of some of its SERVICES, merged by time."""
-    from fleet.unitfile import names
-
-    from .logs import unit_logs
-
-    status = session.call(app_verbs.STATUS(name))
-    newest = status["releases"][-1]
-    files = [row["unit"] for row in status["services"] if row["state"] != "missing"]
-    files += [unit for unit, change in newest["changes"].items() if change == "create" and newest["reason"]]
-    known = {names.parse(unit).prefix.removeprefix(f"{name}-"): unit for unit in files if not unit.endswith(".timer")}
-    if unknown := [service for service in services if service not in known]:
-        die(f"{name} has no service {unknown[0]}; it has {', '.join(known)}", USAGE)
-    units = tuple(known[service] for service in services or known)
-    click.get_current_context().invoke(unit_logs, names=units, **options)
 
 
 @app.command("restart")

@@ -1,14 +1,19 @@
-"""The command that prints the logs of units."""
+"""The commands that print the logs of units and of applications."""
 
 from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterable, Iterator
-from datetime import datetime
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 import click
+from click.core import ParameterSource
 
+from actors.operator.verbs import app as app_verbs
+from fleet.workloads import LogFilter
+
+from ..moments import time_range
 from ..output import show
 from ..session import USAGE, ClientSession, die
 from ..units.arguments import resolve
@@ -22,32 +27,87 @@ FOLLOW_S, DISCOVER_S = 0.2, 3.0
 PRINTED_AT_ONCE = 200
 
 
+def _log_options(command: Callable[..., None]) -> Callable[..., None]:
+    """The options of :func:`_print_logs`."""
+    for option in (
+        pass_session,
+        as_json_option,
+        click.option("--all", "everything", is_flag=True, help="Everything that is kept, also on earlier machines."),
+        click.option("--machine", default="", help="Only the log on this machine.", shell_complete=complete.machines),
+        click.option("--ignore-case", "-i", is_flag=True, help="Let --grep ignore the case of letters."),
+        click.option("--grep", "-g", default="", metavar="REGEX", help="All lines that match, as with grep -P."),
+        click.option("--until", default="", metavar="TIME", help="Only lines up to this time."),
+        click.option("--since", default="", metavar="TIME", help="All lines from a time on, like 1h or 03:00."),
+        click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit."),
+        click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C."),
+    ):
+        command = option(command)
+    return command
+
+
 @click.command("logs")
-@click.argument("names", nargs=-1, required=True, shell_complete=complete.units)
-@click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C.")
-@click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit.")
-@click.option("--since", default="", help="Only newer lines: a time span like 10min, or a time like 2026-11-23 08:00.")
-@click.option("--machine", default="", help="Only the log on this machine.", shell_complete=complete.machines)
-@click.option("--all", "everything", is_flag=True, help="Everything that is kept, also on earlier machines.")
-@as_json_option
-@pass_session
-def unit_logs(
+@click.argument("names", nargs=-1, shell_complete=complete.units)
+@click.option("--app", default="", help="The units of this application.", shell_complete=complete.applications)
+@_log_options
+def unit_logs(session: ClientSession, /, names: tuple[str, ...], app: str, **options: Any) -> None:
+    """Print the output of units, merged by time.
+
+    A template's name stands for all its instances.  A unit that was destroyed has its log for as long as its machine
+    keeps it.  With --json, each line is an object that names the invocation that wrote it.  What cannot be shown is
+    named on standard error.
+    """
+    if not names and not app:
+        raise click.UsageError("name a unit, or an application with --app")
+    _print_logs(session, [one.name for one in resolve(names)] if names else [], app, **options)
+
+
+@click.command("logs")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.argument("services", nargs=-1, shell_complete=complete.services)
+@_log_options
+def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **options: Any) -> None:
+    """Print the output of an application's units, or of some of its SERVICES, merged by time.
+
+    --since, --all and --grep include the units that releases and rollbacks have removed.
+    """
+    _print_logs(session, _units_of(session, name, services) if services else [], name, **options)
+
+
+def _units_of(session: ClientSession, app: str, services: tuple[str, ...]) -> list[str]:
+    """The units of an application's services, also of those that it had in earlier releases."""
+    from fleet.unitfile import names
+
+    status = session.call(app_verbs.STATUS(app))
+    files = [unit for release in status["releases"] for unit in release["changes"]]
+    files += [row["unit"] for row in status["services"]]
+    known = {names.parse(unit).prefix.removeprefix(f"{app}-"): unit for unit in files if not unit.endswith(".timer")}
+    if unknown := [service for service in services if service not in known]:
+        die(f"{app} has no service {unknown[0]}; it has {', '.join(sorted(known))}", USAGE)
+    return [known[service] for service in services]
+
+
+def _print_logs(
     session: ClientSession,
-    names: tuple[str, ...],
+    units: list[str],
+    app: str,
+    *,
     following: bool,
     lines: int,
     since: str,
+    until: str,
+    grep: str,
+    ignore_case: bool,
     machine: str,
     everything: bool,
     as_json: bool,
 ) -> None:
-    """Print the output of units, merged by time.
-
-    A template's name stands for all its instances.  With --json, each line is an object that names the
-    invocation that wrote it.  What cannot be shown is named on standard error.
-    """
-    reader = LogReader(session, [one.name for one in resolve(names)], machine)
-    found = reader.everything(_moment(since)) if everything or since else reader.last(lines)
+    if following and until:
+        die("--follow prints new lines, so it takes no --until", USAGE)
+    begin, end = time_range(since, until)
+    reader = LogReader(session, units, machine, app, LogFilter(end, grep, ignore_case))
+    has_lines = click.get_current_context().get_parameter_source("lines") is not ParameterSource.DEFAULT
+    is_whole = everything or since or (grep and not following and not has_lines)
+    found = reader.everything(begin, following) if is_whole else reader.last(lines)
     if as_json and not following:
         _print(_array(found))
         return
@@ -93,19 +153,3 @@ def _print(pieces: Iterator[str]) -> bool:
         if batch:
             click.echo("".join(batch), nl=False)
     return has_printed
-
-
-def _moment(text: str) -> float:
-    """Unix time of ``10min`` (ago) or of a date and time; 0 for nothing."""
-    if not text:
-        return 0.0
-    from fleet.unitfile import syntax
-
-    try:
-        return time.time() - syntax.duration(text.removesuffix("ago"))
-    except ValueError:
-        pass
-    try:
-        return datetime.fromisoformat(text).timestamp()
-    except ValueError:
-        die(f"--since {text!r}: a time span like 10min, or a time like 2026-11-23 08:00", USAGE)

@@ -1,9 +1,7 @@
-"""The whole fleet at a glance: what happens (``events``) and how it stands (``top``)."""
+"""The whole fleet at a glance: ``top``."""
 
 from __future__ import annotations
 
-import json
-import sys
 import time
 from dataclasses import dataclass
 from typing import Any
@@ -11,7 +9,6 @@ from typing import Any
 import click
 from rich.console import Group
 from rich.live import Live
-from rich.markup import escape
 from rich.text import Text
 
 from actors.operator.verbs import cluster as cluster_verbs
@@ -22,83 +19,12 @@ from actors.operator.verbs import unit as unit_verbs
 from fleet.severity import severity, up_and_wanted
 
 from ..output import screen, show
-from ..output.terminal import visible_line
 from ..session import ClientSession, print_json
-from . import complete
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
-#: Seconds between polls for new events.
-POLL_S = 0.3
 #: ``top`` prints problems in full, below the table.
 _MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "PROBLEMS"]
-
-
-# -- events -----------------------------------------------------------------------------------------
-
-
-@click.command("events")
-@click.option("--follow", "-f", "following", is_flag=True, help="Print new events until Ctrl-C.")
-@click.option("--since", type=click.IntRange(0), help="Only events after this revision, which each event shows.")
-@click.option("--lines", "-n", default=50, show_default=True, help="How many of the last events.")
-@click.option(
-    "--unit", default="", help="Only of this unit, or of the instances of this template.", shell_complete=complete.units
-)
-@click.option("--machine", default="", help="Only on this machine.", shell_complete=complete.machines)
-@as_json_option
-@pass_session
-def events(
-    session: ClientSession, following: bool, since: int | None, lines: int, unit: str, machine: str, as_json: bool
-) -> None:
-    """List what happened to units and machines.
-
-    The oldest comes first.  With --follow and --json, each line is an object; the revision of the last one is
-    where to go on.
-    """
-    shown: list[dict[str, Any]] = []
-    command = cluster_verbs.EVENTS(lines=lines) if since is None else cluster_verbs.EVENTS(since=since)
-    while True:
-        answer = session.call(command)
-        rows = [
-            row
-            for row in answer["rows"]
-            if (not machine or row["machine"] == machine) and (not unit or _is_of(row["unit"], unit))
-        ]
-        if as_json and not following:
-            shown += rows
-        else:
-            for row in rows:
-                click.echo(json.dumps(row)) if as_json else _show(row)
-        if not following and not (since is not None and answer["more"]):
-            break
-        sys.stdout.flush()
-        if not answer["more"]:
-            time.sleep(POLL_S)
-        command = cluster_verbs.EVENTS(since=answer["revision"])
-    if as_json and not following:
-        print_json(shown)
-
-
-def _is_of(unit: str, wanted: str) -> bool:
-    """Whether a unit is the one that is named, or an instance of the template."""
-    full = wanted if "." in wanted else f"{wanted}.service"
-    prefix, at, suffix = full.partition("@.")
-    return unit == full or bool(at and unit.startswith(f"{prefix}@") and unit.endswith(f".{suffix}"))
-
-
-def _show(row: dict[str, Any]) -> None:
-    about = " on ".join(filter(None, (row["unit"], row["machine"]))) or "cluster"
-    style = screen.STYLES.get(row["kind"], "")
-    text = escape(visible_line(row["text"]))
-    if style:
-        text = f"[{style}]{text}[/]"
-    screen.console.print(
-        f"[dim]{row['revision']:>8}[/] {show.stamp(row['time'])} [bold]{escape(visible_line(about))}[/]: {text}",
-        soft_wrap=True,
-    )
-
-
-# -- top --------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)

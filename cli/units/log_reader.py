@@ -6,19 +6,23 @@ Hosts of version 0.2.0 give no notices, do not search for earlier machines, and 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from time import sleep
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.unit import LogsArguments
+from fleet.workloads import LogFilter
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import ClientSession, warn
+from ..session import FAILED, ClientSession, die, warn
 
 #: The position before the first line of every log.
 START = "0:0"
@@ -52,9 +56,10 @@ class _Page(msgspec.Struct):
     error: str = ""
     notices: list[str] = []
 
-    def lines(self, since: float = 0.0) -> list[Line]:
-        """The lines since a Unix time."""
-        return [Line(time, self.unit, self.machine, run, text) for time, text, run in self.rows if time >= since]
+    def lines(self, since: float = 0.0, until: float = 0.0) -> list[Line]:
+        """The lines between two Unix times; 0 for no limit."""
+        rows = [row for row in self.rows if row[0] >= since and not 0 < until < row[0]]
+        return [Line(time, self.unit, self.machine, run, text) for time, text, run in rows]
 
 
 class _Answer(msgspec.Struct):
@@ -64,15 +69,19 @@ class _Answer(msgspec.Struct):
 
 
 class LogReader:
-    """The logs of ``units``, on one ``machine`` or on all; what is missing is named on standard error.
+    """The logs of ``units`` or of an ``app``, on one ``machine`` or on all; what is missing is named on standard error.
 
     :meth:`last` or :meth:`everything` comes first; :meth:`news` continues where they ended.
     """
 
-    def __init__(self, session: ClientSession, units: list[str], machine: str) -> None:
+    def __init__(
+        self, session: ClientSession, units: list[str], machine: str, app: str = "", wanted: LogFilter = LogFilter()
+    ) -> None:
         self._session = session
-        self._units = units
-        self._machine = machine
+        self._sources = LogsArguments(units, machine, notices=True, app=app)
+        self._search = LogsArguments(
+            notices=True, app=app, until=wanted.until, grep=wanted.pattern, ignore_case=wanted.ignore_case
+        )
         self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
         self._failing: set[str] = set()
         self._given_up: set[str] = set()  # machines
@@ -83,19 +92,24 @@ class LogReader:
         self.has_several = False  # logs
 
     def last(self, count: int) -> Iterator[Line]:
-        """The last lines of each log."""
-        pages = self._begin(self._tail(count or 1)).streams  # without a line, a journal of 0.2.0 has no position
+        """The last lines of each log; a search includes the machines that the units have left."""
+        search, sources = self._search, self._sources
+        command = replace(
+            search, units=sources.units, machine=sources.machine, earlier=bool(search.until or search.grep)
+        )
+        # without a line, a journal of 0.2.0 has no position
+        pages = self._begin(unit_verbs.LOGS.of(replace(command, lines=count or 1))).streams
         for page in pages:
-            self._report(page if count else msgspec.structs.replace(page, notices=[]))
-        return _merged(page.lines() for page in pages if count)
+            self._report(page if count else replace(page, notices=[]))
+        return _merged(page.lines(0.0, search.until) for page in pages if count)
 
-    def everything(self, since: float) -> Iterator[Line]:
+    def everything(self, since: float, is_followed: bool = False) -> Iterator[Line]:
         """All lines since a Unix time that are kept now, also on machines that the units have left."""
         self._since = since
-        answer = self._begin(unit_verbs.LOGS(self._units, self._machine, lines=1, earlier=True, notices=True))
-        if answer.time is None and not self._machine:
+        answer = self._begin(unit_verbs.LOGS.of(replace(self._sources, lines=1, earlier=True)))
+        if answer.time is None and not self._sources.machine:
             warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
-        return _merged(self._whole(end) for end in answer.streams)
+        return _merged(self._whole(end, is_followed) for end in answer.streams)
 
     def news(self, retry: bool) -> Iterator[Line]:
         """A page of what is new in each log; ``retry``: also in those that could not be read."""
@@ -103,7 +117,7 @@ class LogReader:
         pages = [self._last_of(source) for source, at in asked.items() if not at]
         for sources, since in ((asked.keys() - self._joined, self._since), (self._joined, self._began)):
             if after := {source: asked[source] for source in sources if asked.get(source)}:
-                pages += self._ask(unit_verbs.LOGS(after=after, since=since, notices=True)).streams
+                pages += self._ask(unit_verbs.LOGS.of(replace(self._search, after=after, since=since))).streams
         found = []
         for page in pages:
             self._report(page)
@@ -121,7 +135,7 @@ class LogReader:
                 self.has_several |= len({source.rpartition("@")[0] for source in self._positions}) > 1
 
     def _tail(self, lines: int) -> Command:
-        return unit_verbs.LOGS(self._units, self._machine, lines=lines, notices=True)
+        return unit_verbs.LOGS.of(replace(self._sources, lines=lines))
 
     def _ask(self, command: Command) -> _Answer:
         return msgspec.convert(self._session.call(command), _Answer)
@@ -134,6 +148,8 @@ class LogReader:
 
     def _begin(self, command: Command) -> _Answer:
         answer = self._ask(command)
+        if answer.time is None and (self._search.grep or self._search.app):
+            die("the host that answers has version 0.2.0, which knows neither --grep nor --app", FAILED)
         for notice in answer.notices:
             warn(notice)
         self._began = answer.time or 0.0
@@ -150,21 +166,23 @@ class LogReader:
                 warn(f"{page.unit} on {page.machine}: {message}")
         self._reported[page.source] = messages
 
-    def _whole(self, end: _Page) -> Iterator[Line]:
+    def _whole(self, end: _Page, is_followed: bool) -> Iterator[Line]:
         """A log from its start to its last line, which is in ``end``, however fast it grows meanwhile."""
         if end.error:
             self._report(end)
             return
-        position, may_end = START, False
+        position, may_end, until = START, False, self._search.until
+        if self._search.grep and end.rows and not is_followed:  # the last line may not be among those that match
+            until = min(until or math.inf, end.rows[-1][0])
         while True:
-            page = self._page_after(end.source, position)
+            page = self._page_after(end.source, position, until)
             self._report(page)
             if page.position == START and end.position.startswith("journal:") and not (page.error or page.notices):
                 page = self._last_of(end.source)
                 self._report(page)
                 position = page.position
             self._positions[end.source] = page.position if page.position != START else end.position
-            yield from page.lines(self._since)
+            yield from page.lines(self._since, until)
             if page.error or page.position in (position, _EMPTY_FILE):
                 return
             # a notice after the first page may mean that the last line was rotated away
@@ -173,11 +191,12 @@ class LogReader:
                 return
             position = page.position
 
-    def _page_after(self, source: str, position: str) -> _Page:
+    def _page_after(self, source: str, position: str, until: float) -> _Page:
+        command = unit_verbs.LOGS.of(replace(self._search, after={source: position}, since=self._since, until=until))
         machine = source.rpartition("@")[2]
         for attempt in range(1 if machine in self._given_up else TRIES):
             sleep(AGAIN_S if attempt else 0)
-            (page,) = self._ask(unit_verbs.LOGS(after={source: position}, since=self._since, notices=True)).streams
+            (page,) = self._ask(command).streams
             if not page.error:
                 return page
         self._given_up.add(machine)
@@ -188,7 +207,7 @@ class LogReader:
         """As many of the last lines as a host gives in one answer."""
 
         def tail(lines: int) -> Command:
-            return unit_verbs.LOGS(after={source: ""}, since=self._since, lines=lines, notices=True)
+            return unit_verbs.LOGS.of(replace(self._search, after={source: ""}, since=self._since, lines=lines))
 
         for count in LAST_LINES[:-1] if source not in self._failing else ():
             answer = self._try(tail(count))

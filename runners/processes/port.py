@@ -7,23 +7,28 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fnmatch
 import glob
 import os
 import stat
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 from fleet import workloads
 from fleet.unitfile.spec import Condition
-from fleet.workloads import Event, Handle, Instance, LogPage, Probe, RunningProcess
+from fleet.workloads import Event, Handle, Instance, LogFilter, LogPage, Probe, RunningProcess
+from kernel.errors import CodedError
 
 from ..fence import LeaseFile
 from ..machine.interfaces import unused_port
 from ..units import logs
 from ..units.credentials import Credentials
-from ..units.labels import folder_name
+from ..units.labels import folder_name, unit_name
+from ..units.log_search import Search
 from ..units.probes import Prober
 from . import conditions, proc
 from .shim_handle import ShimHandle
@@ -34,6 +39,8 @@ T = TypeVar("T")
 ENVIRONMENT_BYTES_MAX = 1024 * 1024
 #: Seconds for which a free port is not handed out again.
 PORT_RESERVED_S = 60.0
+#: Logs that are searched at a time, and the seconds that a search may wait for its turn.
+SEARCHES_MAX, SEARCH_WAIT_S = 2, 8.0
 
 
 class Processes(workloads.Processes):
@@ -52,6 +59,7 @@ class Processes(workloads.Processes):
         self._prober = Prober(self._processes_of)
         self._probes: set[asyncio.Task[None]] = set()
         self._reserved: dict[int, float] = {}  # ports, and until when
+        self._searches = ThreadPoolExecutor(SEARCHES_MAX, "log-search")
 
     def folder(self, unit: str) -> Path:
         """The directory of a unit's shim."""
@@ -120,12 +128,50 @@ class Processes(workloads.Processes):
 
         self._in_thread(done, read)
 
-    def _log_page(self, unit: str, lines: int, after: str, since: float) -> LogPage:
+    def search_log(
+        self,
+        unit: str,
+        lines: int,
+        after: str,
+        since: float,
+        wanted: LogFilter,
+        done: Callable[[LogPage | None, BaseException | None], None],
+    ) -> None:
+        """Searches have threads of their own, so that they hold up nothing else."""
+        asked = time.monotonic()
+
+        def find() -> LogPage:
+            if time.monotonic() - asked > SEARCH_WAIT_S:
+                raise CodedError("overloaded", "the machine is busy with other searches; try again")
+            search = Search(wanted)
+            try:
+                if after in ("", logs.START):
+                    search.check()
+                if after:
+                    return search.forwards(after, lambda position: self._log_page(unit, lines, position, since))
+                page = self._log_page(unit, lines, after, since, search)
+                return page._replace(notices=search.notices or page.notices)
+            except OSError as error:
+                return LogPage(after, [], (f"the log cannot be searched: {error}",))
+
+        self._searches.submit(find).add_done_callback(
+            lambda ended: done(None, error) if (error := ended.exception()) else done(ended.result(), None)
+        )
+
+    def _log_page(self, unit: str, lines: int, after: str, since: float, search: Search | None = None) -> LogPage:
         folder, kept = self._log_folders(unit)
-        return logs.following(folder, after, since, kept) if after else logs.last(folder, lines, since, kept)
+        return logs.following(folder, after, since, kept) if after else logs.last(folder, lines, since, kept, search)
 
     def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
-        self._in_thread(done, lambda: [unit for unit in units if any(map(Path.is_dir, self._log_folders(unit)))])
+        self._in_thread(done, self._logged, units)
+
+    def _logged(self, patterns: list[str]) -> list[str]:
+        found: set[str] = set()
+        for folder in self._log_folders("any"):
+            with suppress(OSError):
+                found.update(map(unit_name, os.listdir(folder.parent)))
+        matches = (fnmatch.filter(found, one) if glob.has_magic(one) else found & {one} for one in patterns)
+        return sorted(set[str]().union(*matches))
 
     def _log_folders(self, unit: str) -> tuple[Path, Path]:
         """The directory with the current log of a unit, and the one with its log of earlier placements here."""

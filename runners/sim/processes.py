@@ -25,6 +25,7 @@ from fleet.workloads import (
     Inside,
     Keeper,
     KnownProcess,
+    LogFilter,
     LogPage,
     Lost,
     Probe,
@@ -416,6 +417,18 @@ class SimProcesses(SimRunner, Processes):
         """Simulated workloads print nothing."""
         del unit, lines, after, since
         self.machine.later(0.001, lambda: done(LogPage("", [])))
+
+    def search_log(
+        self,
+        unit: str,
+        lines: int,
+        after: str,
+        since: float,
+        wanted: LogFilter,
+        done: Callable[[LogPage | None, BaseException | None], None],
+    ) -> None:
+        del wanted
+        self.read_log(unit, lines, after, since, lambda page: done(page, None))
 
     def find_logs(self, units: list[str], done: Callable[[list[str]], None]) -> None:
         """Simulated workloads leave no log behind."""

@@ -16,6 +16,7 @@ from fleet.workloads import LogLine, LogPage
 
 from ..shim.losses import utc
 from ..units import logs
+from ..units.log_search import Search
 
 PREFIX = "journal:"
 _COMMAND = (
@@ -55,15 +56,17 @@ class _Entry(msgspec.Struct):
 _DECODER = msgspec.json.Decoder(_Entry)
 
 
-def last(unit: str, lines: int, since: float, began: float = 0.0) -> LogPage:
+def last(unit: str, lines: int, since: float, began: float = 0.0, search: Search | None = None) -> LogPage:
     """The last ``lines`` since a Unix time; ``began``: when the unit first started on this machine, if known.
 
     Raises ``OSError`` if the journal cannot be read.
     """
-    with closing(_entries("--reverse", *_matches(unit))) as entries:
+    until = [f"--until=@{search.until:.6f}"] if search is not None and search.until else []
+    with closing(_entries("--reverse", *until, *_matches(unit))) as entries:
         latest = next(entries, None)
         recent = takewhile(lambda entry: entry.time >= since, chain([latest] if latest else [], entries))
-        found, notices = logs.newest((entry.line for entry in recent), lines)
+        backwards = (entry.line for entry in recent)
+        found, notices = logs.newest(search.backwards(backwards) if search is not None else backwards, lines)
     if len(found) < lines and not notices:
         notices = _rotated(since, began)
     return LogPage(PREFIX + latest.cursor if latest else logs.START, found, notices)

@@ -14,6 +14,7 @@ from pathlib import Path
 from fleet.workloads import Event, Handle, Instance, LogPage, RunningProcess
 
 from ..processes import port, proc
+from ..units.log_search import Search
 from .bus import Systemd
 from .handle import SystemdHandle
 from .machine import SystemdMachine
@@ -90,6 +91,6 @@ class SystemdProcesses(port.Processes):
         else:
             self._in_thread(done, lambda: proc.tree_among(self._pids(unit)))
 
-    def _log_page(self, unit: str, lines: int, after: str, since: float) -> LogPage:
+    def _log_page(self, unit: str, lines: int, after: str, since: float, search: Search | None = None) -> LogPage:
         log = UnitLog(unit, *self._log_folders(unit))
-        return log.following(after, since) if after else log.last(lines, since)
+        return log.following(after, since) if after else log.last(lines, since, search)

@@ -13,6 +13,7 @@ from pathlib import Path
 from fleet.workloads import LogPage
 
 from ..units import logs
+from ..units.log_search import Search
 from . import journal
 
 
@@ -40,12 +41,12 @@ class UnitLog:
     def _is_in_files_only(self) -> bool:
         return not self._began() and any((folder / "log").exists() for folder in (self.folder, self.kept))
 
-    def last(self, lines: int, since: float) -> LogPage:
+    def last(self, lines: int, since: float, search: Search | None = None) -> LogPage:
         """The last ``lines`` since a Unix time."""
-        from_files = logs.last(self.folder, lines, since, self.kept)
+        from_files = logs.last(self.folder, lines, since, self.kept, search)
         if self._is_in_files_only():
             return from_files
-        from_journal = journal.last(self.unit, lines, since, self._began())
+        from_journal = journal.last(self.unit, lines, since, self._began(), search)
         both = (
             sorted([*from_files.lines, *from_journal.lines], key=lambda line: line.time)
             if from_files.lines

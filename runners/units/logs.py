@@ -20,6 +20,7 @@ from fleet.workloads import LogLine, LogPage
 
 from ..shim.log import LOG_FILES_KEPT, READ_BYTES, losses_of
 from ..shim.losses import utc
+from .log_search import Search
 
 #: The position before the first line of every log.
 START = "0:0"
@@ -49,18 +50,22 @@ def parts(folder: Path) -> list[Path]:
     return [path for number in reversed(range(KEPT_FILES_MAX)) if (path := part_path(folder, number)).exists()]
 
 
-def last(folder: Path, lines: int, since: float = 0.0, kept: Path | None = None) -> LogPage:
+def last(
+    folder: Path, lines: int, since: float = 0.0, kept: Path | None = None, search: Search | None = None
+) -> LogPage:
     """The last ``lines`` since a Unix time, within :data:`LAST_BYTES_MAX`.
 
-    They come from the ``kept`` log only if the unit has none in its ``folder``.
+    Without a ``search``, they come from the ``kept`` log only if the unit has none in its ``folder``.
     """
     own = kept if kept is not None and not (folder / "log").exists() else folder
     runs, dropping = _Runs(folder, kept), _dropping(own)
     with _opened(folder, kept) as files:
         position = f"{files[-1].name}:{files[-1].end}" if files else START
-        recent = [part for part in files if part.folder == own and not part.is_before(since)]
-        parsed = (runs.line(raw) for part in reversed(recent) for raw in part.backwards())
-        found, notices = newest((line for line in parsed if line is not None and line.time >= since), lines)
+        recent = [part for part in files if (search is not None or part.folder == own) and not part.is_before(since)]
+        read = [part for part in recent if search is None or not 0 < search.until < part.time]
+        parsed = (runs.line(raw) for part in reversed(read) for raw in part.backwards())
+        backwards = (line for line in parsed if line is not None and line.time >= since)
+        found, notices = newest(search.backwards(backwards) if search is not None else backwards, lines)
         if len(found) < lines and not notices and recent:
             notices = _rotated(recent[0], since)
     return LogPage(position + (_TOLD if dropping else ""), found, (*notices, *dropping))

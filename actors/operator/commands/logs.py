@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from itertools import accumulate
 from typing import NamedTuple
@@ -11,8 +12,9 @@ from msgspec import Struct
 
 from fleet.records import MACHINES, MachineRecord
 from fleet.unitfile import names
+from fleet.workloads import LogFilter
 from kernel._aliases import keep_old_names
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, code_of
 from runners.units.logs import only_the_last
 
 from ..arguments import UnitsArguments
@@ -20,12 +22,14 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import LogArguments, LogsArguments
-from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, find_sources
+from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
 
 #: The most bytes of lines in one answer, which must fit into a frame of the transport.
 ANSWER_BYTES_MAX = 12 * 1024 * 1024
 #: The most lines of one log in an answer.
 LINES_MAX = 100_000
+#: The longest regular expression, in characters.
+GREP_CHARS_MAX = 1_000
 
 
 class LogRow(NamedTuple):
@@ -42,6 +46,7 @@ class LogReply(Struct, omit_defaults=True):
     position: str
     lines: list[LogRow]
     notices: list[str] = []
+    is_filtered: bool = False  # by ``until`` and ``grep``, which a host of version 0.2.0 ignores
 
 
 class LogStream(Struct, omit_defaults=True):
@@ -68,24 +73,28 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
     """Lines of units from the machines that run them, or ran them."""
     if len(args.after) > ALL_SOURCES_MAX:
         raise BadRequest(f"log_sources_max: {ALL_SOURCES_MAX} logs at a time, these are {len(args.after)}")
+    _check_filter(args)
     began = call.wall()
-    found = Sources(set(args.after)) if args.after else await find_sources(call, args.units, args.machine, args.earlier)
+    if args.after and args.app:
+        check_application(call.fleet, args.app, [source.rpartition("@")[0] for source in args.after])
+    found = Sources(set(args.after)) if args.after else await find_sources(call, args)
     sources = sorted(found.names)
     targets = []
     for source in sources:
         unit, _, machine = source.rpartition("@")
-        targets.append(
-            (machine, unit_verbs.LOG_HERE.of(LogArguments(unit, args.lines, args.after.get(source, ""), args.since)))
-        )
+        position = args.after.get(source, "")
+        one = LogArguments(unit, args.lines, position, args.since, args.until, args.grep, args.ignore_case)
+        targets.append((machine, unit_verbs.LOG_HERE.of(one)))
     streams = []
     for source, answer in zip(sources, await ask_machines(call, targets), strict=True):
         unit, _, machine = source.rpartition("@")
         stream = LogStream(unit, call.fleet.machine_name(machine), source, args.after.get(source, ""), [])
-        if isinstance(answer, Exception):
-            stream.error = _why_silent(call.fleet, machine, answer)
+        if not isinstance(answer, Exception):
+            _fill(stream, msgspec.convert(answer, LogReply), args)
+        elif args.grep and code_of(answer) == BadRequest.code:
+            raise BadRequest(str(answer))
         else:
-            page = msgspec.convert(answer, LogReply)
-            stream.position, stream.lines, stream.notices = page.position, page.lines, page.notices
+            stream.error = _why_silent(call.fleet, machine, answer)
         streams.append(stream)
     if args.after:
         _defer_excess(streams, args.after)
@@ -94,6 +103,22 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
     for stream in streams if not args.notices else ():
         stream.error, stream.notices = "; ".join(filter(None, [stream.error, *stream.notices])), []
     return Logs(streams, found.notices, began)
+
+
+def _check_filter(args: LogsArguments | LogArguments) -> None:
+    if not all(map(math.isfinite, (args.since, args.until))):
+        raise BadRequest("since and until are seconds since 1970")
+    if len(args.grep) > GREP_CHARS_MAX or "\n" in args.grep or "\0" in args.grep:
+        raise BadRequest(f"--grep: one line of at most {GREP_CHARS_MAX} characters; write alternatives as a|b")
+
+
+def _fill(stream: LogStream, page: LogReply, args: LogsArguments) -> None:
+    if args.grep and not page.is_filtered:
+        stream.position = stream.position or page.position
+        stream.notices = ["not searched: the machine has version 0.2.0; read its log without --grep"]
+    else:
+        stream.position, stream.notices = page.position, page.notices
+        stream.lines = [line for line in page.lines if not 0 < args.until < line.time]
 
 
 def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:
@@ -141,19 +166,19 @@ async def read_log(call: Call, args: LogArguments) -> LogReply:
     if not 0 <= args.lines <= LINES_MAX:
         raise BadRequest(f"--lines: 0 to {LINES_MAX}, not {args.lines}")
     unit = names.parse(args.unit).full  # a name, and no path to another directory
-    read = call.host.ports.processes.read_log
-    page = await call.actor.outcome(
-        lambda done: read(unit, args.lines, args.after, args.since, lambda found: done(found, None))
-    )
-    return LogReply(
-        page.position, [LogRow(line.time, line.text, line.invocation) for line in page.lines], list(page.notices)
-    )
+    _check_filter(args)
+    processes, wanted = call.host.ports.processes, LogFilter(args.until, args.grep, args.ignore_case)
+    part, is_filtered = (unit, args.lines, args.after, args.since), bool(args.until or args.grep)
+    if is_filtered:
+        page = await call.actor.outcome(lambda done: processes.search_log(*part, wanted, done))
+    else:
+        page = await call.actor.outcome(lambda done: processes.read_log(*part, lambda found: done(found, None)))
+    return LogReply(page.position, [LogRow(*line) for line in page.lines], list(page.notices), is_filtered)
 
 
 async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
-    """Those of the units that have a log on this machine."""
-    units = [names.parse(unit).full for unit in args.units]
-    find = call.host.ports.processes.find_logs
+    """The units that have a log on this machine, of these full names and patterns."""
+    units, find = args.units, call.host.ports.processes.find_logs
     found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
     return found
 

@@ -10,10 +10,30 @@ PER_MINUTE = 6
 
 
 class EventsArguments(Arguments, frozen=True):
-    """``since``: a revision of an earlier answer; without it, the last ``lines`` rows of the recent past are shown."""
+    """The events after the revision ``since``; without it the last ``lines``, or those ``before`` an earlier answer.
+
+    The other arguments select events; times are Unix times.  ``notices``: the caller shows what is missing after
+    ``since``; otherwise that is an error.
+    """
 
     since: int | None = None
     lines: int = 50
+    before: str = ""
+    since_time: float = 0.0
+    until_time: float = 0.0
+    app: str = ""
+    unit: str = ""
+    machine: str = ""
+    kinds: list[str] = []
+    trouble: bool = False
+    notices: bool = False
+
+
+class CopyEventsArguments(Arguments, frozen=True):
+    """A range of revisions."""
+
+    first: int
+    last: int
 
 
 class TransferArguments(Arguments, frozen=True):
@@ -56,6 +76,7 @@ class RebalanceArguments(Arguments, frozen=True):
 
 
 EVENTS = Verb("events", EventsArguments)
+EVENTS_HERE = Verb("host.events", CopyEventsArguments)
 VERSION = Verb("version", Arguments)
 STATUS = Verb("cluster.status", Arguments)
 RAFT_STATUS = Verb("raft.status", Arguments)

@@ -54,6 +54,8 @@ class LogsArguments(Arguments, frozen=True):
     ``after``: positions by ``unit@machine`` from an earlier answer; a page of what came after them is shown.
     ``earlier``: also the logs on machines that the units have left.
     ``notices``: the caller shows the notices of a log; otherwise they are part of its ``error``.
+    ``app``: the units are this application's, or were; without ``units``, all of them.
+    ``until`` and ``grep``: only lines up to a Unix time, and those that match a regular expression.
     """
 
     units: list[str] = []
@@ -63,6 +65,14 @@ class LogsArguments(Arguments, frozen=True):
     after: dict[str, str] = {}
     earlier: bool = False
     notices: bool = False
+    app: str = ""
+    until: float = 0.0
+    grep: str = ""
+    ignore_case: bool = False
+
+    def named_application(self) -> str:
+        """The application in the arguments; the command checks that the units belong to it."""
+        return self.app
 
     def named_units(self) -> list[str]:
         """The units in the arguments."""
@@ -75,6 +85,9 @@ class LogArguments(UnitArguments, frozen=True):
     lines: int = 10
     after: str = ""
     since: float = 0.0
+    until: float = 0.0
+    grep: str = ""
+    ignore_case: bool = False
 
 
 class EnterArguments(UnitArguments, frozen=True):

@@ -21,6 +21,7 @@ MORE_ACTORS = (
     "certificates",
     "desk",
     "electorate",
+    "events",
     "figures",
     "files",
     "image-cleaner",

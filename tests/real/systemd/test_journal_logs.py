@@ -88,6 +88,10 @@ def test_a_burst_is_not_cut_by_the_default_rate_limit(machine: Cluster) -> None:
     machine.start("burst")
     await_line(machine, "burst", 60_000)
     assert numbers_in(machine.ok("unit", "logs", "--all", "burst")) == list(range(1, 60_001))
+    assert numbers_in(machine.ok("unit", "logs", "--grep", "^0*[1-3]0000$", "burst")) == [10_000, 20_000, 30_000]
+    (line,) = machine.json("unit", "logs", "--grep", "^0+59000$", "--lines", "1", "burst")
+    earlier = machine.json("unit", "logs", "--until", f"@{line['time']}", "--lines", "3000", "burst")
+    assert line in earlier and earlier[-1]["time"] == line["time"]
 
 
 @there

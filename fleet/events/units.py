@@ -1,0 +1,155 @@
+"""What changes of the records of units mean.  Functions take the name in the key, the record, and the previous one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ..deploy.restart import RestartRecord
+from ..records import Desired, Move, PlaceRecord, RolloutPhase, RolloutRecord, Run, StateRecord, TimerRecord, UnitRecord
+from .rows import Level, Note, utc
+
+ROUTINE, CHANGE, TROUBLE = Level
+#: Seconds after which the report of a run's end is late.
+LATE_S = 10.0
+MACHINE_LOST = "its machine was lost"
+
+_ASKED = {
+    Desired.LAUNCHED: "is to run",
+    Desired.LOADED: "is to be placed, and not to run",
+    Desired.INACTIVE: "is to be unloaded",
+}
+#: systemd's results that say more than the exit of the process.
+_RESULTS = {
+    "oom-kill": "killed for memory",
+    "timeout": "timed out",
+    "watchdog": "its watchdog expired",
+    "resources": "could not be started",
+    "protocol": "ended before it was ready",
+    "start-limit-hit": "started too often",
+    "exec-condition": "skipped by ExecCondition=",
+}
+
+
+def of_unit(unit: str, now: UnitRecord | None, before: UnitRecord | None) -> Iterator[Note]:
+    """What operators, rollouts and timers want of a unit."""
+    if now is None:
+        yield Note("destroyed", "destroyed", CHANGE, unit)
+        return
+    if before is None:
+        yield Note("submitted", f"submitted as version {now.hash[:8]}", ROUTINE, unit)
+    elif now.hash != before.hash:
+        yield Note("updated", f"version {before.hash[:8]} becomes {now.hash[:8]}", CHANGE, unit)
+    if now.desired != (before.desired if before is not None else Desired.INACTIVE):
+        yield Note("desired", _ASKED[now.desired], ROUTINE if before is None else CHANGE, unit)
+    elif before is not None and now.run != before.run:
+        yield Note("desired", "is to be restarted", CHANGE, unit, cause="request")
+    if now.replicas is not None and (before is None or now.replicas != before.replicas):
+        yield Note("scaled", f"is to have {now.replicas} instances", CHANGE, unit)
+
+
+def of_placement(names: str, now: PlaceRecord | None, before: PlaceRecord | None) -> Iterator[Note]:
+    """The scheduler's decisions."""
+    machine, _, unit = names.partition("/")
+    if before is None:
+        yield Note("placed", "placed", ROUTINE, unit, machine)
+    elif now is None:
+        yield Note("unplaced", "taken off", ROUTINE, unit, machine)
+    elif now.hold and now.hold != before.hold:
+        yield Note("held", f"held: {now.hold}", TROUBLE if now.blocked else ROUTINE, unit, machine, now.hold)
+
+
+def of_moves(unit: str, now: list[Move] | None, before: list[Move] | None) -> Iterator[Note]:
+    """Why a unit leaves a machine."""
+    for move in now or ():
+        if move not in (before or ()):
+            level, cause = (TROUBLE, "machine-lost") if move.why == MACHINE_LOST else (CHANGE, "")
+            yield Note("moved", "moves to another machine", level, unit, move.source, move.why, cause)
+
+
+def of_state(names: str, now: StateRecord | None, before: StateRecord | None, time: float) -> Iterator[Note]:
+    """What a machine reports at a Unix time.  It skips states that last only moments, but lists the last runs."""
+    machine, _, unit = names.partition("/")
+    if now is None:
+        yield Note("gone", "removed", ROUTINE, unit, machine)
+        return
+    ended = _new_runs(now, before, time)
+    for run in _restarted(now, before, ended):
+        reason, cause = _why(run.result, run.exit, now, before)
+        late = f" at {utc(run.ended)}" if 0 < run.ended < time - LATE_S else ""
+        level = CHANGE if run.result == "success" else TROUBLE
+        yield Note("restarted", "restarts", level, unit, machine, reason + late, cause)
+    if before is None or (now.active, now.sub) != (before.active, before.sub):
+        yield _entered(now, before)._replace(unit=unit, machine=machine)
+    if _health(now) == "failing" != _health(before):
+        yield Note("health", "health: failing", TROUBLE, unit, machine, now.health_detail or "", "health")
+    elif _health(now) not in ("none", _health(before)):
+        yield Note("health", f"health: {now.health}", ROUTINE if _health(before) == "none" else CHANGE, unit, machine)
+
+
+def _new_runs(now: StateRecord, before: StateRecord | None, time: float) -> list[Run]:
+    """The runs that have ended since the previous state; a claim lists none, and a new lease repeats them all."""
+    if before is None:
+        return [run for run in now.runs if run.ended > time - LATE_S]
+    return [run for run in now.runs if run.ended > before.since and run not in before.runs]
+
+
+def _restarted(now: StateRecord, before: StateRecord | None, ended: list[Run]) -> list[Run]:
+    """Those of the runs after which the supervisor starts the unit again by itself."""
+    if before is None:
+        return ended[-1:] if now.sub == "auto-restart" else []
+    begun, known = (state.restarts + (state.sub == "auto-restart") for state in (now, before))
+    return ended[: max(begun - known, 0)] if now.run_id == before.run_id else []
+
+
+def _entered(now: StateRecord, before: StateRecord | None) -> Note:
+    detail = "" if now.result == "success" else f": {now.result}"
+    text = f"{now.active} ({now.sub}){detail}"
+    if now.active != "failed":
+        return Note(now.active, text, ROUTINE, reason=now.problem or "")
+    reason, cause = _why(now.result, now.last_exit or "", now, before)
+    return Note("failed", text + (f" ({now.last_exit})" if now.last_exit else ""), TROUBLE, reason=reason, cause=cause)
+
+
+def _why(result: str, how: str, now: StateRecord, before: StateRecord | None) -> tuple[str, str]:
+    """Why a run has ended, for people and for programs; ``how``: an exit status, or the name of a signal."""
+    if result in _RESULTS:
+        reason = _RESULTS[result]
+    elif not how:
+        reason = {"success": "ended", "signal": "killed"}.get(result, "one of its commands failed")
+    else:
+        reason = how if how.startswith("exit") else f"killed by {how}" + " (core dumped)" * (result == "core-dump")
+    if now.problem:
+        reason += f": {now.problem}"
+    for state in (now, before):
+        if state is not None and state.health == "none" and state.health_detail:  # HealthOnFailure= has ended the run
+            return f"its health check failed: {state.health_detail}", "health"
+    if before is not None and _health(before) == "failing":
+        reason += f", while its health check was failing: {before.health_detail}"
+    return reason, result
+
+
+def _health(state: StateRecord | None) -> str:
+    """A unit that is starting is not expected to be healthy yet."""
+    return "none" if state is None or state.starting else state.health
+
+
+def of_rollout(unit: str, now: RolloutRecord | None, before: RolloutRecord | None) -> Iterator[Note]:
+    """The phases of a rollout."""
+    if now is not None and (before is None or now.phase != before.phase):
+        text = f"rollout to {now.new[:8]} is {now.phase}" + (f": {now.reason}" if now.reason else "")
+        level = TROUBLE if now.phase in (RolloutPhase.ROLLING_BACK, RolloutPhase.FAILED) else CHANGE
+        yield Note("rollout", text, level, unit, reason=now.reason, cause=now.phase.value)
+
+
+def of_restart(unit: str, now: RestartRecord | None, before: RestartRecord | None) -> Iterator[Note]:
+    """The beginning and the failure of a rolling restart."""
+    if now is not None and now.failure and not (before is not None and before.failure):
+        yield Note("rollout", "rolling restart has failed", TROUBLE, unit, reason=now.failure, cause="failed")
+    elif now is not None and before is None:
+        yield Note("rollout", "rolling restart begins", CHANGE, unit, cause="request")
+
+
+def of_timer(unit: str, now: TimerRecord | None, before: TimerRecord | None) -> Iterator[Note]:
+    """A timer's elapses."""
+    if now is not None and before is not None and now.fired != before.fired:
+        yield Note("elapsed", "elapsed", ROUTINE, unit)

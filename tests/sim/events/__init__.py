@@ -1,0 +1,1 @@
+"""The archive of events in simulated clusters."""
