@@ -51,3 +51,17 @@ def call(url: str, verb: str, **arguments: Any) -> Answer:
     body = json.dumps({"verb": verb, "arguments": arguments}).encode()
     origin = f"http://{urlsplit(url).netloc}"
     return send(url, "POST", "/ui/v1/call", body, Origin=origin, Content_Type="application/json")
+
+
+def granted(cluster: Cluster, name: str, *args: str) -> Path:
+    """The context file of ``argosy access grant NAME ARGS``."""
+    path = cluster.home / f"{name}.toml"
+    cluster.ok("access", "grant", name, *args, "--out", str(path))
+    return path
+
+
+def audit(cluster: Cluster) -> list[tuple[str, str, str, str]]:
+    """Who, verb, subject and result of the entries of the audit log."""
+    return [
+        (row["who"], row["verb"], row["about"], row["result"]) for row in cluster.ask("access.log", lines=1000)["rows"]
+    ]

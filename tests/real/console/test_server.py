@@ -15,7 +15,7 @@ import pytest
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, argosy_command, environment
-from .running import call, console, send
+from .running import audit, call, console, granted, send
 
 pytestmark = pytest.mark.thorough
 TALKS = f'[Service]\nUser=nobody\nExecStart=/bin/sh -c "echo hello; exec sleep 1000"\n[X-Argosy]\n{STAYS}\n'
@@ -30,16 +30,6 @@ def url(cluster: Cluster) -> Iterator[str]:
     cluster.start("web@1", "db")
     with console(cluster) as found:
         yield found
-
-
-def granted(cluster: Cluster, name: str, *args: str) -> Path:
-    path = cluster.home / f"{name}.toml"
-    cluster.ok("access", "grant", name, *args, "--out", str(path))
-    return path
-
-
-def audit(cluster: Cluster) -> list[tuple[str, str, str, str]]:
-    return [(row["who"], row["verb"], row["about"], row["result"]) for row in cluster.json("access", "log")]
 
 
 def test_it_serves_the_page_and_says_who_calls(url: str) -> None:
