@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway import fleet_api, fleetlock, server, web
+from gateway import fleet_api, fleetlock, page_files, server
 from gateway.grpc import server as grpc_server
 from gateway.v3 import request as v3
 from transport.local import COMMAND_PATH
 
 #: Routes that the gateway tells apart in code and not by a table, with their methods.
 LISTED = {
+    "/": "GET",
     "/metrics": "HEAD",
     "/ui/v1/events": "GET",
     "/ui/v1/overview": "GET",
@@ -31,11 +32,14 @@ LISTED = {
     "/v2/stats/store": "GET",
     COMMAND_PATH: "POST",
 }
+#: Other files of the web page, and its calls, may change with it.
+RELEASED_FILES = ("/ui/icon.svg", "/ui/page.css", "/ui/page.js")
 
 
 def collect() -> Iterator[str]:
     yield from (f"route {path} {method}" for path, methods in LISTED.items() for method in methods.split())
-    yield from (f"route {path} GET" for path in (*server._PAGES, *web._ASSETS))
+    yield from (f"route {path} GET" for path in server._PAGES)
+    yield from (f"route {path} GET" for path in RELEASED_FILES if page_files.find(path, "index.html"))
     yield from (f"route {path} POST" for path in fleetlock.PATHS)
     yield from (f"route {version}{path} POST" for version in ("/v3", "/v3beta") for path in v3.PATHS)
     for method, resource, segments in fleet_api._ROUTES:
