@@ -89,6 +89,14 @@ def _define(
     return verb.name, Definition(right, run, verb.arguments, only_shows, is_logged)
 
 
+def _whoami(call: Call, args: access_verbs.WhoamiArguments) -> access_verbs.Caller:
+    return permissions.whoami(COMMANDS, call, args)
+
+
+async def _check(call: Call, args: access_verbs.CheckArguments) -> list[str]:
+    return await permissions.check(COMMANDS, call, args)
+
+
 _ROWS = (
     # units
     _define(unit.SUBMIT, OPERATE, units.submit),
@@ -237,8 +245,8 @@ _ROWS = (
     _define(access_verbs.REVOKE, ADMINISTER, access.revoke),
     _define(access_verbs.LIST, ADMINISTER, access.list_access, is_logged=False),
     _define(access_verbs.LOG, ADMINISTER, access.show_log, is_logged=False),
-    _define(access_verbs.WHOAMI, LOOK, lambda call, args: permissions.whoami(COMMANDS, call, args)),
-    _define(access_verbs.CHECK, LOOK, lambda call, args: permissions.check(COMMANDS, call, args)),
+    _define(access_verbs.WHOAMI, LOOK, _whoami),
+    _define(access_verbs.CHECK, LOOK, _check),
     _define(secret.SET, ADMINISTER, secrets.put),
     _define(secret.DELETE, ADMINISTER, secrets.delete),
     _define(secret.LIST, ADMINISTER, secrets.list_names, is_logged=False),
