@@ -5,8 +5,9 @@
  * An element. Besides attributes it takes `key` (its identity among its siblings), handlers such as `onclick`,
  * `vars` (CSS properties), `value`, and `draw(element)` for an element whose content is made by other code.
  */
-export const h = (tag, attributes, ...children) => ({ tag, attributes: attributes ?? {}, children });
+export const h = (tag, attributes, ...children) => ({ [ELEMENT]: true, tag, attributes: attributes ?? {}, children });
 
+const ELEMENT = Symbol("element"); // no JSON can have it
 const SVG = "http://www.w3.org/2000/svg";
 const states = new WeakMap(); // by node: its key and its last attributes
 
@@ -42,7 +43,7 @@ function flatten(children, path, found) {
   return found;
 }
 
-const isElement = (child) => typeof child.tag === "string" && Array.isArray(child.children);
+const isElement = (child) => child[ELEMENT] === true;
 
 function isInUse(node) {
   const selection = getSelection();

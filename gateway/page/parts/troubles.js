@@ -1,7 +1,7 @@
 // What is wrong now, with its reason and its fix, and what was wrong recently.
 
 import { h } from "../core/dom.js";
-import { count, sentence } from "../core/format.js";
+import { count } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { drain, restartApp, restartUnit, rollBackApp, templateOf, undrain } from "./actions.js";
@@ -39,9 +39,8 @@ function card(trouble) {
         h("h3", null, link(addressOf(trouble), trouble.summary)),
         faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
       trouble.reason && h("p", null, trouble.reason),
-      trouble.remedy && h("p", { class: "faint" }, sentence(trouble.remedy)),
-      trouble.fix && h("div", { class: "fix" },
-        command(trouble.fix), trouble.fix_on && faint(`on ${trouble.fix_on}`), action && actionButton(action))));
+      h("div", { class: "fix" }, faint(`${trouble.remedy}:`),
+        command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action))));
 }
 
 export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));

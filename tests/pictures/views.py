@@ -1,0 +1,75 @@
+"""Takes a picture of each view of a console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from playwright.sync_api import Browser, Page
+
+from ..browser import open_tab
+
+WIDE, NARROW = 1360, 390
+#: The address of each view.
+VIEWS = {
+    "overview": "",
+    "applications": "apps",
+    "application": "apps/shop?since=15m",
+    "releases": "apps/shop?tab=releases",
+    "logs": "apps/shop?tab=logs",
+    "units": "units",
+    "unit": "units/shop-worker.service?since=15m",
+    "template": "units/shop-web@.service?since=15m",
+    "placement": "units/shop-worker.service?tab=placement",
+    "file": "units/shop-web@1.service?tab=file",
+    "machines": "machines",
+    "machine": "machines/m3?since=15m",
+    "routes": "routes",
+    "certificates": "routes?tab=certificates",
+    "volumes": "volumes",
+    "volume": "volumes/%2Fvar%2Flib%2Fshop-db",
+    "events": "events",
+    "keys": "keys?prefix=/config/",
+    "key": "keys/%2Fconfig%2Fshop%2Ffeatures",
+    "audit": "audit",
+}
+_IS_DRAWN = """() => document.querySelector('h1') && !document.querySelector('.loading, .stale')
+    && [...document.querySelectorAll('.plot')].every((plot) => plot.querySelector('.trace'))"""
+
+
+@contextmanager
+def browsing(browser: Browser, url: str, width: int, is_dark: bool) -> Iterator[Page]:
+    """A page on which nothing goes wrong."""
+    tab = open_tab(browser, url, width=width, dark=is_dark)
+    try:
+        yield tab.page
+        assert not tab.problems, tab.problems
+    finally:
+        tab.page.close()
+
+
+def show(page: Page, view: str) -> None:
+    """Go to a view, and wait until all of it is drawn."""
+    page.evaluate("view => { location.hash = '#/' + view }", view)
+    page.wait_for_timeout(700)  # some requests depend on the answers to others
+    page.wait_for_function(_IS_DRAWN)
+
+
+def take_all(browser: Browser, url: str, folder: Path) -> None:
+    """Every view and a dialog: wide and narrow, light and dark."""
+    for width, size in ((WIDE, "wide"), (NARROW, "narrow")):
+        with browsing(browser, url, width, False) as page:
+            for name, view in VIEWS.items():
+                show(page, view)
+                _take(page, folder / f"{name}-{size}")
+            show(page, VIEWS["template"])
+            page.get_by_role("button", name="Scale").click()
+            page.wait_for_selector("dialog[open]")
+            _take(page, folder / f"dialog-{size}", is_whole=False)
+
+
+def _take(page: Page, stem: Path, is_whole: bool = True) -> None:
+    for scheme in ("dark", "light"):
+        page.emulate_media(color_scheme=scheme)
+        page.screenshot(path=f"{stem}-{scheme}.png", full_page=is_whole)
