@@ -30,7 +30,7 @@ def _files(release: int) -> dict[str, str]:
         "web@.service": f"[Unit]\nDescription=The shop's pages\nRequires=migrate.service\nAfter=migrate.service\n\n"
         f"[Service]\nEnvironment=RELEASE={release}\nExecStart={SHOP} web\nRestart=always\nMemoryMax=128M\n\n{stays}"
         "Replicas=3\nRoute=shop.localhost\nHealthCheck=http://:PORT/health\nUpdate=parallel 1, monitor 1s\n",
-        "worker.service": f"[Service]\nExecStart={SHOP} worker\nRestart=always\nMemoryMax=96M\nMemorySwapMax=0\n"
+        "worker.service": f"[Service]\nExecStart={SHOP} worker\nRestart=always\nMemoryMax=96M\n"
         f"[X-Fleet]\nMachineMetadata=zone=b\n{stays}",
     }
 

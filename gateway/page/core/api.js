@@ -9,7 +9,7 @@ export const isConsole = document.documentElement.dataset.page === "console";
 export const may = (verb) => session.verbs.includes(verb);
 
 /** A refusal or failure; `code` is that of kernel/errors.py, or "disconnected" if the server has not answered. */
-export class CallError extends Error {
+class CallError extends Error {
   constructor(code, message) {
     super(message);
     this.code = code;

@@ -5,7 +5,7 @@ import { call } from "./api.js";
 import { redraw } from "./redraw.js";
 
 /** Milliseconds between two requests for the same answer, and the delay beyond which the answer is stale. */
-export const OFTEN_MS = 2000;
+const OFTEN_MS = 2000;
 export const SELDOM_MS = 15000;
 const LATE_MS = 8000;
 

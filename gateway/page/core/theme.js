@@ -4,7 +4,7 @@ const KEY = "argosy-theme";
 const system = matchMedia("(prefers-color-scheme: dark)");
 const root = document.documentElement;
 
-export const isDark = () => (root.dataset.theme ? root.dataset.theme === "dark" : system.matches);
+const isDark = () => (root.dataset.theme ? root.dataset.theme === "dark" : system.matches);
 
 export function restoreTheme() {
   try {

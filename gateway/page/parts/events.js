@@ -36,7 +36,7 @@ export const eventText = (row) => [
   row.by && faint(` · ${row.by}`),
 ];
 
-export function eventTable({ rows, notices = [] }, whenEmpty = "Nothing happened in this range.") {
+function eventTable({ rows, notices = [] }, whenEmpty = "Nothing happened in this range.") {
   const dot = (row) => h("span", { class: `dot ${TONES[row.level] ?? "off"}`, role: "img", "aria-label": row.level });
   return [
     table([...rows].reverse(), (row) => `${row.revision}.${row.number}`, [
