@@ -9,6 +9,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, Page
 
 from ..browser import open_tab
+from ..waiting import wait_until
 
 WIDE, NARROW = 1360, 390
 #: The address of each view.
@@ -53,7 +54,7 @@ def show(page: Page, view: str) -> None:
     """Go to a view, and wait until all of it is drawn."""
     page.evaluate("view => { location.hash = '#/' + view }", view)
     page.wait_for_timeout(700)  # some requests depend on the answers to others
-    page.wait_for_function(_IS_DRAWN)
+    wait_until(f"the view {view}", lambda: page.evaluate(_IS_DRAWN))
 
 
 def take_all(browser: Browser, url: str, folder: Path) -> None:

@@ -11,7 +11,7 @@ import { icon } from "./icons.js";
 import { notice } from "./layout.js";
 
 /** The codes of errors after which a command may have been executed all the same. */
-const UNCERTAIN = ["disconnected", "timeout", "unreachable", "no_leader"];
+const UNCERTAIN = ["disconnected", "no_answer", "timeout", "unreachable", "no_leader"];
 
 let shown = null; // {action, input, isSending, result, error}
 

@@ -7,7 +7,7 @@ import { watch } from "../core/queries.js";
 import { route } from "../core/route.js";
 import { searchField, stateChoices } from "./filters.js";
 import { appLink, faint, loaded, machineLink, meter, NOTHING, panel, toolbar, unitLink } from "./layout.js";
-import { badge, unitState } from "./states.js";
+import { badge } from "./states.js";
 import { pager, pageWanted, table } from "./table.js";
 
 const isSeen = (figure) => typeof figure === "number";
@@ -33,8 +33,8 @@ export const APP_COLUMNS = [
 /** `without`: titles of columns to leave out. */
 export function unitTable(rows, without = []) {
   const columns = [
-    ["Unit", (row) => unitLink(row.unit), "name"],
-    ["State", (row) => badge(unitState(row))],
+    ["Unit", (row) => [unitLink(row.unit), row.copies > 1 && faint(` on ${count(row.copies)} machines`)], "name"],
+    ["State", (row) => badge(row.state)],
     ["Application", (row) => appLink(row.app), "wide"],
     ["Machine", (row) => machineLink(row.machine)],
     ["CPU", (row) => cores(row.cpu), "number wide"],
@@ -72,6 +72,8 @@ export function serverListing(verb, scope, label, render) {
   const query = watch(`${verb} ${JSON.stringify(scope)}`, filters, () => call(verb, { ...scope, ...filters }));
   return [
     toolbar(searchField(label), h("div", { class: query.isStale ? "stale" : "" }, stateChoices(query.value?.counts))),
-    panel("", loaded(query, ({ rows, total }) => [render(rows), pager(total)])),
+    panel("", loaded(query, ({ rows, total, pending }) => [
+      render(rows), pager(total), pending > 0 && h("p", { class: "footnote" }, `Still counting: ${count(pending)} more are not listed yet.`),
+    ])),
   ];
 }

@@ -14,11 +14,3 @@ const TONES = new Map(Object.entries(STATES).flatMap(([tone, states]) => states.
 export const toneOf = (state) => TONES.get(state) ?? "off";
 
 export const badge = (state, tone = toneOf(state)) => h("span", { class: `badge ${tone}` }, state);
-
-/** One word for a row of a unit. */
-export function unitState(row) {
-  if (row.completed) return "completed";
-  if (row.active === "failed") return "failed";
-  if (row.waits) return "waiting";
-  return row.health === "failing" ? "failing" : row.active;
-}

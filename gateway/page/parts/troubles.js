@@ -1,5 +1,6 @@
 // What is wrong now, with its reason and its fix, and what was wrong recently.
 
+import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { count } from "../core/format.js";
 import { ask } from "../core/queries.js";
@@ -20,8 +21,10 @@ function addressOf({ subject, name, unit }) {
   if (subject === "unit") return address("units", unit || name);
   if (subject === "app") return address("apps", name);
   if (subject === "machine") return address("machines", name);
-  if (subject === "volume") return address("volumes", name);
-  return address(["route", "certificate"].includes(subject) ? "routes" : "machines");
+  if (subject === "volume" && may("volume.list")) return address("volumes", name);
+  if (subject === "route" && may("ingress.list")) return address("routes");
+  if (subject === "certificate" && may("certificate.list")) return address("routes", "", { tab: "certificates" });
+  return unit ? address("units", unit) : address("machines");
 }
 
 /** The action that does what the command of a trouble does. */

@@ -84,7 +84,7 @@ export function overview() {
     trouble(troubles),
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
-      tile("units", "Units", units, ({ counts }) => share(counts, "active")),
+      tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
       tile("machines", "Machines", machines, ({ counts }) => share(counts, "ready")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),

@@ -14,8 +14,8 @@ import { graphs } from "../parts/graphs.js";
 import { appLink, at, facts, heading, link, loaded, machineLink, mono, notice, panel, shortName, tabs, tags, unitLink } from "../parts/layout.js";
 import { cores, memory, serverListing, unitTable } from "../parts/listings.js";
 import { logViewer } from "../parts/logs.js";
-import { badge, unitState } from "../parts/states.js";
-import { PAGE_ROWS, pagedTable, table } from "../parts/table.js";
+import { badge } from "../parts/states.js";
+import { pagedTable, table } from "../parts/table.js";
 import { concernsUnit, pastTrouble, troublesOf } from "../parts/troubles.js";
 
 export const units = () => [heading("Units"), serverListing("unit.page", {}, "Find a unit", unitTable)];
@@ -64,18 +64,18 @@ function unitFile(text) {
 export function unit({ name: given, query }) {
   const name = /\.\w+$/.test(given) ? given : `${given}.service`, range = rangeOf(query, "1h");
   const isGroup = isTemplate(name), template = templateOf(name);
-  const page = ask("unit.page", { unit: name, limit: PAGE_ROWS }), rows = page.value?.rows ?? [], app = rows[0]?.app;
-  const why = ask("unit.why", { unit: name }, 5000), isGone = why.error?.code === "missing";
+  const page = ask("unit.page", { unit: name, limit: 1 }), rows = page.value?.rows ?? [], app = rows[0]?.app;
+  const why = ask("unit.why", { unit: name, brief: true }, 3000), isGone = why.error?.code === "missing";
   const state = () => {
     if (isGroup || rows.length > 1) return serverListing("unit.page", { unit: name }, "Find an instance", (found) => unitTable(found, ["Application"]));
-    const status = refusal("unit.status", { unit: name }) === "" && ask("unit.status", { unit: name }, SELDOM_MS);
+    const status = refusal("unit.status", { unit: name }) === "" && ask("unit.status", { unit: name, brief: true }, SELDOM_MS);
     const endpoints = status.value?.rows?.find(({ machine }) => machine === rows[0]?.machine)?.endpoints;
     return panel("", loaded(page, () => rows.map((row) => instance({ ...row, endpoints }))));
   };
   return [
     heading(shortName(name), {
       above: [app ? appLink(app) : link(address("units"), "Units"), template !== name && unitLink(template)],
-      state: !isGroup && rows.length === 1 && badge(unitState(rows[0]), page.isStale ? "off" : undefined),
+      state: !isGroup && rows.length === 1 && badge(rows[0].state, page.isStale ? "off" : undefined),
       about: isGroup ? page.value && `A template with ${plural(page.value.total, "instance")}` : !isGone && why.value && sentence(why.value.reason),
       actions: !isGone && page.value && [
         isGroup && actionButton(scale(name, page.value.total)), rows.length > 0 && actionButton(restartUnit(name)),
@@ -91,7 +91,7 @@ export function unit({ name: given, query }) {
       ],
       logs: may("unit.logs") && (() => logViewer({ units: [name] })),
       events: () => eventBrowser({ unit: name }),
-      placement: !isGroup && !isGone && (() => panel("", loaded(why, placement))),
+      placement: !isGroup && !isGone && (() => panel("", loaded(ask("unit.why", { unit: name }, SELDOM_MS), placement))),
       file: may("unit.cat") && !isGone && (() => [
         panel("Unit file", loaded(askIfAllowed("unit.cat", { unit: name }, SELDOM_MS), unitFile)),
         panel("Versions", loaded(askIfAllowed("unit.versions", { unit: name }, 5000), (found) => versions(found, app))),

@@ -1,0 +1,187 @@
+"""The console's views in Chromium: what they show, and how they behave while they are refreshed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from playwright.sync_api import Browser, Page, Route, expect
+
+from ...browser import chromium, open_tab
+from ...pictures.views import NARROW, show
+from ...waiting import wait_until
+from ..cluster import STAYS, Cluster, running
+from .running import console
+
+pytestmark = pytest.mark.thorough
+
+MARKUP = "<img src=x onerror=alert(1)><a href=//example.invalid>x</a>"
+TALKER = f"""[Unit]
+Description={MARKUP}
+[Service]
+ExecStart=/bin/sh -c 'echo "{MARKUP}"; seq -f "early %%g" 80; while sleep 1; do echo "tick (a+b)"; done'
+[X-Argosy]
+{STAYS}
+"""
+GREENS = ("rgb(21, 121, 74)", "rgb(82, 201, 142)")
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """One machine with the application ``shop``, a template, and a key."""
+    with running(tmp_path_factory.mktemp("views"), machines=1) as cluster:
+        (folder := cluster.home / "shop").mkdir()
+        (folder / "talker.service").write_text(TALKER)
+        cluster.ok("app", "deploy", str(folder))
+        cluster.submit("calm@", f"[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\n{STAYS}\n")
+        cluster.start("calm@1")
+        cluster.ask("kv.put", key=f"/{MARKUP}", value=MARKUP)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def url(shop: Cluster) -> Iterator[str]:
+    with console(shop) as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def browser(url: str) -> Iterator[Browser]:
+    with chromium() as started:
+        yield started
+
+
+def await_refreshes(page: Page, verb: str) -> None:
+    """Wait for two answers; the first has been drawn when the second comes."""
+    for _ in range(2):
+        with page.expect_response(lambda answer: f'"{verb}"' in (answer.request.post_data or "")):
+            pass
+
+
+def test_every_view_fits_a_phone_and_shows_markup_as_text(browser: Browser, url: str) -> None:
+    talker, key = "units/shop-talker.service", "keys/" + f"/{MARKUP}".replace("/", "%2F")
+    plain = ["", "apps", "apps/shop", "apps/shop?tab=releases", "units", "units/calm@.service", "machines", "machines/m1"]
+    plain += ["routes", "volumes", "events", "keys", "units/none?since=x&page=-1", "machines/%zz", "nothing"]
+    with open_tab(browser, url, width=NARROW) as tab:
+        for view in (*plain, *(marked := [f"{talker}?tab=logs", f"{talker}?tab=file", key, "audit"])):
+            show(tab.page, view)
+            assert tab.page.evaluate("document.documentElement.scrollWidth") == NARROW, view
+            assert tab.page.locator("main img, a[href*='//']").count() == 0, view
+            if view in marked:
+                expect(tab.page.locator("main")).to_contain_text(MARKUP)
+
+
+def test_a_refresh_keeps_focus_and_selection_when_rows_move(browser: Browser, url: str, shop: Cluster) -> None:
+    shop.start("calm@2")
+    with open_tab(browser, f"{url}#/units?search=calm") as tab:
+        page, link = tab.page, tab.page.get_by_role("link", name="calm@2")
+        link.focus()
+        link.select_text()
+        shop.ask("unit.stop", units=["calm@2"])  # what does not run is listed first
+        expect(page.locator("tbody tr").first).to_contain_text("calm@2")
+        expect(link).to_be_focused()
+        assert page.evaluate("String(getSelection())") == "calm@2"
+    shop.destroy("calm@2")
+
+
+def test_the_keyboard_reaches_a_search_that_the_link_keeps(browser: Browser, url: str) -> None:
+    with open_tab(browser, url) as tab:
+        page = tab.page
+        expect(page.get_by_role("link", name="Audit log")).to_be_visible()
+        page.keyboard.type("gu")
+        expect(page.get_by_role("heading", name="Units")).to_be_focused()
+        page.keyboard.type("/talk")
+        expect(page).to_have_url(f"{url}#/units?search=talk")
+        page.reload()
+        expect(page.get_by_role("searchbox")).to_have_value("talk")
+        expect(page.locator("tbody tr")).to_have_text([re.compile("shop-talker")])
+
+
+def test_the_log_follows_until_it_is_read_and_can_be_searched(browser: Browser, url: str) -> None:
+    with open_tab(browser, f"{url}#/apps/shop?tab=logs") as tab:
+        page, lines = tab.page, tab.page.locator(".log > div")
+        expect(lines.nth(81)).to_be_attached()
+        expect(lines.nth(lines.count() + 1)).to_be_attached()
+        expect(lines.last).to_be_in_viewport()
+        expect(lines.filter(has_text="early 80")).to_have_count(1)
+        page.locator(".log").evaluate("log => { log.scrollTop = 40 }")
+        expect(page.get_by_text("Paused while you read")).to_be_visible()
+        await_refreshes(page, "cluster.status")
+        assert page.locator(".log").evaluate("log => log.scrollTop") == 40
+        page.get_by_role("searchbox").fill("(A+B")
+        expect(lines.first.locator("mark")).to_have_text("(a+b")
+
+
+def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
+    with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
+        page, plot = tab.page, tab.page.locator(".plot").first
+        expect(plot.locator(".shapelayer path").first).to_be_attached()  # the release
+        box = plot.bounding_box()
+        assert box is not None
+        page.mouse.move(box["x"] + 150, box["y"] + 60)
+        page.mouse.down()
+        page.mouse.move(box["x"] + 300, box["y"] + 60, steps=4)
+        page.mouse.up()
+        expect(page).to_have_url(re.compile(r"since=\d{10}&until=\d{10}"))
+
+
+def test_an_action_needs_confirmation_and_shows_its_result_or_refusal(browser: Browser, url: str, shop: Cluster) -> None:
+    with open_tab(browser, f"{url}#/units/calm@.service") as tab:
+        page, dialog = tab.page, tab.page.get_by_role("dialog")
+        button = page.locator("main").get_by_role("button", name="Scale")
+        for count, key, told in (("5", "Escape", ""), ("999999", "Enter", "nits_max"), ("2", "Enter", "2 instances")):
+            button.click()
+            dialog.get_by_label("Instances").fill(count)
+            page.keyboard.press(key)
+            if told:
+                expect(dialog.get_by_role("alert")).to_contain_text(told)
+                page.keyboard.press("Enter")
+            expect(page.locator("dialog")).to_have_count(0)
+            expect(button).to_be_focused()
+        assert [row["verb"] for row in shop.ask("access.log")["rows"]].count("unit.scale") == 1
+        expect(page.locator("tbody").first.locator("tr")).to_have_count(2)
+    shop.destroy("calm@2")
+
+
+def _has_green(page: Page) -> bool:
+    script = """greens => [...document.querySelectorAll('*')].map((one) => getComputedStyle(one))
+        .some((style) => greens.includes(style.color) || greens.includes(style.backgroundColor))"""
+    return bool(page.evaluate(script, list(GREENS)))
+
+
+def test_nothing_is_green_without_a_connection(browser: Browser, url: str) -> None:
+    with open_tab(browser, url) as tab:
+        page = tab.page
+        expect(page.get_by_text("Nothing is wrong")).to_be_visible()
+        wait_until("green", lambda: _has_green(page))
+        page.context.set_offline(True)
+        expect(page.get_by_text("No connection")).to_be_visible()
+        assert not _has_green(page)
+        page.context.set_offline(False)
+        expect(page.get_by_role("status").first).to_have_text("Live")
+        tab.problems[:] = [text for text in tab.problems if "ERR_INTERNET_DISCONNECTED" not in text]
+
+
+def test_five_thousand_machines_are_shown_a_page_at_a_time(browser: Browser, url: str, shop: Cluster) -> None:
+    [real] = shop.ask("machine.page")["rows"]
+
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] != "machine.page":
+            route.fallback()
+            return
+        first, limit = (command["arguments"][name] for name in ("offset", "limit"))
+        rows = [real | {"id": str(n), "name": f"node-{n}"} for n in range(first, min(5000, first + limit))]
+        route.fulfill(json={"rows": rows, "total": 5000, "counts": {"ready": 5000}})
+
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/machines?page=99")
+        page.get_by_role("link", name="Next").click()
+        expect(page.get_by_text("4,951\N{EN DASH}5,000 of 5,000")).to_be_visible()
+        expect(page.get_by_role("link", name="node-4999")).to_be_visible()
+        expect(page.locator("tbody tr")).to_have_count(50)
+        page.unroute_all(behavior="ignoreErrors")
