@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
 from collections.abc import Callable, Iterator
 from http.client import HTTPConnection
-from pathlib import Path
 from typing import Any
 
 import pytest
+from playwright.sync_api import expect
 
 from gateway.web import OVERVIEW_S, PARTS, ROWS_MAX, OverviewCache, overview_of
 
 from ...answers import Answer
+from ...browser import chromium, open_tab
 from ...waiting import wait_until
 from ..cluster import Cluster, request
 
-#: Seconds for the browser to show the page once.
-BROWSER_S = 60.0
 TIMERS = ("running", "stopped")
 SLEEP = "[Service]\nExecStart=/bin/sleep 1000\n"
 
@@ -114,59 +111,18 @@ def test_the_page_changes_nothing(cluster: Cluster) -> None:
         assert (answer.status, answer.headers["allow"]) == (405, "GET, HEAD")
 
 
-def _browser() -> str:
-    found = shutil.which("chromium")
-    if found is None:
-        pytest.skip("chromium is missing; as root: apt-get install chromium")
-    return found
-
-
-def _shown_by_browser(cluster: Cluster, folder: Path) -> str:
-    """The DOM after a few seconds; the browser must have logged no error."""
-    done = subprocess.run(
-        [
-            _browser(),
-            "--headless",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--disable-quic",
-            "--no-first-run",
-            "--disable-background-networking",
-            "--disable-component-update",
-            "--disable-sync",
-            f"--user-data-dir={folder / 'browser'}",
-            "--enable-logging=stderr",
-            "--virtual-time-budget=3000",
-            "--dump-dom",
-            f"http://127.0.0.1:{cluster.client_port(3)}/",
-        ],
-        capture_output=True,
-        text=True,
-        timeout=BROWSER_S,
-        check=False,
-    )
-    complaints = [line for line in done.stderr.splitlines() if ":CONSOLE" in line]
-    assert not complaints, complaints
-    return done.stdout
-
-
-def test_a_browser_renders_the_page(shown: Cluster, tmp_path: Path) -> None:
-    """Chromium shows machine cards with coloured units, the unplaced unit separately, and the events."""
-
-    def seen() -> str:
-        dom = _shown_by_browser(shown, tmp_path)
-        return dom if "unit ok" in dom and "<b>broken.service" in dom and ">live<" in dom else ""
-
-    dom = wait_until("the page", seen)
-    for machine in ("m1", "m2", "m3"):
-        assert f"<span>{machine}</span>" in dom
-    assert re.search(r'class="unit ok"[^>]*>calm@1<', dom) and re.search(r'class="unit bad"[^>]*>broken<', dom)
-    assert dom.count("★ leader") == 1
-    cards = {card.partition("</span>")[0]: card for card in dom.split("<h3><span>")[1:]}
-    assert next(iter(cards)) == "nowhere" and re.search(r'class="unit bad"[^>]*>homeless<', cards["nowhere"])
-    assert "timer" not in cards["nowhere"] and "run by the leader" in cards["timers"]
-    assert re.search(r'class="unit ok"[^>]*>running.timer<', cards["timers"])
-    assert re.search(r'class="unit off"[^>]*>stopped.timer<', cards["timers"])
+def test_a_browser_renders_the_page(shown: Cluster) -> None:
+    """Chromium shows trouble, machines and a unit's reason, and offers no logs, files, keys or actions."""
+    with chromium() as browser, open_tab(browser, f"http://127.0.0.1:{shown.client_port(3)}/") as tab:
+        page = tab.page
+        expect(page.locator(".troubles").get_by_role("link", name="broken.service")).to_be_visible()
+        expect(page.get_by_role("cell", name="leader")).to_have_count(1)
+        page.locator(".troubles").get_by_role("link", name="homeless.service").click()
+        page.get_by_role("link", name="Placement").click()
+        expect(page.get_by_role("row").filter(has_text="planet")).to_have_count(3)
+        expect(page.locator(".tabs a")).to_have_text(["Overview", "Events", "Placement"])
+        expect(page.get_by_role("link", name="Keys")).to_have_count(0)
+        expect(page.get_by_role("button", name="Restart", exact=True)).to_have_count(0)
 
 
 # -- without a cluster -----------------------------------------------------------------------------

@@ -62,7 +62,16 @@ def await_refreshes(page: Page, verb: str) -> None:
 
 def test_every_view_fits_a_phone_and_shows_markup_as_text(browser: Browser, url: str) -> None:
     talker, key = "units/shop-talker.service", "keys/" + f"/{MARKUP}".replace("/", "%2F")
-    plain = ["", "apps", "apps/shop", "apps/shop?tab=releases", "units", "units/calm@.service", "machines", "machines/m1"]
+    plain = [
+        "",
+        "apps",
+        "apps/shop",
+        "apps/shop?tab=releases",
+        "units",
+        "units/calm@.service",
+        "machines",
+        "machines/m1",
+    ]
     plain += ["routes", "volumes", "events", "keys", "units/none?since=x&page=-1", "machines/%zz", "nothing"]
     with open_tab(browser, url, width=NARROW) as tab:
         for view in (*plain, *(marked := [f"{talker}?tab=logs", f"{talker}?tab=file", key, "audit"])):
@@ -127,7 +136,9 @@ def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, ur
         expect(page).to_have_url(re.compile(r"since=\d{10}&until=\d{10}"))
 
 
-def test_an_action_needs_confirmation_and_shows_its_result_or_refusal(browser: Browser, url: str, shop: Cluster) -> None:
+def test_an_action_needs_confirmation_and_shows_its_result_or_refusal(
+    browser: Browser, url: str, shop: Cluster
+) -> None:
     with open_tab(browser, f"{url}#/units/calm@.service") as tab:
         page, dialog = tab.page, tab.page.get_by_role("dialog")
         button = page.locator("main").get_by_role("button", name="Scale")
@@ -143,6 +154,19 @@ def test_an_action_needs_confirmation_and_shows_its_result_or_refusal(browser: B
         assert [row["verb"] for row in shop.ask("access.log")["rows"]].count("unit.scale") == 1
         expect(page.locator("tbody").first.locator("tr")).to_have_count(2)
     shop.destroy("calm@2")
+
+
+def test_an_operator_is_offered_only_its_own_and_causes_no_refusals(browser: Browser, shop: Cluster) -> None:
+    context = shop.home / "olga.toml"
+    shop.ok("access", "grant", "olga", "--role", "operator", "--units", "calm@*", "--out", str(context))
+    with console(shop, context=context) as own, open_tab(browser, f"{own}#/units/calm@1.service") as tab:
+        page = tab.page
+        expect(page.get_by_role("button", name="Restart", exact=True)).to_be_visible()
+        for view in ("apps/shop", "machines/m1", "keys", "units/shop-talker.service?tab=logs"):
+            show(page, view)
+            expect(page.locator("main button:visible")).to_have_count(0)
+        expect(page.locator("main")).to_contain_text("not one of your units")
+    assert [row for row in shop.ask("access.log")["rows"] if row["who"] == "olga"] == []
 
 
 def _has_green(page: Page) -> bool:
