@@ -55,19 +55,21 @@ def _small_disk(folder: Path) -> Iterator[None]:
         subprocess.run(["umount", "--lazy", folder], check=True)
 
 
-def _await_kills(cluster: Cluster, count: int) -> None:
-    wait_until("the worker to run out of memory", lambda: cluster.row("shop-worker")["restarts"] >= count, 600, 2)
+def await_kills(cluster: Cluster, count: int) -> None:
+    """Wait until the worker has been killed so often; each time takes it two minutes."""
+    wait_until("the worker to run out of memory", lambda: cluster.row("shop-worker")["restarts"] >= count, 1800, 2)
 
 
 @contextmanager
-def troubled_cluster(folder: Path) -> Iterator[Cluster]:
+def troubled_cluster() -> Iterator[Cluster]:
     """The cluster after some minutes, which its graphs need."""
     namespaces = [
         Path(f"/proc/{process}/ns/{kind}").readlink() for kind in ("mnt", "net") for process in ("self", os.getppid())
     ]
     assert len(set(namespaces)) == 4, "run it with 'make pictures'"
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/lib"], check=True)  # for the state directory
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/lib"], check=True)
+    (folder := Path("/var/lib/argosy")).mkdir()
     with ExitStack() as stack:
         cluster = Cluster(folder, stack.enter_context(port_offset()))
         cluster.create(METADATA)
@@ -83,9 +85,9 @@ def troubled_cluster(folder: Path) -> Iterator[Cluster]:
             cluster.ask("kv.put", key=key, value=value)
         cluster.ask("secret.set", name="restic-password", value=b"only for pictures")
         cluster.ok("volume", "backup", "/var/lib/shop-db", str(folder / "backups"))
-        _await_kills(cluster, 1)
+        await_kills(cluster, 1)
         assert _deploy(cluster, "shop", _files(2)).returncode == 0
-        _await_kills(cluster, 2)
+        await_kills(cluster, 2)
         assert _deploy(cluster, "shop", _files(3)).returncode == 1
         with suppress(OSError), open(cluster.dir / "m3" / "ballast", "wb", buffering=0) as ballast:
             while True:

@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 MIB = 1024 * 1024
 
@@ -39,6 +40,7 @@ def web() -> None:
 
 
 def db() -> None:
+    Path(os.environ["STATE_DIRECTORY"], "orders").write_text("none yet")
     print("ready to accept connections")
     while True:
         time.sleep(30)

@@ -7,12 +7,15 @@ import { watch } from "../core/queries.js";
 import { bounds } from "../core/range.js";
 import { redraw } from "../core/redraw.js";
 import { changed, go } from "../core/route.js";
+import { isTemplate } from "./actions.js";
 import { rangePicker } from "./filters.js";
 import { empty, loaded, notice, panel, shortName } from "./layout.js";
 import { COLOURS, plot } from "./plot.js";
 
 const POINTS = 240, MARKS_MAX = 100, EVERY_MS = 10000;
 const SPANS = ["15m", "1h", "6h", "24h"];
+/** The mark of each kind of event. */
+const MARKS = { release: "release", rollout: "release", restarted: "restart", failed: "restart", moved: "restart" };
 const LIMIT_COLOUR = "#8892a6";
 const CORES = { format: (value) => String(Number(value.toFixed(3))), base: 10, least: 0.04 };
 const BYTES = { format: bytes, base: 1024, least: 4096 };
@@ -24,28 +27,36 @@ let failure = "";
 
 const line = (name, values, isLimit = false) => ({ name, values: values ?? [], isLimit });
 
-function ofUnits({ series }) {
+function ofUnits({ series }, { unit }) {
+  const isOne = unit && !isTemplate(unit); // peak and limit are those of a single instance
+  const bounded = isOne ? [line("peak", series.memory_peak_bytes), line("limit", series.memory_limit_bytes, true)] : [];
   return [
     ["CPU, in cores", CORES, line("used", series.cpu)],
-    ["Memory", BYTES, line("used", series.memory_bytes), line("peak", series.memory_peak_bytes),
-      line("limit", series.memory_limit_bytes, true)],
+    ["Memory", BYTES, line("used", series.memory_bytes), ...bounded],
     ["Network", RATE, line("in", series.network_in_bytes_per_s), line("out", series.network_out_bytes_per_s)],
   ];
 }
 
 function ofMachine({ series, disks }) {
-  const used = (disk) => disk.size_bytes.map((size, at) => (size === null ? null : size - disk.free_bytes[at]));
   return [
     ["CPU, in cores", CORES, line("used", series.cpu), line("cores", series.cpus, true)],
     ["Memory", BYTES, line("used", series.memory_bytes), line("total", series.memory_total_bytes, true)],
     ["Load", NUMBER, line("load", series.load)],
-    ...disks.map((disk) => [`Disk ${disk.path}`, BYTES, line("used", used(disk)), line("size", disk.size_bytes, true)]),
+    ...disks.map((disk) => [`Disk ${disk.path}`, BYTES, line("free", disk.free_bytes), line("size", disk.size_bytes, true)]),
   ];
+}
+
+/** A release and a rollout have several events each; their beginning is marked. */
+function isMarked({ kind, cause, app }, index, rows) {
+  if (kind === "release") return cause === "begun";
+  if (kind !== "rollout") return kind in MARKS;
+  const { time, unit } = rows[index], isSame = (row) => row.unit === unit || (row.kind === "release" && row.app === app);
+  return !rows.slice(0, index).some((row) => MARKS[row.kind] === "release" && isSame(row) && time - row.time < 60);
 }
 
 async function load(subject, range) {
   const [since, until] = bounds(range);
-  const kinds = ["restarted", "failed", "moved", "release", "rollout"];
+  const kinds = Object.keys(MARKS);
   const [figures, events] = await Promise.all([
     call("figures.series", { ...subject, since, until, points: POINTS }),
     call("events", { ...subject, since_time: since, until_time: until, kinds, lines: MARKS_MAX }).catch((error) => ({ error })),
@@ -53,7 +64,7 @@ async function load(subject, range) {
   const notices = [...figures.notices];
   if (events.error) notices.push(`deployments and restarts are not marked: ${events.error.message}`);
   else if (events.older) notices.push(`only the last ${MARKS_MAX} deployments and restarts are marked`);
-  const marks = (events.rows ?? []).map((row) => ({ ...row, kind: ["release", "rollout"].includes(row.kind) ? "release" : "restart" }));
+  const marks = (events.rows ?? []).filter(isMarked).map((row) => ({ ...row, kind: MARKS[row.kind] }));
   return { ...figures, span: [since, until], marks, notices };
 }
 
@@ -109,8 +120,8 @@ function legend({ times, span, marks }) {
 export function graphs(subject, range) {
   if (!isConsole) return null;
   const query = watch(`figures ${JSON.stringify(subject)}`, range, () => load(subject, range), EVERY_MS);
-  return panel("Figures", loaded(query, (answer) => {
-    const figures = (subject.machine ? ofMachine : ofUnits)(answer).map((one) => graph(one, answer)).filter(Boolean);
+  return panel("Usage", loaded(query, (answer) => {
+    const figures = (subject.machine ? ofMachine : ofUnits)(answer, subject).map((one) => graph(one, answer)).filter(Boolean);
     return [
       failure && notice("warn", failure),
       figures.length ? [h("div", { class: "graphs" }, figures), h("p", { class: "legend" }, legend(answer))]

@@ -45,7 +45,7 @@ function trace({ values, colour, isLimit }, times, isFilled) {
   const isAlone = (index) => (values[index - 1] ?? null) === null && (values[index + 1] ?? null) === null;
   return {
     x: times, y: values, type: "scatter", mode: "lines+markers", hoverinfo: "none",
-    line: { color: colour, width: isLimit ? 1 : 1.75, dash: isLimit ? "dash" : "solid" },
+    line: { color: colour, width: isLimit ? 1 : 1.75, dash: isLimit ? "3px,3px" : "solid" },
     marker: { color: colour, line: { width: 0 }, size: values.map((_, index) => (isAlone(index) ? 4 : 0)) },
     ...(isFilled && { fill: "tozeroy", fillcolor: `${colour}1f` }),
   };
@@ -55,7 +55,7 @@ function trace({ values, colour, isLimit }, times, isFilled) {
 const hasGaps = (values) => /x-+x/.test(values.map((value) => (value === null ? "-" : "x")).join(""));
 
 function shape({ time, kind }) {
-  const line = { color: MARK_COLOURS[kind], width: 1.25, dash: kind === "release" ? "solid" : "dot" };
+  const line = { color: MARK_COLOURS[kind], width: 1.25, dash: kind === "release" ? "solid" : "2px,3px" };
   return { type: "line", x0: time, x1: time, yref: "paper", y0: 0, y1: 1, line };
 }
 

@@ -14,6 +14,12 @@ function troubleCount() {
   return troubles.length > 0 && h("span", { class: `count ${tone}`, title: "Problems" }, troubles.length);
 }
 
+/** The name of the context, unless its file has none of its own. */
+function clusterName() {
+  const name = session.context?.split("/").at(-1).replace(/\.toml$/, "");
+  return name && !["context", "default"].includes(name) ? name : session.cluster && `cluster ${session.cluster.slice(0, 8)}`;
+}
+
 function copyLink() {
   copy(location.href, isConsole ? "Link copied. Others open it with: argosy console 'LINK'" : "Link copied.");
 }
@@ -24,11 +30,11 @@ export function sidebar(sections, current, { word, tone }) {
   return h("aside", { class: "sidebar" },
     h("a", { class: "brand", href: address("") },
       h("img", { src: "/ui/icon.svg", alt: "", width: "26", height: "26" }),
-      h("span", null, h("b", null, "Argosy"), h("small", null, session.context || session.cluster?.slice(0, 8)))),
+      h("span", null, h("b", null, "Argosy"), h("small", null, clusterName()))),
     h("nav", { "aria-label": "Sections" }, sections.map(([name, { title, shortcut }]) =>
       h("a", { key: name, href: address(name), "aria-current": name === current && "page", title: `${title} (g, then ${shortcut})` },
         icon(name || "overview"), title, !name && troubleCount()))),
-    h("p", { class: "user" }, isConsole ? [h("b", null, session.name), session.role] : ["This page only shows. For logs, graphs and actions:", h("code", null, "argosy console")]),
+    h("p", { class: "user" }, isConsole ? [h("b", null, session.name), session.role !== session.name && session.role] : ["This page only shows. For logs, graphs and actions:", h("code", null, "argosy console")]),
     h("div", { class: "tools" },
       h("span", { class: "connection", role: "status" }, h("span", { class: `dot ${tone}` }), word),
       tool("link", "Copy the link to this view", copyLink),

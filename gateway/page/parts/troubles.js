@@ -35,6 +35,8 @@ function fixOf({ fix, name, unit, app, machine }) {
 
 function card(trouble) {
   const tone = trouble.severity === "critical" ? "bad" : "warn", action = fixOf(trouble);
+  const log = trouble.unit && trouble.subject !== "app" && may("unit.logs")
+    && h("a", { class: "button", href: address("units", trouble.unit, { tab: "logs" }) }, "Log");
   return h("li", { class: `trouble ${tone}`, key: trouble.id },
     icon(tone),
     h("div", null,
@@ -43,7 +45,7 @@ function card(trouble) {
         faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
       trouble.reason && h("p", null, trouble.reason),
       h("div", { class: "fix" }, faint(`${trouble.remedy}:`),
-        command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action))));
+        command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
 }
 
 export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));
@@ -71,7 +73,7 @@ function grouped(rows) {
 /** The trouble of a subject in a range; `isShown(event)` selects among it. Without any, the panel needs `whenEmpty`. */
 export function pastTrouble(title, subject, range, { isShown = () => true, whenEmpty = "" } = {}) {
   const query = askEvents(subject, range, { trouble: true, lines: RECENT_EVENTS });
-  const rows = grouped(query.value?.rows.filter(isShown) ?? []);
+  const rows = grouped(query.value?.rows.filter((row) => row.level === "trouble" && isShown(row)) ?? []);
   if (!rows.length && !whenEmpty) return null;
   const more = rows.length > RECENT_ROWS ? `${count(rows.length - RECENT_ROWS)} more` : "All events";
   return panel(title, loaded(query, ({ older }) => table(rows.slice(0, RECENT_ROWS), (row) => row.key, [

@@ -46,9 +46,8 @@ function services({ services: rows }) {
 /** The routes, certificates and volumes of an application, as far as it has any. */
 function resources({ app: name, instances }) {
   const units = new Set(instances.map(({ unit }) => unit));
-  const stems = new Set([...units].map((unit) => unit.replace(/(@.*)?\.\w+$/, "")));
   const [ingress, certificates, volumes] = ["ingress.list", "certificate.list", "volume.list"].map((verb) => ask(verb, {}, SELDOM_MS));
-  const routes = ingress.value?.routes.filter((row) => stems.has(row.service) || row.endpoints.some(({ unit }) => units.has(unit)));
+  const routes = ingress.value?.routes.filter((row) => row.service.endsWith(`.${name}`) || row.endpoints.some(({ unit }) => units.has(unit)));
   const part = (title, query, rows, keyOf, columns) =>
     (rows?.length > 0 || query.error) && panel(title, loaded(query, () => table(rows, keyOf, columns)));
   return [
