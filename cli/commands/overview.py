@@ -23,8 +23,16 @@ from ..session import ClientSession, print_json
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
-#: ``top`` prints problems in full, below the table.
-_MACHINE_COLUMNS = [column for column in show.MACHINE_COLUMNS if column[0] != "PROBLEMS"]
+#: The tables of ``top`` fit 80 columns; it prints problems in full, below them.
+_MACHINE_COLUMNS: show.Columns = [
+    *(column for column in show.MACHINE_COLUMNS if column[0] in ("MACHINE", "STATE", "VOTER", "UNITS", "VERSION")),
+    *show.USAGE_COLUMNS,
+    ("LOAD", lambda row: show.processors(row.get("load"))),
+    ("DISK", lambda row: show.percent(row.get("disk_used"))),
+]
+_UNIT_COLUMNS = [column for column in show.UNIT_USAGE_COLUMNS if column[0] != "PID"]
+#: The key of the rows for each order of ``top``.
+_ORDERS = {"cpu": "cpu", "memory": "memory_bytes", "restarts": "restarts"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,25 +51,26 @@ class Overview:
     "--interval", default=1.0, show_default=True, type=click.FloatRange(0.2, 3600), help="Seconds between updates."
 )
 @click.option("--once", is_flag=True, help="Print it once; the default when piped.")
+@click.option("--sort", type=click.Choice(list(_ORDERS)), help="Put the units with the most of this first.")
 @as_json_option
 @pass_session
-def top(session: ClientSession, interval: float, once: bool, as_json: bool) -> None:
-    """Watch the cluster, its machines and its units.
+def top(session: ClientSession, interval: float, once: bool, sort: str | None, as_json: bool) -> None:
+    """Watch the cluster, its machines and its units, with their usage.
 
-    Units in trouble come first.  Ctrl-C ends it.
+    Units in trouble come first, unless --sort is given.  Ctrl-C ends it.
     """
     if as_json:
         overview = _fetch(session)
         print_json({name: getattr(overview, name) for name in Overview.__slots__})
         return
     if once or not screen.console.is_terminal:
-        screen.console.print(_render(_fetch(session)))
+        screen.console.print(_render(_fetch(session), sort))
         return
-    with Live(_render(_fetch(session)), console=screen.console, screen=True, auto_refresh=False) as live:
+    with Live(_render(_fetch(session), sort), console=screen.console, screen=True, auto_refresh=False) as live:
         try:
             while True:
                 time.sleep(interval)
-                live.update(_render(_fetch(session)), refresh=True)
+                live.update(_render(_fetch(session), sort), refresh=True)
         except KeyboardInterrupt:
             return
 
@@ -81,7 +90,7 @@ def _severity(row: dict[str, Any]) -> tuple[int, str]:
     return severity(row["active"], row["health"], row.get("waits", False), row.get("completed", False)), row["unit"]
 
 
-def _render(overview: Overview) -> Group:
+def _render(overview: Overview, sort: str | None = None) -> Group:
     status = overview.cluster
     running, wanted = up_and_wanted(overview.units)
     completed = sum(row.get("completed", False) for row in overview.units)
@@ -103,10 +112,12 @@ def _render(overview: Overview) -> Group:
     if held:
         parts += [Text(), Text("lock held: " + ", ".join(held), "yellow")]
     units = sorted(overview.units, key=_severity)
+    if sort:
+        units.sort(key=lambda row: -(row.get(_ORDERS[sort]) or 0))
     height = len(units)
     if screen.console.is_terminal:
         height = max(5, screen.console.height - len(overview.machines) - len(problems) - len(rollouts) - 8)
-    parts += [Text(), screen.table(show.lines(units[:height], show.UNIT_COLUMNS))]
+    parts += [Text(), screen.table(show.lines(units[:height], _UNIT_COLUMNS))]
     if len(units) > height:
         parts.append(Text(f"and {len(units) - height} more", "dim"))
     return Group(*parts)
