@@ -45,6 +45,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "console": ("commands.console", "console"),
     "doctor": ("commands.doctor", "doctor"),
     "top": ("commands.overview", "top"),
+    "notify": ("commands.notify", "notify"),
     "release": ("commands.release", "release_group"),
     "os": ("commands.os_image", "os_group"),
 }
@@ -52,7 +53,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
     "Run services": "app unit service image volume secret ingress certificate registry kv",
-    "See what happens": "console doctor top events",
+    "See what happens": "console doctor top events notify",
     "Operate the cluster": "machine cluster network lock release os access actor",
     "Run a host": "start check-config version",
 }

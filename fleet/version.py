@@ -43,6 +43,8 @@ SHIPS_FILES = "0.3.0"
 RESTARTS_IN_STEPS = "0.3.0"
 #: The first version whose leader carries out releases of applications, and makes rollouts wait for jobs.
 HAS_APPLICATIONS = "0.3.0"
+#: The first version whose leader sends notifications.
+NOTIFIES = "0.3.0"
 #: The first version whose store applies transactions of more than 128 operations.
 APPLIES_LONG_TXNS = "0.3.0"
 

@@ -175,6 +175,7 @@ def test_no_file_is_unused() -> None:
         "cli.main",
         "cli.etcd",
         "runners.shim.__main__",
+        "runners.notify.__main__",
         "runners.resolver.__main__",
         "runners.sim.names",
         "runners.systemd.__main__",

@@ -35,6 +35,7 @@ from .commands import (
     names,
     network,
     network_check,
+    notify,
     pages,
     permissions,
     plans,
@@ -73,6 +74,7 @@ from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
+from .verbs import notify as notify_verbs
 from .verbs import trouble as trouble_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
@@ -259,6 +261,11 @@ _ROWS = (
     _define(certificate.REMOVE, ADMINISTER, certificates.remove),
     _define(certificate.RENEW, ADMINISTER, certificates.renew),
     _define(certificate.AUTHORITY, ADMINISTER, certificates.authority, only_shows=lambda args: not args.replace),
+    # notifications
+    _define(notify_verbs.LIST, READ, notify.list_targets),
+    _define(notify_verbs.ADD, ADMINISTER, notify.add),
+    _define(notify_verbs.REMOVE, ADMINISTER, notify.remove),
+    _define(notify_verbs.TEST, ADMINISTER, notify.send_tests),
     # the ingress
     _define(ingress_verbs.ENABLE, ADMINISTER, ingress.enable),
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),

@@ -9,6 +9,7 @@ from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.files.records import SECRET_VERSIONS
 from fleet.ingress.certificates import SECRETS_PREFIX
+from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
 from fleet.records import SECRETS, key_of, name_in
 from fleet.unitfile import secrets
 from kernel._aliases import keep_old_names
@@ -84,9 +85,11 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 
 
 def _names(store: Store) -> list[str]:
-    """Without versions and the keys of certificates, which have their own limits."""
+    """Without versions, the keys of certificates and the URLs of notifications, which have their own limits."""
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
-    return [name for name in names if not name.startswith(SECRETS_PREFIX) and not secrets.is_version(name)]
+    return [
+        name for name in names if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX)) and not secrets.is_version(name)
+    ]
 
 
 def keys_actor(call: Call) -> Any:

@@ -29,6 +29,7 @@ MORE_ACTORS = (
     "ingress",
     "monitor",
     "names",
+    "notifier",
     "relay",
     "releases",
     "routes",

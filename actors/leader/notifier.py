@@ -1,0 +1,185 @@
+"""The notifier: turns the cluster's troubles into notices, and delivers them to each target, on the Raft leader.
+
+``fleet/notify/`` decides what is due.  A notice is stored before it is sent, and so is the beginning of each attempt.
+Without a target this actor only mirrors an empty range.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import Any, ClassVar
+
+import msgspec
+
+from brain import commands
+from brain.commands import Operation
+from brain.store import Item
+from fleet.notify import delivery, messages
+from fleet.notify.damping import Damper
+from fleet.notify.port import SEND_S, Message, Outcome, Sender
+from fleet.notify.records import (
+    NOTICES,
+    NOTICES_MAX,
+    NOTIFY,
+    REPORTED,
+    TARGETS,
+    TESTS,
+    Notice,
+    Reported,
+    Result,
+    Target,
+    notice_key,
+)
+from fleet.notify.services import SERVICES
+from fleet.records import key_of, name_in
+from fleet.troubles.trouble import Kind, Troubles
+from kernel.errors import Missing
+
+from ..notify_urls import read_url
+from ..operator.verbs import trouble as trouble_verbs
+from ..ports import Ports
+from .leader_actor import LeaderActor
+
+logger = logging.getLogger("argosy.notify")
+
+#: Seconds between two looks at the troubles.
+POLL_S = 2.0
+#: Seconds that the host which began an attempt has to store its result, before another repeats it.
+TAKE_OVER_S = SEND_S + 10.0
+_KINDS = tuple(map(Kind, messages.NOUNS))
+
+
+class Notifier(LeaderActor):
+    """Reports troubles while this host leads and a target exists."""
+
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (NOTIFY,)
+
+    def __init__(self, cluster: str, sender: Sender, ports: Ports, raft_ref: Any) -> None:
+        super().__init__(ports, raft_ref)
+        self._cluster = cluster
+        self._sender = sender
+        self._damper = Damper()
+        self._is_polling = False
+        self._sending: set[str] = set()  # names of targets, also from an earlier term
+        self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
+
+    def on_lead(self) -> None:
+        """What was seen in an earlier term may have changed unseen."""
+        self._damper, self._waiting = Damper(), {}
+
+    def on_mirror_ready(self) -> None:
+        """Start to poll if there is a target."""
+        if self._has_targets and not self._is_polling:
+            self._is_polling = True
+            self.start_task(self._poll())
+
+    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """The first target may have been added."""
+        self.on_mirror_ready()
+
+    @property
+    def _has_targets(self) -> bool:
+        return self.may_decide and REPORTED in self.items(NOTIFY)
+
+    async def _poll(self) -> None:
+        while self._has_targets:
+            try:
+                await self._report()
+            except Exception as error:  # no quorum, or the control actor is starting
+                logger.debug("troubles are not reported now: %s", error)
+            if self._has_targets:
+                self._deliver()
+            await self.sleep(POLL_S)
+        self._is_polling, self._damper = False, Damper()
+
+    async def _report(self) -> None:
+        term = self.term
+        try:
+            answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(kinds=_KINDS), 6.0)
+        except Exception:
+            self._damper = Damper()  # time without an answer does not count as absence
+            raise
+        if term != self.term or not self._has_targets:
+            return
+        item = self.items(NOTIFY)[REPORTED]
+        reported, troubles = Reported.load(item.value), msgspec.convert(answer, Troubles)
+        changes = self._removals(reported)
+        if change := self._damper.observe(troubles, reported, self.now(), self._ports.clock.wall()):
+            notice = commands.put(notice_key(change.notice.number), change.notice.dump())
+            changes += [notice, commands.put(REPORTED, change.reported.dump())]
+        if changes:
+            await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
+
+    def _removals(self, reported: Reported) -> list[Operation]:
+        """Of the notices that every target has, and of those beyond the limit."""
+        sent = min((Target.load(item.value).sent for item in self._below(TARGETS).values()), default=reported.number)
+        first_kept = notice_key(max(sent, reported.number - NOTICES_MAX) + 1)
+        is_needed = any(key < first_kept for key in self._below(NOTICES))
+        return [commands.delete_range(NOTICES, first_kept)] if is_needed else []
+
+    def _below(self, prefix: bytes) -> dict[bytes, Item]:
+        return {key: item for key, item in self.items(NOTIFY).items() if key.startswith(prefix)}
+
+    # -- delivery --------------------------------------------------------------------------------
+
+    def _deliver(self) -> None:
+        """Each target has a task of its own, so that none waits for another."""
+        notices = sorted(self._below(NOTICES).items())
+        for key, item in self._below(TARGETS).items():
+            name, target = name_in(TARGETS, key), Target.load(item.value)
+            pending = [stored for at, stored in notices if at > notice_key(target.sent)]
+            if pending and target.service in SERVICES and self._is_due(name, target, item.mod):
+                self._sending.add(name)
+                self.start_task(self._attempt(name, target, item.mod, [Notice.load(one.value) for one in pending]))
+
+    def _is_due(self, name: str, target: Target, revision: int) -> bool:
+        if name in self._sending:
+            return False
+        if target.is_sending:
+            if self._waiting.get(name, (0, 0.0))[0] != revision:
+                self._waiting[name] = revision, self.now() + TAKE_OVER_S
+            return self.now() >= self._waiting[name][1]
+        test, now = self.items(NOTIFY).get(key_of(TESTS, name)), self._ports.clock.wall()
+        return delivery.next_attempt_at(target, Result.load(test.value) if test is not None else None, now) <= now
+
+    async def _attempt(self, name: str, target: Target, revision: int, notices: list[Notice]) -> None:
+        target, dropped = delivery.begun(target), notices[0].number - target.sent - 1
+        message, number = messages.compose(notices, SERVICES[target.service], self._cluster, dropped, target.may_repeat)
+        try:
+            if revision := await self._store(name, target, revision, self.term):
+                outcome = await self._send(name, message)
+                if outcome.error and (target.last is None or target.last.error != outcome.error):
+                    logger.warning("notifications do not reach the target %s: %s", name, outcome.error)
+                await self._finish(name, delivery.finished(target, number, outcome, self._ports.clock.wall()), revision)
+        except Exception as error:  # this host has ceased to lead
+            logger.info("the attempt to notify %s was not begun: %s", name, error)
+        self._sending.discard(name)
+
+    async def _send(self, name: str, message: Message) -> Outcome:
+        try:
+            url = await read_url(self, name)
+        except Missing as error:
+            return Outcome(str(error))
+        except Exception as error:
+            return Outcome(f"its URL could not be read from the store: {error}")
+        outcome: Outcome = await self.outcome(partial(self._sender.send, url, message))
+        return outcome
+
+    async def _finish(self, name: str, target: Target, revision: int) -> None:
+        """Store the result in any term: a message must not be repeated only because another host leads now."""
+        while True:
+            try:
+                await self._store(name, target, revision, 0)
+            except Exception:  # no quorum
+                await self.sleep(POLL_S)
+            else:
+                return
+
+    async def _store(self, name: str, target: Target, revision: int, term: int) -> int:
+        """The record's new revision; 0 if it no longer had ``revision``."""
+        key = key_of(TARGETS, name)
+        transaction = commands.txn([commands.modified_at(key, revision)], [commands.put(key, target.dump())])
+        result = await self.change(transaction, term=term)
+        await self.events_taken()
+        return int(result["revision"]) if result["succeeded"] else 0

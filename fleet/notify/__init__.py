@@ -1,0 +1,1 @@
+"""Notifications without I/O: which troubles are reported and when, their text, and the targets that get them."""

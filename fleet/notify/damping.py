@@ -1,0 +1,146 @@
+"""Decides when the beginning and the end of troubles are reported, and which are reported together.
+
+What has been reported is in the store.  The waiting times are only in memory, so a new leader starts them again: that
+delays a notice, but neither loses nor repeats it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import groupby
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ..troubles.trouble import Kind, Subject, Trouble, Troubles
+from .messages import NOUNS, one_line
+from .records import Entry, Group, Notice, Open, Reported
+
+#: Seconds that a trouble must last before it is reported, and that it must be absent before its end is.
+BEGIN_S, END_S = 10.0, 30.0
+#: A trouble flaps if it returns within ``FLAP_S`` of its reported end; it must then be absent for ``FLAP_END_S``.
+FLAP_S, FLAP_END_S = 3600.0, 900.0
+#: Seconds that a change waits for others which are about to be due, and the least time between two notices.
+GROUP_S, PAUSE_S = 20.0, 30.0
+#: In a group: the troubles that are described, and the characters of all names.
+ENTRIES_MAX, NAMES_CHARS_MAX = 3, 1500
+#: The most open troubles of a kind (others wait), and the most ended ones that are remembered.
+OPEN_MAX, ENDED_MAX = 200, 500
+
+
+class Change(NamedTuple):
+    """A notice, and the state that includes it."""
+
+    notice: Notice
+    reported: Reported
+
+
+class _Seen(NamedTuple):
+    trouble: Open
+    entry: Entry
+
+
+class Damper:
+    """Follows the troubles during one term of a leader."""
+
+    def __init__(self) -> None:
+        self._first_seen: dict[str, float] = {}
+        self._last_seen: dict[str, float] = {}  # or when it was last impossible to tell
+
+    def observe(self, troubles: Troubles, reported: Reported, now: float, wall: float) -> Change | None:
+        """The change that is due, if any; the caller stores it.  ``now`` is monotonic."""
+        present = _present(troubles)
+        self._note(troubles, present, reported, now)
+        room = Counter(one.kind for one in reported.open.values())
+        due: dict[str, float] = {}
+        for key, seen in present.items():
+            if key not in reported.open and room[seen.trouble.kind] < OPEN_MAX:
+                room[seen.trouble.kind] += 1
+                due[key] = self._first_seen[key] + BEGIN_S
+        for key, one in reported.open.items():
+            if self._last_seen[key] < now:
+                due[key] = self._last_seen[key] + (FLAP_END_S if one.is_flapping else END_S)
+        first = min(due.values(), default=None)
+        if first is None or first > now or 0 <= wall - reported.at < PAUSE_S:
+            return None
+        if any(now < at <= first + GROUP_S for at in due.values()):
+            return None
+        return _change(reported, present, [key for key, at in due.items() if at <= now], wall)
+
+    def _note(self, troubles: Troubles, present: dict[str, _Seen], reported: Reported, now: float) -> None:
+        """A short absence does not restart the wait for a beginning, or a trouble that flickers would stay unknown."""
+        self._last_seen = {k: at for k, at in self._last_seen.items() if k in reported.open or now - at < END_S}
+        self._first_seen = {key: at for key, at in self._first_seen.items() if key in self._last_seen}
+        for key in present:
+            self._first_seen.setdefault(key, now)
+            self._last_seen[key] = now
+        lost = {one.name for one in troubles.troubles if one.kind is Kind.MACHINE_LOST}
+        lasting = {_matter(seen.trouble) for seen in present.values()}
+        for key, one in reported.open.items():
+            is_hidden = one.kind == Kind.DISK_FULL and one.machine in lost
+            is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
+            if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
+                self._last_seen[key] = now
+
+
+def _matter(trouble: Open) -> tuple[str, str]:
+    """Equal for a trouble and one that takes its place: a restart loop is not resolved when its unit gives up."""
+    kind = Kind.RESTART_LOOP if trouble.kind == Kind.UNIT_FAILED else trouble.kind
+    return kind, trouble.name or trouble.summary
+
+
+def _present(troubles: Troubles) -> dict[str, _Seen]:
+    """By id.  A kind with too many to list counts as one trouble, since the listed ones are an arbitrary part."""
+    present: dict[str, _Seen] = {}
+    for kind, (_, plural) in NOUNS.items():
+        listed = [one for one in troubles.troubles if one.kind == kind]
+        if more := troubles.omitted.get(Kind(kind), 0):
+            summary, count = f"more than {len(listed)} {plural}", len(listed) + more
+            some = one_line(", ".join(one.name for one in listed[:20]))
+            entry = Entry(summary, f"they include {some}", details="argosy doctor")
+            present[f"many/{kind}"] = _Seen(Open(kind, "", summary, count=count), entry)
+        else:
+            present |= {one.id: _seen(one) for one in listed}
+    return present
+
+
+def _seen(trouble: Trouble) -> _Seen:
+    summary, name = one_line(trouble.summary), one_line(trouble.name)
+    machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
+    fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
+    remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
+    entry = Entry(summary, one_line(trouble.reason), remedy, one_line(trouble.details))
+    return _Seen(Open(trouble.kind.value, name, summary, machine), entry)
+
+
+def _change(reported: Reported, present: dict[str, _Seen], ripe: list[str], wall: float) -> Change:
+    begun = {key: present[key] for key in ripe if key in present}
+    ended = {key: _Seen(one, Entry(one.summary)) for key in ripe if (one := reported.open.get(key)) is not None}
+    recent = {key: at for key, at in reported.ended.items() if abs(wall - at) < FLAP_S}
+    for key in begun.keys() & recent.keys():
+        trouble, entry = begun[key]
+        begun[key] = _Seen(replace(trouble, is_flapping=True), replace(entry, is_flapping=True))
+    recent = {key: at for key, at in recent.items() if key not in begun} | dict.fromkeys(ended, wall)
+    matters = {_matter(seen.trouble) for seen in begun.values()}
+    replaced = {key for key, one in reported.open.items() if key not in present and _matter(one) in matters}
+    still = {key: one for key, one in reported.open.items() if key not in ended and key not in replaced}
+    number = reported.number + 1
+    notice = Notice(number, wall, (*_groups(begun, False), *_groups(ended, True)))
+    newest = dict(sorted(recent.items(), key=lambda pair: pair[1])[-ENDED_MAX:])
+    return Change(notice, Reported(number, wall, still | {key: seen.trouble for key, seen in begun.items()}, newest))
+
+
+def _groups(troubles: dict[str, _Seen], have_ended: bool) -> list[Group]:
+    ranks = {kind: rank for rank, kind in enumerate(NOUNS)}
+    ordered = sorted(troubles.values(), key=lambda seen: (ranks.get(seen.trouble.kind, -1), seen.trouble.name))
+    groups = []
+    for kind, members in groupby(ordered, lambda seen: seen.trouble.kind):
+        group, names, chars = list(members), [], 0
+        for seen in group:
+            chars += len(seen.trouble.name) + 2
+            if chars <= NAMES_CHARS_MAX:
+                names.append(seen.trouble.name)
+        entries = tuple(seen.entry for seen in group[:ENTRIES_MAX])
+        count = max(len(group), *(seen.trouble.count for seen in group))
+        groups.append(Group(kind, have_ended, count, entries, tuple(names)))
+    return groups

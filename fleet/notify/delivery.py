@@ -1,0 +1,35 @@
+"""The progress of one target: when it is tried again, and what an attempt changes."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from .port import Outcome
+from .records import Result, Target
+
+#: Seconds after the first failure; they double with each further one, up to the second value.
+RETRY_S, RETRY_S_MAX = 5.0, 300.0
+
+
+def next_attempt_at(target: Target, test: Result | None, now: float) -> float:
+    """When a target may be tried; at once after a test that has succeeded, and if the clock has gone back."""
+    last = target.last
+    if not target.failures or last is None or now < last.at:
+        return now
+    if test is not None and not test.error and last.at < test.at <= now:
+        return now
+    return max(now, last.at + min(RETRY_S * 2.0 ** min(target.failures - 1, 16), RETRY_S_MAX))
+
+
+def begun(target: Target) -> Target:
+    """A target during an attempt.  If another was under way, nobody knows how that has ended."""
+    return replace(target, is_sending=True, may_repeat=target.may_repeat or target.is_sending)
+
+
+def finished(target: Target, number: int, outcome: Outcome, now: float) -> Target:
+    """A target after an attempt to send the notices up to ``number``."""
+    result = Result(now, outcome.error)
+    if not outcome.error:
+        return Target(target.service, target.added_at, number, last=result)
+    may_repeat = target.may_repeat or outcome.may_have_arrived
+    return replace(target, is_sending=False, may_repeat=may_repeat, failures=target.failures + 1, last=result)

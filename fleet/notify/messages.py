@@ -1,0 +1,106 @@
+"""Writes notices as messages, in which text from users, units and agents stays text.
+
+Apprise escapes markup for most services.  This module keeps such text on its line and out of headers, and disarms
+mentions, which some services find even in escaped text.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+
+from ..troubles.trouble import Kind
+from .port import Message
+from .records import Group, Notice
+from .services import Service
+
+#: The kinds of troubles that are reported, in the order of a message: what one is called, and several.
+NOUNS = {
+    Kind.MACHINE_LOST.value: ("lost machine", "lost machines"),
+    Kind.DISK_FULL.value: ("full disk on", "full disks"),
+    Kind.RELEASE_FAILED.value: ("failed release of", "failed releases"),
+    Kind.RESTART_LOOP.value: ("restart loop of", "restart loops"),
+    Kind.UNIT_FAILED.value: ("failed unit", "failed units"),
+    Kind.BACKUP_FAILED.value: ("failed backup of", "failed backups"),
+    Kind.CERTIFICATE.value: ("certificate problem of", "certificate problems"),
+}
+#: The most characters of a title, and of one text in a notice.
+TITLE_CHARS_MAX, TEXT_CHARS_MAX = 140, 500
+_NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
+#: The first character of a mention or a link.  The @ of an instance's name is none, unless Discord would think so.
+_MENTION = re.compile(r"(?<![A-Za-z0-9])@|@(?=everyone|here)|<(?=[!@#]|[a-z]+:)", re.IGNORECASE)
+_ZERO_WIDTH_SPACE = "\u200b"
+_CUT = "\n[cut; argosy doctor shows all]"
+_REPEAT = "This may repeat an earlier message, whose delivery was not confirmed."
+
+
+def one_line(text: str) -> str:
+    """A text of limited length, without line breaks, control characters and invisible ones."""
+    line = "".join(char if char.isprintable() else " " for char in text[: TEXT_CHARS_MAX + 1]).strip()
+    return _cut(line, TEXT_CHARS_MAX, "...")
+
+
+def compose(
+    notices: Sequence[Notice], service: Service, cluster: str, dropped: int = 0, may_repeat: bool = False
+) -> tuple[Message, int]:
+    """One message with as many of the first notices as fit, and the number of the last of them.
+
+    ``dropped``: how many notices before these the target has missed.
+    """
+    parts = [_REPEAT] if may_repeat else []
+    if dropped:
+        parts.append(f"{dropped} earlier notices could not be delivered; argosy events shows what happened.")
+    taken: list[Notice] = []
+    for notice in notices:
+        text = _disarmed("\n".join(_lines(notice, cluster)), service)
+        if taken and sum(len(part) + 2 for part in parts) + len(text) > service.chars_max:
+            break
+        parts.append(text)
+        taken.append(notice)
+    groups = [group for notice in taken for group in notice.groups]
+    title = _cut("Argosy: " + "; ".join(map(_heading, groups)), TITLE_CHARS_MAX, "...")
+    title, body = _disarmed(title, service), _cut("\n\n".join(parts), service.chars_max, _CUT)
+    if service.needs_fence:
+        body = "```\n" + body.replace("`", "'") + "\n```"
+    is_good = all(group.has_ended for group in groups)
+    return Message(title, body, "success" if is_good else "failure"), taken[-1].number
+
+
+def trial(target: str, cluster: str) -> Message:
+    """The message of ``notify test``."""
+    return Message(
+        "Argosy: test", f"Cluster {cluster[:8]} sends its notifications here, to the target {target}.", "info"
+    )
+
+
+def _heading(group: Group) -> str:
+    one, several = NOUNS.get(group.kind, (group.kind, group.kind))  # a later version may have written it
+    is_single = group.count == 1 and group.names
+    text = f"{one} {_NOT_IN_TITLE.sub('?', group.names[0])}" if is_single else f"{group.count} {several}"
+    return f"resolved: {text}" if group.has_ended else text
+
+
+def _lines(notice: Notice, cluster: str) -> Iterator[str]:
+    moment = datetime.fromtimestamp(notice.at, UTC)
+    yield f"Cluster {cluster[:8]}, notice {notice.number}, {moment:%Y-%m-%d %H:%M:%S} UTC"
+    for group in notice.groups:
+        for entry in group.entries:
+            yield ""
+            yield f"{'Resolved' if group.has_ended else 'Trouble'}: {entry.summary}"
+            labelled = {"Reason": entry.reason, "Remedy": entry.remedy, "Details": entry.details}
+            yield from (f"{label}: {text}" for label, text in labelled.items() if text)
+            if entry.is_flapping:
+                yield "It has come back, so its end is reported only after a longer calm."
+        if others := group.names[len(group.entries) :]:
+            unnamed = group.count - len(group.names)
+            yield ""
+            yield f"Likewise: {', '.join(others)}" + (f", and {unnamed} more" if unnamed else "")
+
+
+def _disarmed(text: str, service: Service) -> str:
+    return _MENTION.sub(rf"\g<0>{_ZERO_WIDTH_SPACE}", text) if service.has_mentions else text
+
+
+def _cut(text: str, limit: int, mark: str) -> str:
+    return text if len(text) <= limit else text[: limit - len(mark)] + mark

@@ -1,0 +1,1 @@
+"""Sends notifications with apprise, in a short-lived process for each message."""

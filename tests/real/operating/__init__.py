@@ -1,0 +1,1 @@
+"""Tests of what helps an operator from outside: notifications and shell completion."""
