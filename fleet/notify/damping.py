@@ -77,7 +77,7 @@ class Damper:
         lost = {one.name for one in troubles.troubles if one.kind is Kind.MACHINE_LOST}
         lasting = {_matter(seen.trouble) for seen in present.values()}
         for key, one in reported.open.items():
-            is_hidden = one.kind == Kind.DISK_FULL and one.machine in lost
+            is_hidden = one.kind != Kind.MACHINE_LOST and one.machine in lost
             is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
             if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
                 self._last_seen[key] = now

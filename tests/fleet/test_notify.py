@@ -113,12 +113,13 @@ def test_a_new_leader_repeats_nothing_and_reports_the_end() -> None:
     assert leader.see(60) == ["resolved: lost machine m2"]
 
 
-def test_what_cannot_be_seen_has_not_ended() -> None:
-    leader = Leader()
-    assert leader.see(60, trouble("m2", Kind.DISK_FULL)) == ["full disk on m2"]
-    assert leader.see(100, unchecked={Kind.DISK_FULL: "still reading"}) == []
+@pytest.mark.parametrize("kind", [Kind.DISK_FULL, Kind.BACKUP_FAILED])
+def test_what_cannot_be_seen_has_not_ended(kind: Kind) -> None:
+    leader, heading = Leader(), f"{NOUNS[kind][0]} m2"
+    assert leader.see(60, trouble("m2", kind)) == [heading]
+    assert leader.see(100, unchecked={kind: "still reading"}) == []
     assert leader.see(100, trouble("m2")) == ["lost machine m2"]
-    assert leader.see(100) == ["resolved: lost machine m2; resolved: full disk on m2"]
+    assert leader.see(100) == [f"resolved: lost machine m2; resolved: {heading}"]
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from fleet.notify.records import NOTICES, NOTIFY, TARGETS_MAX
 from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, SimMachine, World
 
+from ..apps.shop import Shop
 from ..fleet import Fleet, FleetMachine
 from ..stage import Stage
 
@@ -199,6 +200,30 @@ def test_a_restart_loop_and_its_end_are_reported() -> None:
             s.world.run(3)
         s.wait(lambda: len(server.titles) > 1, 150)
         assert server.titles == ["Argosy: restart loop of api.service", "Argosy: resolved: restart loop of api.service"]
+
+
+@pytest.mark.thorough
+def test_disks_releases_backups_and_certificates_are_reported_with_their_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    with scene(size=1, agents=0) as s:
+        shop, problems = Shop(s, monkeypatch), s.leader().host.system.problems
+        shop.deploy(replicas=1)
+        shop.deploy(replicas=1, migrate="bad")
+        s.put(**{"backup-data": "Environment=RESTIC_REPOSITORY=/backups\n"})
+        s.do("unit.start", "backup-data")
+        s.end("backup-data")
+        problems.report("disk", "disk full: /data has no space")
+        problems.report("certificate", "certificate not renewed: no voter signs")
+        server = s.add("hook")
+        s.wait(lambda: server.messages)
+        shop.deploy(replicas=1, migrate="2")
+        s.do("unit.destroy", "backup-data")
+        problems.clear("disk")
+        problems.clear("certificate")
+        s.wait(lambda: len(server.messages) > 1, 90)
+        for message, label in zip(server.messages, ("Trouble: ", "Resolved: "), strict=True):
+            lines = [line for line in message.body.splitlines() if line.startswith(label)]
+            words = ("disk", "release", "backup", "certificate")
+            assert all(word in line for word, line in zip(words, lines, strict=True)), lines
 
 
 @pytest.mark.thorough
