@@ -36,6 +36,7 @@ from .ingress.messages import INGRESS
 from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
+from .leader.notifier import Notifier
 from .leader.releases import Releases
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
@@ -154,6 +155,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
+    if ports.sender is not None:
+        system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors

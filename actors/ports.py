@@ -13,6 +13,7 @@ from fleet.ingress.proxy import Proxy
 from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
+from fleet.notify.port import Sender
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
 
@@ -54,3 +55,5 @@ class Ports:
     meter: Meter | None = None
     #: used on voters; None where only the store runs
     events: EventArchive | None = None
+    #: None where only the store runs
+    sender: Sender | None = None

@@ -17,6 +17,7 @@ from runners.ingress.port import HaproxyPort
 from runners.machine.clock import RealClock, RealRng
 from runners.network.names import HostNames
 from runners.network.port import HostNetwork
+from runners.notify.port import HostSender
 from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
 from runners.slots.loader_port import LoaderSlots
@@ -90,6 +91,7 @@ class HostPorts:
             events=self._events,
             etcd=self._etcd,
             issuer=HostIssuer(),
+            sender=HostSender(),
             proxy=self._proxy,
             network=self._network,
             names=self._names,
