@@ -38,6 +38,7 @@ ELSEWHERE = {
     "argosy secret set restic-password": "needs a volume: tests/real/units/test_volumes.py",
     "argosy ingress enable --acme": "needs an ACME server: tests/real/ingress/test_certificates.py",
     "argosy release": "needs a system image: tests/real/updates/test_release_commands.py",
+    "argosy notify": "needs a recipient: tests/real/operating/test_notifications.py",
     "argosy os build": "needs Debian packages and some minutes: tests/os builds an image",
     "argosy os install": "needs a disk: tests/os/test_install.py",
     "argosy cluster user-data --bootstrap": "needs a machine that boots: tests/os/fleet.py",
