@@ -14,6 +14,9 @@ from kernel.host_port import join_host_port
 from .http.request import HttpError
 from .v3.convert import V3Error
 
+#: Ends the id of a member that was added as a learner, and so waits to be promoted.  Clients do not see this part.
+LEARNER_SUFFIX = "-learner"
+
 
 class Member(NamedTuple):
     """One member; ``id`` is its machine id."""
@@ -108,15 +111,15 @@ def _refuse_taken(members: list[Member], address: str, but: str = "") -> None:
             )
 
 
-def addition(members: list[Member], urls: list[str], needs_token: bool) -> ChangeConfig:
-    """Add a member that will start later; it votes when it has caught up."""
+def addition(members: list[Member], urls: list[str], needs_token: bool, is_learner: bool = False) -> ChangeConfig:
+    """Add a member that will start later; it votes when it has caught up, or as a learner when it is promoted."""
     if needs_token:
         raise MemberError(
             403, 9, "a host joins this cluster with a token and gets a certificate: 'argosy cluster token'"
         )
     address = address_of(urls)
     _refuse_taken(members, address)
-    return ChangeConfig("add_learner", secrets.token_hex(8), ("", address, ""))
+    return ChangeConfig("add_learner", secrets.token_hex(8) + (LEARNER_SUFFIX if is_learner else ""), ("", address, ""))
 
 
 def update(members: list[Member], member: Member, urls: list[str]) -> ChangeConfig:

@@ -18,6 +18,7 @@ from typing import Any
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.replica.state import PeerSettings
 from gateway.http.tls import ClientTls
+from gateway.members import LEARNER_SUFFIX
 from gateway.settings import ApiSettings
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
@@ -54,11 +55,7 @@ def found(
     cluster = _digest(token)
     machine = _digest(cluster, config.transport)
     for status in _statuses_of_others(config, founders, tls, [], ASK_S):
-        if any(member["id"] == machine and member["seen"] for member in status["members"]):
-            raise HostError(
-                f"member {machine} has already been bootstrapped, and {folder} is empty: a member that has "
-                "lost its state must be removed and added again (--initial-cluster-state existing)"
-            )
+        _check_is_new(machine, folder, status)
     members = {_digest(cluster, address): (name, address, "") for name, address in founders.items()}
     write_founding(folder, members, frozenset(members))
     membership = Membership(machine, cluster, secure=False)
@@ -70,18 +67,34 @@ def join(config: HostConfig, folder: Path, peers: dict[str, str], tls: PeerTls |
     """Become the member that was added to a running cluster with this host's address.  Raises :class:`HostError`."""
     own = config.transport
     failures: list[str] = []
-    status = next(_statuses_of_others(config, peers, tls, failures, JOIN_S), None)
-    if status is None:
-        raise HostError("; ".join(["--initial-cluster-state existing: no other member answers", *failures]))
+    statuses = list(_statuses_of_others(config, peers, tls, failures, JOIN_S))
+    if not statuses:
+        raise HostError(
+            "; ".join(["--initial-cluster-state existing: no other member answers", *failures])
+            + ". If they run etcd itself, Argosy cannot join them: move with 'argosy cluster snapshot restore'"
+        )
+    status = max(statuses, key=lambda one: one["commit_index"])
     spellings = (own, own.replace("127.0.0.1:", "localhost:"))
     added = [member["id"] for member in status["members"] if member["address"] in spellings]
     if not added:
         url = f"{'https' if tls else 'http'}://{own}"
         raise HostError(f"--initial-cluster-state existing: no member was added with the peer URL {url}")
+    for one in statuses:
+        _check_is_new(added[0], folder, one)
     seeds = {member["id"]: member["address"] for member in status["members"] if member["id"] != added[0]}
-    membership = Membership(added[0], status["name"], secure=False, wants_vote=True, seeds=seeds)
+    wants_vote = not added[0].endswith(LEARNER_SUFFIX)
+    membership = Membership(added[0], status["name"], secure=False, wants_vote=wants_vote, seeds=seeds)
     membership.save(folder)
     return membership
+
+
+def _check_is_new(machine: str, folder: Path, status: dict[str, Any]) -> None:
+    """A leader that knows entries in a member's log never sends them again.  Raises :class:`HostError`."""
+    if any(member["id"] == machine and member["seen"] for member in status["members"]):
+        raise HostError(
+            f"member {machine[:16]} has already been bootstrapped, and {folder} is empty: a member that has "
+            "lost its state must be removed and added again (--initial-cluster-state existing)"
+        )
 
 
 def _statuses_of_others(

@@ -10,6 +10,7 @@ from brain.raft import Settings
 from host import store_only
 from host.config import HostConfig
 from host.membership import HostError, Membership
+from runners.processes.supervisor import BUILT_IN
 from transport.peer_tls import PeerTls
 
 from .urls import CLIENT_FLAGS, address_of, has_peer_tls, listed, listening, own_peer_urls
@@ -58,6 +59,7 @@ def host_config(flags: Flags) -> HostConfig:
         client_tls=[address for flag in CLIENT_FLAGS for address in listed(flags, flag, with_tls=True)],
         insecure=True,  # as etcd, with a warning
         private_network=False,
+        supervisor=BUILT_IN,  # it has no units, so systemd is left alone
     )
 
 

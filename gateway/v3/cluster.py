@@ -53,10 +53,10 @@ def _reply_members(call: Call, found: list[members.Member], **fields: object) ->
 
 
 def member_add(call: Call, m: Message) -> None:
-    """``/cluster/member/add``: the new one votes once it runs and has caught up."""
+    """``/cluster/member/add``: unless it is a learner, the new one votes once it runs and has caught up."""
 
     def add(found: list[members.Member]) -> None:
-        change = members.addition(found, m["peerURLs"], call.backend.signs)
+        change = members.addition(found, m["peerURLs"], call.backend.signs, m["isLearner"])
         new = members.Member(change.member, "", m["peerURLs"], [], True)
         call.ask(change, lambda _: _reply_members(call, [*found, new], member=_member(new)))
 
@@ -87,7 +87,7 @@ def member_update(call: Call, m: Message) -> None:
 
 
 def member_promote(call: Call, m: Message) -> None:
-    """``/cluster/member/promote``; it also succeeds for a voter, because learners may have promoted themselves."""
+    """``/cluster/member/promote``; it also succeeds for a voter, because added members promote themselves."""
     _change_member(call, m, lambda _, member: ChangeConfig("promote", member.id))
 
 

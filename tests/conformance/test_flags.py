@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -128,3 +129,18 @@ def test_high_limits_probes_and_a_new_cluster_from_the_last_member(offset: int, 
     assert done.returncode == 0, done.stderr
     with restored.running(etcd_under_test()):
         assert restored.everything()["kvs"] == before["kvs"]
+
+
+def test_a_member_that_has_lost_its_directory_is_told_to_be_added_again(offset: int, tmp_path: Path) -> None:
+    """It would wait for ever for entries that the leader believes it has."""
+    first, second = members = [Member(tmp_path, offset, number) for number in (1, 2)]
+    joining = [initial_cluster(members), "--initial-cluster-state=existing"]
+    with first.running(etcd_under_test()):
+        first.call("cluster/member/add", peerURLs=[second.peer_url], isLearner=True)
+        with second.running(etcd_under_test(), *joining):
+            assert second.call("maintenance/status")["isLearner"]
+        shutil.rmtree(second.data)
+        command = [etcd_under_test(), *second.flags, *joining]
+        refused = subprocess.run(command, capture_output=True, text=True, check=False, timeout=SLOW_S)
+    assert (refused.returncode, "must be removed and added again" in refused.stderr) == (1, True), refused.stderr
+    assert "units" not in first.log.read_text().replace(str(tmp_path), "")

@@ -54,13 +54,14 @@ def test_a_founder_that_lost_its_state_is_refused(tmp_path: Path, statuses: dict
 
 
 def test_a_member_joins_once_it_has_been_added(tmp_path: Path, statuses: dict[str, Any]) -> None:
-    with pytest.raises(HostError, match="no other member answers"):
+    with pytest.raises(HostError, match=r"no other member answers.*Argosy cannot join them"):
         store_only.join(A, tmp_path, PEERS)
     members = [{"id": "id-c", "address": PEERS["c"]}]
-    statuses[PEERS["c"]] = {"name": "cluster", "members": members}
+    statuses[PEERS["b"]] = {"name": "cluster", "members": [*members], "commit_index": 1}  # it lags
+    statuses[PEERS["c"]] = {"name": "cluster", "members": members, "commit_index": 2}
     with pytest.raises(HostError, match="no member was added"):
         store_only.join(A, tmp_path, PEERS)
-    members.append({"id": "id-a", "address": PEERS["a"]})
+    members.append({"id": "id-a", "address": PEERS["a"], "seen": False})
     joined = store_only.join(A, tmp_path, PEERS)
     assert joined == Membership("id-a", "cluster", secure=False, wants_vote=True, seeds={"id-c": PEERS["c"]})
     assert Membership.load(tmp_path) == joined

@@ -51,6 +51,7 @@ class Members:
             "data-dir": self.folder / name,
             "advertise-client-urls": self.url(name),
             "listen-client-urls": f"https://127.0.0.1:2379,{self.url(name)}",
+            "listen-metrics-urls": self.url(name, 2381),
             "initial-advertise-peer-urls": self.url(name, 2380),
             "listen-peer-urls": "https://0.0.0.0:2380",
             "initial-cluster": ",".join(f"{member}={self.url(member, 2380)}" for member in cluster),
@@ -87,10 +88,12 @@ class Members:
         assert done.returncode == 0, done.stderr + self.log(at).read_text()
         return done.stdout
 
-    def curl(self, path: str, own: Files | None, *more: str, at: str = "n1") -> subprocess.CompletedProcess[str]:
+    def curl(
+        self, path: str, own: Files | None, *more: str, at: str = "n1", port: int = 2379
+    ) -> subprocess.CompletedProcess[str]:
         options = ["--cert", str(own.certificate), "--key", str(own.key)] if own else []
         options += ["--noproxy", "*", "--cacert", str(self.authority.file)]
-        return self.run("curl", "-sS", *options, *more, self.url(at) + path)
+        return self.run("curl", "-sS", *options, *more, self.url(at, port) + path)
 
     def await_health(self, name: str) -> None:
         wait_until(f"{name} to be healthy", lambda: '"true"' in self.curl("/health", self.apiserver, at=name).stdout)
@@ -118,6 +121,12 @@ def test_grpc_and_http_share_a_port_that_needs_a_certificate(members: Members) -
     assert 'argosy_tls_remaining_seconds{certificate="peer"}' in members.curl("/metrics", members.apiserver).stdout
 
 
+def test_a_metrics_url_with_tls_needs_a_certificate_and_serves_no_keys(members: Members) -> None:
+    assert "etcd_server_has_leader" in members.curl("/metrics", members.apiserver, port=2381).stdout
+    assert "certificate required" in members.curl("/metrics", None, port=2381).stderr
+    assert "404" in members.curl("/v2/keys/", members.apiserver, port=2381).stdout
+
+
 def test_a_member_is_added_and_comes_back_to_peers_with_renewed_certificates(members: Members) -> None:
     members.ok("member", "add", "n3", "--learner", f"--peer-urls={members.url('n3', 2380)}")
     members.start("n3", MEMBERS, "--initial-cluster-state=existing")
@@ -125,6 +134,9 @@ def test_a_member_is_added_and_comes_back_to_peers_with_renewed_certificates(mem
     listed = json.loads(members.ok("member", "list", "-w", "json"))["members"]
     expected = [([members.url(name, 2380)], [members.url(name)]) for name in MEMBERS]
     assert sorted((row["peerURLs"], row["clientURLs"]) for row in listed) == expected
+    (learner,) = (row["ID"] for row in listed if row.get("isLearner"))
+    wait_until("the promotion", lambda: members.etcdctl("member", "promote", f"{learner:x}").returncode == 0)
+    wait_until("the vote", lambda: members.curl("/readyz", members.apiserver, at="n3").stdout == "ok\n")
 
     members.processes["n3"].kill()
     revoked = members.authority.revoke(*(members.files[name, "peer"] for name in MEMBERS[:2]))
