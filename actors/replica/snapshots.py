@@ -309,6 +309,7 @@ class Snapshots:
         self.installing = False
         self._saving = 0
         self.index = meta.index
+        logger.info("installed the leader's snapshot at index %d", meta.index)
         self._installed(meta, store, leader)
         incoming.settle(IN_USE)
 

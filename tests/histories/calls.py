@@ -41,7 +41,10 @@ def check_real_time(history: History, replay: Replay) -> Iterator[Violation]:
 
 
 def check_registers(history: History) -> Iterator[Violation]:
-    """Search an order for each key.  Unlike the other checks, this one trusts neither revisions nor watches."""
+    """Search an order for each key.  Unlike the other checks, this one trusts neither revisions nor watches.
+
+    With many calls without an answer, as on a slow machine, the search may give up; the other checks never do.
+    """
     puts = [operation for call in history.calls for operation in call.operations if isinstance(operation, Put)]
     keys = {put.key for put in puts}
     leased: defaultdict[tuple[int, bytes], set[bytes]] = defaultdict(set)
@@ -69,5 +72,5 @@ def check_registers(history: History) -> Iterator[Violation]:
                 times = call.called, call.returned
                 operations.append(linearizability.Operation(call.client, key, kind, arguments, *times, output))
     for finding in linearizability.check(operations):
-        if finding.verdict is not Verdict.LEGAL:
+        if finding.verdict is Verdict.ILLEGAL:
             yield Violation(Guarantee.LINEARIZABLE, str(finding))

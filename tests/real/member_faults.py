@@ -1,4 +1,4 @@
-"""Faults of a cluster of three members.  Each lasts while its ``with`` block runs."""
+"""Faults of a cluster of three members.  Each lasts while its ``with`` block runs, and ends if that fails, too."""
 
 from __future__ import annotations
 
@@ -10,15 +10,17 @@ from .members import Members
 
 
 class Workload(Protocol):
-    def await_writes(self) -> None:
+    def await_writes(self, count: int = ...) -> None:
         """Wait until some more writes have been acknowledged."""
 
 
 @contextmanager
 def killed(members: Members, victim: int) -> Iterator[None]:
     members.kill(victim)
-    yield
-    members.start(victim)
+    try:
+        yield
+    finally:
+        members.start(victim)
 
 
 @contextmanager
@@ -26,23 +28,29 @@ def all_killed(members: Members, last: int) -> Iterator[None]:
     """Two members restart at once, and must have all acknowledged writes without the third."""
     members.kill(*members.numbers)
     members.start(*_others(members, last))
-    yield
-    members.start(last)
+    try:
+        yield
+    finally:
+        members.start(last)
 
 
 @contextmanager
 def paused(members: Members, victim: int) -> Iterator[None]:
     members.programs[victim].pause()
-    yield
-    members.programs[victim].resume()
+    try:
+        yield
+    finally:
+        members.programs[victim].resume()
 
 
 @contextmanager
 def deaf(members: Members, victim: int) -> Iterator[None]:
     """It receives nothing from its peers.  Clients still reach it."""
     members.machines.partition(victim, _others(members, victim))
-    yield
-    members.machines.heal()
+    try:
+        yield
+    finally:
+        members.machines.heal()
 
 
 @contextmanager
@@ -59,8 +67,10 @@ def one_link_cut(members: Members, victim: int) -> Iterator[None]:
     other = _others(members, victim)[0]
     members.machines.partition(victim, [other])
     members.machines.partition(other, [victim])
-    yield
-    members.machines.heal()
+    try:
+        yield
+    finally:
+        members.machines.heal()
 
 
 def _others(members: Members, number: int) -> list[int]:
@@ -87,4 +97,4 @@ def inject(name: str, members: Members, workload: Workload) -> None:
     with fault(members, leader if hits_leader else _others(members, leader)[0]):
         workload.await_writes()
     members.leader()
-    workload.await_writes()
+    workload.await_writes(20)

@@ -158,7 +158,7 @@ class Members:
     def request(self, number: int, path: str, message: dict[str, Any] | None = None) -> Answer:
         """A GET, or a POST of a message."""
         self.programs[number].assert_running()
-        with closing(HTTPSConnection(*self.address(number), context=self.machines.https, timeout=10)) as connection:
+        with closing(HTTPSConnection(*self.address(number), context=self.machines.https, timeout=60)) as connection:
             connection.request(*(("GET", path) if message is None else ("POST", path, json.dumps(message))))
             return Answer.read(connection.getresponse())
 

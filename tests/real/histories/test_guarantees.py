@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -20,8 +21,9 @@ pytestmark = pytest.mark.thorough
 
 @pytest.fixture(scope="module")
 def members(etcd_machines: Machines) -> Iterator[Members]:
-    """Snapshots are frequent, so that a member that falls behind catches up by one."""
-    with Members(etcd_machines, "faults", [etcd_under_test(), "--snapshot-count=50"]).running() as made:
+    """Snapshots are frequent, so that a member that falls behind catches up by one.  etcd 3.5 lacks one of the flags."""
+    command = ["env", "ETCD_SNAPSHOT_CATCHUP_ENTRIES=5", etcd_under_test(), "--snapshot-count=25"]
+    with Members(etcd_machines, "faults", command).running() as made:
         yield made
 
 
@@ -32,3 +34,5 @@ def test_calls_and_watches_keep_their_guarantees(members: Members, fault: str) -
         inject(fault, members, workload)
     assert_correct(workload.history)
     members.assert_unbroken()
+    if fault == "follower killed" and "ARGOSY_TEST_ETCD" not in os.environ:
+        assert any("installed the leader's snapshot" in program.log() for program in members.programs.values())

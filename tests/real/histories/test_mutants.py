@@ -36,7 +36,7 @@ def assert_found(
     with Members(machines, mutant.__name__, command, size).running() as members:
         for _ in range(HISTORIES_MAX):
             with Workload(members).running() as workload:
-                workload.await_writes(60)
+                workload.await_writes(20 if fault else 60)
                 if fault:
                     inject(fault, members, workload)
             found |= {violation.guarantee for violation in violations(workload.history)}

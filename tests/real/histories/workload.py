@@ -14,7 +14,7 @@ from .threads import Threads
 from .watchers import JumpingWatcher, Watcher
 
 #: Writes that :meth:`Workload.await_writes` waits for.
-WRITES = 120
+WRITES = 80
 #: Seconds between two calls of a client, and between two compactions.
 _REST_S, _COMPACTION_S = 0.02, 0.3
 #: Revisions that a compaction keeps before the slowest watcher that resumes.

@@ -107,8 +107,13 @@ class Client:
         return Answer.read(self.send(method, path, body))
 
     def ok(self, method: str, path: str, body: Any = None) -> Any:
-        """A request that must succeed; its object."""
-        answer = self.request(method, path, body)
+        """A request that must succeed; its object.  While a cache is being filled, the server asks to repeat it."""
+
+        def accepted() -> list[Answer]:
+            answer = self.request(method, path, body)
+            return [] if answer.status == 429 or (method, answer.status) == ("GET", 504) else [answer]
+
+        (answer,) = accepted() or wait_until(f"{method} {path} to be accepted", accepted)
         assert answer.status in (200, 201), f"{method} {path}: {answer.status} {answer.text}"
         return answer.json()
 

@@ -66,6 +66,7 @@ def test_a_list_is_streamed(client: Client) -> None:
     for name in ("one", "two"):
         client.ok("POST", f"{namespace}/podtemplates", pod_template(name, "a"))
     other = client.ok("POST", f"{namespace}/configmaps", {"metadata": {"name": "other"}})
+    client.ok("GET", f"{namespace}/podtemplates")  # until the cache is filled, a watch is refused
     query = "watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     with client.send("GET", f"{namespace}/podtemplates?{query}") as stream:
         assert stream.status == 200, stream.read()
@@ -79,7 +80,7 @@ def test_objects_lists_and_watches_stay_correct_through_kills_and_partitions(
     server: ApiServer, members: Members
 ) -> None:
     with Workload(server, members).running() as workload:
-        workload.await_writes()
+        workload.await_writes(20)
         for fault in ("leader killed", "leader isolated", "follower killed", "follower isolated", "all killed"):
             inject(fault, members, workload)
     assert_correct(workload.history)

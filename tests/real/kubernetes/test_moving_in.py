@@ -80,6 +80,7 @@ def save(members: Members, snapshot: Path) -> None:
     machines = members.machines
     certificate, key = machines.credentials(machines.client)
     options = long_options({"endpoints": members.url(0), "cacert": machines.authority, "cert": certificate, "key": key})
+    options.append("--dial-timeout=60s")
     machines.client.ok("env", "-i", str(real_etcd.program("etcdctl")), *options, "snapshot", "save", str(snapshot))
 
 
