@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from gateway.status import ETCD_VERSION
-from host.data_directory import check_data
+from host.data_directory import check_data, check_not_alone
 from host.facts import VERSION
 from host.membership import HostError, lock_directory
 from host.process import serve
@@ -38,8 +38,9 @@ def usage() -> str:
 
 def restore_options(flags: Flags) -> list[str]:
     """The options with which ``argosy cluster snapshot restore`` makes this member."""
-    peer_url = flags.text("initial-advertise-peer-urls") or flags.text("listen-peer-urls")
-    return ["--name", flags.text("name"), "--initial-advertise-peer-urls", peer_url]
+    peer_url = (flags.words("initial-advertise-peer-urls") or flags.words("listen-peer-urls"))[0]
+    log = ["--wal-dir", flags.text("wal-dir")] if flags.text("wal-dir") else []
+    return ["--name", flags.text("name"), "--initial-advertise-peer-urls", peer_url, *log]
 
 
 def run(flags: Flags) -> int:
@@ -59,11 +60,8 @@ def run(flags: Flags) -> int:
     for warning in flags.warnings:
         logger.warning("%s", warning)
     membership = member.settle_membership(flags, config, folder, peer_tls)
-    if membership.secure and not membership.seeds and len(flags.words("initial-cluster")) > 1 and not is_forced:
-        raise HostError(
-            f"{folder} is that of a single host, and would not form the cluster of --initial-cluster; give that flag "
-            "to 'argosy cluster snapshot restore', too"
-        )
+    if len(flags.words("initial-cluster")) > 1 and not is_forced:
+        check_not_alone(folder)
     if is_forced and (recovered := force_new_cluster(folder, membership)):
         logger.warning(
             "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "

@@ -7,6 +7,9 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
+from brain import snapshot
+from brain.wal import DamagedLogError
+
 from .etcd_data.directory import IMPORTED, fingerprint, log_files, member_folder
 from .membership import HostError
 
@@ -14,6 +17,8 @@ logger = logging.getLogger("argosy.host")
 
 #: Exists while ``argosy cluster snapshot restore`` fills the directory.
 RESTORING = "restoring"
+#: Bytes at the start of a founding snapshot that hold its list of members.
+_HEAD_BYTES = 1024 * 1024
 
 
 def check_data(folder: Path, options: Sequence[str], wal_dir: str = "") -> None:
@@ -34,6 +39,27 @@ def check_data(folder: Path, options: Sequence[str], wal_dir: str = "") -> None:
             raise HostError(_how_to_import(f"--wal-dir {wal_dir} has a log of etcd", "SNAPSHOT", folder, options))
     except OSError as error:
         raise HostError(f"{error.filename}: {error.strerror}") from None
+
+
+def check_not_alone(folder: Path) -> None:
+    """Raise :class:`HostError` if the directory was restored as a cluster of one, and has not been started since.
+
+    Members that each imported their own directory would be as many clusters, and their clients would not notice.
+    """
+    founding = folder / "raft" / snapshot.file_name(1)
+    try:
+        if list(founding.parent.iterdir()) != [founding]:
+            return
+        with founding.open("rb") as file:
+            members = snapshot.head(str(founding), file.read(_HEAD_BYTES)).config.everyone
+    except (OSError, DamagedLogError):
+        return  # the start reports it
+    if len(members) == 1:
+        raise HostError(
+            f"{folder} was restored as a cluster of one, and would not form the cluster of --initial-cluster. Restore "
+            "the same snapshot on every member, with that flag; or start this member with only itself in "
+            "--initial-cluster, and add the others with 'etcdctl member add'"
+        )
 
 
 def _how_to_import(found: str, source: str, folder: Path, options: Sequence[str]) -> str:

@@ -29,7 +29,7 @@ from .data_directory import RESTORING
 from .etcd_data.directory import IMPORTED, fingerprint, member_folder
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .repair import forget_machines
-from .snapshot_source import Source, read_source
+from .snapshot_source import ImportOptions, Source, read_source
 
 #: What a restore writes into the directory.
 _WRITTEN = ("host.json", "raft", "identity", "context.toml", "network", IMPORTED)
@@ -48,14 +48,19 @@ class Restored:
 
 
 def restore(
-    file: Path, config: HostConfig, recovery_key: Path | None = None, *, skip_hash_check: bool = False, bump: int = 0
+    file: Path,
+    config: HostConfig,
+    recovery_key: Path | None = None,
+    *,
+    options: ImportOptions = ImportOptions(),
+    bump: int = 0,
 ) -> Restored:
     """Found a new cluster of one host with the state of a snapshot; raises :class:`HostError`.
 
     Without the keys of its secrets (``recovery_key``) it starts only units that need none.
     """
     folder = Path(config.data_dir).absolute()
-    source = read_source(file, skip_hash_check=skip_hash_check)
+    source = read_source(file, options)
     store = source.store
     try:
         keyring = Keyring(recovery_key.read_text(errors="replace") if recovery_key is not None else "")

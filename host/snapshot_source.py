@@ -21,9 +21,22 @@ from .etcd_data.bolt import DamagedError, is_bolt
 from .etcd_data.database import Imported, read_database
 from .etcd_data.directory import log_files, member_folder
 from .etcd_data.log import missing_writes
+from .etcd_data.v2_keys import some_v2_key
 from .membership import HostError
 
 _SHA256_BYTES, _BLOCK_BYTES = 32, 512
+_NO_V2_KEYS = "keys of etcd's v2 API are not in its database, and were not imported"
+
+
+@dataclass(frozen=True, slots=True)
+class ImportOptions:
+    """How etcd's files are read."""
+
+    skip_hash_check: bool = False
+    #: whether a data directory is accepted although it has keys of the v2 API
+    skip_v2_keys: bool = False
+    #: where etcd kept its log, if not in its data directory
+    wal_dir: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,15 +52,15 @@ class Source:
     notes: list[str] = field(default_factory=list)
 
 
-def read_source(path: Path, *, is_shared: bool = False, skip_hash_check: bool = False) -> Source:
+def read_source(path: Path, options: ImportOptions = ImportOptions(), *, is_shared: bool = False) -> Source:
     """``is_shared``: several members read it, and must get the same state.  Raises :class:`HostError`."""
     try:
         if path.is_dir():
-            return _read_directory(path, is_shared)
+            return _read_directory(path, options, is_shared)
         data = _read(path)
         if not is_bolt(data):
             return Source(snapshot.load(str(path), snapshot.unseal(data))[1], hashlib.sha256(data).hexdigest())
-        if not skip_hash_check:
+        if not options.skip_hash_check:
             _check_hash(data)
         imported, digest = _convert(data, is_shared)
     except DamagedLogError as error:
@@ -56,7 +69,7 @@ def read_source(path: Path, *, is_shared: bool = False, skip_hash_check: bool = 
         raise HostError(f"{path} cannot be imported: {error}") from None
     except OSError as error:
         raise HostError(f"{error.filename or path}: {error.strerror}") from None
-    return Source(imported.store, digest, True, notes=imported.notes)
+    return Source(imported.store, digest, True, notes=[*imported.notes, _NO_V2_KEYS])
 
 
 def _read(path: Path) -> bytes:
@@ -69,6 +82,8 @@ def _read(path: Path) -> bytes:
         except OSError:
             pass  # a file system without locks
         head = file.read(_BLOCK_BYTES)
+        if not head:
+            raise HostError(f"{path} is empty; save or copy it again")
         if not is_bolt(head) and not head.startswith(snapshot.MAGIC.rstrip(b"0123456789\n")):
             raise HostError(f"{path} is not a snapshot of Argosy or of etcd; a compressed one must be unpacked first")
         return head + file.read()
@@ -101,11 +116,10 @@ def _convert(data: bytes, is_shared: bool) -> tuple[Imported, str]:
             f"the store has {imported.store.size} bytes, and refuses writes until its history is compacted or "
             "--quota-backend-bytes is above that"
         )
-    imported.notes.append("keys of etcd's v2 API are not in its database, and were not imported")
     return imported, digest.hexdigest()
 
 
-def _read_directory(path: Path, is_shared: bool) -> Source:
+def _read_directory(path: Path, options: ImportOptions, is_shared: bool) -> Source:
     member = member_folder(path)
     if member is None:
         raise HostError(f"{path} is neither a snapshot nor a data directory of etcd, which has member/snap/db")
@@ -113,13 +127,23 @@ def _read_directory(path: Path, is_shared: bool) -> Source:
         raise HostError(f"{path}: members must start alike; let all import one file of 'etcdctl snapshot save'")
     database = member / "snap" / "db"
     imported, digest = _convert(_read(database), is_shared)
-    segments = log_files(member / "wal")
+    segments = log_files(options.wal_dir or member / "wal")
     remedy = (
         f"start etcd again and import a file of 'etcdctl snapshot save', or import {database} alone with "
         "--skip-hash-check"
     )
     if not segments:
-        raise HostError(f"{member} has no log that shows whether its database is complete; {remedy}")
+        raise HostError(
+            f"{options.wal_dir or member} has no log that shows whether the database is complete; "
+            f"name etcd's --wal-dir, or {remedy}"
+        )
     if count := missing_writes(segments, imported.index, imported.store):
         raise HostError(f"{member}: the database may lack the last {count} writes of etcd's log; {remedy}")
+    if options.skip_v2_keys:
+        imported.notes.append(_NO_V2_KEYS)
+    elif key := some_v2_key(member, segments):
+        raise HostError(
+            f"{member}: clients have set keys with etcd's v2 API, such as {key[:100]!r}, and those cannot be imported; "
+            "read them from etcd with a client of v2, import the rest with --skip-v2-keys, and set them again"
+        )
     return Source(imported.store, digest, True, member, imported.notes)

@@ -62,7 +62,12 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
     default=0,
     help="Raise the revision by this much and compact the history, so that caches notice an older state.",
 )
+@click.option("--mark-compacted", is_flag=True, help="As for etcdutl; --bump-revision always does this.")
 @click.option("--skip-hash-check", is_flag=True, help="Accept a database of etcd without a valid checksum.")
+@click.option("--skip-v2-keys", is_flag=True, help="Accept a data directory of etcd, and leave out its keys of v2.")
+@click.option(
+    "--wal-dir", type=click.Path(path_type=Path), help="Where etcd kept the log of that data directory, if elsewhere."
+)
 @answers
 def snapshot_restore(
     file: Path,
@@ -72,7 +77,10 @@ def snapshot_restore(
     client: tuple[str, ...],
     recovery_key: Path | None,
     bump_revision: int,
+    mark_compacted: bool,
     skip_hash_check: bool,
+    skip_v2_keys: bool,
+    wal_dir: Path | None,
     **initial: str,
 ) -> Answer:
     """Create a new cluster from FILE: a snapshot of Argosy or of etcd, or the data directory of a stopped etcd.
@@ -85,19 +93,23 @@ def snapshot_restore(
     """
     from host.membership import HostError
     from host.restore import restore
+    from host.snapshot_source import ImportOptions
 
     from ..etcd_flags.restoring import restore_for_etcd
 
     flags = {flag.replace("_", "-"): value for flag, value in initial.items() if value}
     if flags and (client or recovery_key or transport != HostConfig().transport):
         raise click.UsageError("--transport, --client and --recovery-key are for a host, --initial-* for etcd")
+    if mark_compacted and not bump_revision:
+        raise click.UsageError("--mark-compacted needs --bump-revision")
+    options = ImportOptions(skip_hash_check, skip_v2_keys, wal_dir)
     try:
         if flags:
             flags = {"name": name, "data-dir": data_dir, **flags}
-            restored, command = restore_for_etcd(file, flags, skip_hash_check, bump_revision)
+            restored, command = restore_for_etcd(file, flags, options, bump_revision)
         else:
             config = HostConfig(name=name, data_dir=data_dir, transport=transport, client=list(client))
-            restored = restore(file, config, recovery_key, skip_hash_check=skip_hash_check, bump=bump_revision)
+            restored = restore(file, config, recovery_key, options=options, bump=bump_revision)
             command = ["argosy", "start", "--data-dir", data_dir, "--name", name, "--transport", transport]
             command += [word for address in client for word in ("--client", address)]
     except HostError as error:

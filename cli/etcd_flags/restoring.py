@@ -10,7 +10,7 @@ from host import store_only
 from host.config import HostConfig
 from host.membership import HostError, Membership
 from host.restore import Restored, restore_member
-from host.snapshot_source import read_source
+from host.snapshot_source import ImportOptions, read_source
 
 from . import member
 from .table import FLAGS
@@ -21,7 +21,7 @@ _PEER_URL = "initial-advertise-peer-urls"
 
 
 def restore_for_etcd(
-    file: Path, given: Mapping[str, str], skip_hash_check: bool, bump: int
+    file: Path, given: Mapping[str, str], options: ImportOptions, bump: int
 ) -> tuple[Restored, list[str]]:
     """The restored member, and the command that starts it; raises :class:`HostError`."""
     name = given["name"]
@@ -38,7 +38,7 @@ def restore_for_etcd(
         return store_only.found(config, folder, founders, f"{flags.text('initial-cluster-token')}\n{state}")
 
     is_shared = len(founders) > 1
-    source = read_source(file, is_shared=is_shared, skip_hash_check=skip_hash_check)
+    source = read_source(file, options, is_shared=is_shared)
     restored = restore_member(source, folder, found, bump)
     if is_shared:
         note = f"this is cluster {restored.cluster}; restore the same file on the other members, which must print that"

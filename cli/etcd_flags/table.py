@@ -91,7 +91,7 @@ HARMLESS: tuple[Flag, ...] = (
     *tls.HARMLESS,
     *_alike(TEXT, "feature-gates", "hashes of the store are always compared, and the other gates do not apply"),
     *_alike(BOOLEAN, "set-member-localaddr", "the kernel chooses the source address of connections to members"),
-    *_alike(TEXT, "election-tick-advance min-time", "it is not a flag of etcd"),
+    *_alike(TEXT, "election-tick-advance min-time initial- grpc-keepalive- experimental-", "it is not a flag of etcd"),
     *_alike(
         TEXT,
         "cluster-active-size cluster-remove-delay cluster-sync-interval config max-result-buffer max-retry-attempts "

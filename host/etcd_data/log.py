@@ -47,14 +47,18 @@ def missing_writes(segments: list[Path], index: int, store: Store) -> int:
 
 
 def _requests_after(segments: list[Path], index: int) -> Iterator[Fields]:
-    """The requests of v3 in the entries after ``index``.  The name of a segment ends with its first index."""
+    """The requests of v3 in the entries after ``index``."""
+    requests = (Fields(entry, "a request") for entry in entries_after(segments, index))
+    return (request for request in requests if request.each(_HEADER))
+
+
+def entries_after(segments: list[Path], index: int) -> Iterator[bytes]:
+    """The data of the entries after ``index``.  The name of a segment ends with its first index."""
     earlier = [segment for segment in segments if segment.stem.partition("-")[2] <= f"{index:016x}"]
     for segment in segments[max(0, len(earlier) - 1) :]:
         for entry in _entries(segment.read_bytes()):
             if entry.integer(1) == 0 and entry.integer(3) > index:  # not a change of members
-                request = Fields(entry.data(4), "a request")
-                if request.each(_HEADER):
-                    yield request
+                yield entry.data(4)
 
 
 def _entries(data: bytes) -> Iterator[Fields]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 
 import pytest
 
-from cli.etcd_flags import api, table
+from cli.etcd_flags import api, logs, table
 from cli.etcd_flags.parsing import UsageError, parse
 from cli.etcd_flags.values import Flags, parse_duration
 from gateway.settings import ApiSettings
@@ -19,6 +20,7 @@ FORMERLY_IGNORED = """--enable-v2 true --enable-grpc-gateway --enable-pprof --pr
 --election-tick-advance true --max-request-bytes 33554432 --backend-batch-limit 1 --backend-batch-interval 1s
 --min-time 5s --grpc-keepalive-interval 2h --grpc-keepalive-timeout 20s --experimental-initial-corrupt-check
 --corrupt-check-time 1h --unsafe-no-fsync --discovery-fallback exit --auth-token jwt,sign-method=RS256 --bcrypt-cost 9
+--initial- x --grpc-keepalive- x --experimental- x
 """
 
 
@@ -52,7 +54,7 @@ def test_what_the_previous_release_ignored_is_not_refused() -> None:
     assert api.metrics_addresses(flags) == ()
 
 
-@pytest.mark.parametrize("word", ["--initial-", "--grpc-keepalive-", "---name", "--name", "word", "grpc-proxy"])
+@pytest.mark.parametrize("word", ["--initial", "---name", "--name", "word", "grpc-proxy"])
 def test_what_is_not_a_flag_with_its_value_is_a_usage_error(word: str) -> None:
     with pytest.raises(UsageError, match=word):
         parse([word], {})
@@ -148,3 +150,18 @@ datadir: d
 def test_an_invalid_configuration_file_is_refused_with_the_place(text: str, error: str, tmp_path: Path) -> None:
     with pytest.raises(HostError, match=error):
         from_file(text, tmp_path)
+
+
+def test_the_log_is_rotated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    handlers: list[logging.Handler] = []
+    monkeypatch.setattr(logs, "log_to", lambda given, _: handlers.extend(given))
+    rotation = '--log-rotation-config-json={"maxsize": 1, "maxbackups": 2, "compress": true}'
+    flags = parse([f"--log-outputs={tmp_path}/etcd.log", "--enable-log-rotation", rotation], {})
+    logs.open_log(flags)
+    (handler,) = handlers
+    for letter in "abcd":
+        handler.handle(logging.makeLogRecord({"msg": letter * 600_000}))
+    handler.close()
+    ends = {path.name: path.read_text()[-2] for path in tmp_path.iterdir()}
+    assert ends == {"etcd.log": "d", "etcd.log.1": "c", "etcd.log.2": "b"}
+    assert flags.warnings == ["--log-rotation-config-json: compress has no effect"]

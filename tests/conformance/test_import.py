@@ -17,7 +17,7 @@ import pytest
 from .. import real_etcd
 from ..real.cluster import port_offset, run_argosy
 from .environment import etcd_under_test
-from .members import SLOW_S, Member, b64, initial_cluster
+from .members import SLOW_S, Member, ask, b64, initial_cluster
 from .servers import Stream, debian_program
 
 pytestmark = pytest.mark.thorough
@@ -112,17 +112,35 @@ def restore(member: Member, source: Path, *options: str) -> subprocess.Completed
     return run_argosy(member.home, "cluster", "snapshot", "restore", str(source), *where, *options)
 
 
+def advice_of(member: Member, *flags: str) -> list[str]:
+    """The arguments of the command that a refused start names."""
+    command = [etcd_under_test(), *member.flags, *flags]
+    refused = subprocess.run(command, capture_output=True, text=True, check=False, timeout=SLOW_S)
+    assert refused.returncode == 1
+    (words,) = [shlex.split(line) for line in refused.stderr.splitlines() if line.startswith("  argosy ")]
+    return words[1:]
+
+
+@pytest.mark.parametrize("entries", [5, 10_000], ids=["in a snapshot", "in the log"])
+def test_keys_of_v2_are_not_left_behind_unasked(entries: int, offset: int, tmp_path: Path) -> None:
+    """The log is in a directory of its own."""
+    member, log = Member(tmp_path, offset), f"--wal-dir={tmp_path}/log"
+    with member.running(real_etcd.program("etcd"), log, "--enable-v2", f"--snapshot-count={entries}"):
+        assert ask(member.port, "PUT", "/v2/keys/service?value=old").status == 201
+        revisions = [member.put("new", str(number)) for number in range(12)]
+    advice = advice_of(member, log)
+    refused = run_argosy(tmp_path, *advice)
+    assert (refused.returncode, "v2 API, such as '/service'" in refused.stderr) == (1, True), refused.stderr
+    done = run_argosy(tmp_path, *advice, "--skip-v2-keys")
+    assert f"1 keys at revision {revisions[-1]}" in done.stdout, done.stderr
+
+
 def test_a_data_directory_is_refused_and_the_command_in_the_error_imports_it(
     original: Original, offset: int, tmp_path: Path
 ) -> None:
     member = Member(tmp_path, offset)
     shutil.copytree(original.data, member.data)
-    refused = subprocess.run(
-        [etcd_under_test(), *member.flags], capture_output=True, text=True, check=False, timeout=60
-    )
-    assert refused.returncode == 1
-    (command,) = [shlex.split(line) for line in refused.stderr.splitlines() if line.startswith("  argosy ")]
-    done = run_argosy(tmp_path, *command[1:])
+    done = run_argosy(tmp_path, *advice_of(member))
     assert done.returncode == 0, done.stderr
     with member.running(etcd_under_test()):
         assert answers_of(member, original.compacted) == original.answers

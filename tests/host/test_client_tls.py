@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
+from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from host.client_tls import client_tls
+from actors.operator.command import Command
+from host.client_tls import ServerCertificate, client_tls
 from host.config import ConfigError, HostConfig, load
 from host.listeners import listen_addresses, member_of, tls_names
-from host.membership import HostError
+from host.membership import HostError, found_cluster
+from transport import ca
+from transport.identity import IdentityFolder
 
 ADDRESS = {"client-tls": ["0.0.0.0:2379"]}
 
@@ -46,3 +52,37 @@ def test_a_missing_file_prevents_the_start(tmp_path: Path) -> None:
     config = config_of({**ADDRESS, "tls-certificate": str(tmp_path / "a.crt"), "tls-key": "a.key"})
     with pytest.raises(HostError, match=r"a\.crt cannot be read"):
         client_tls(config, tmp_path)
+
+
+@pytest.mark.parametrize("has_key", [True, False], ids=["voter", "agent"])
+def test_the_ports_get_a_new_certificate_after_four_months(
+    has_key: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each pause of the task lasts 50 days.  The agent's first voter is down."""
+    config, start, days, served = config_of(ADDRESS), ca.utc_now(), [0], []
+    monkeypatch.setattr(ca, "utc_now", lambda: start + timedelta(days=days[0]))
+    for name in ("host", "voter"):
+        found_cluster(config, tmp_path / name)
+    own, voter = (IdentityFolder(tmp_path / name / "identity", ca.utc_now) for name in ("host", "voter"))
+    if not has_key:
+        (own.folder / "ca.key").unlink()
+    ports = client_tls(config, tmp_path / "host")
+
+    async def status() -> Any:
+        return SimpleNamespace(voters=["down", "up"])
+
+    async def ask(machine: str, _: Command) -> Any:
+        if machine == "down":
+            raise ConnectionError
+        return {"certificate": voter.sign_server(own.request(), ["h1"]), "names": ["h1"]}
+
+    async def pause(_: float) -> None:
+        served.append(round((ports.files.certificate_end() - start.timestamp()) / 86400) - ca.CERTIFICATE_DAYS)
+        days[0] += 50
+        if days[0] > 300:
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr(asyncio, "sleep", pause)
+    with pytest.raises(asyncio.CancelledError):
+        ServerCertificate(own, ["h1"], status, ask).run().send(None)
+    assert served == [0, 0, 0, 150, 150, 150, 300], "the day on which the certificate in use was signed"

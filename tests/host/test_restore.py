@@ -28,7 +28,7 @@ from host.etcd_data.bolt import DamagedError
 from host.etcd_data.database import read_database
 from host.membership import HostError
 from host.restore import restore
-from host.snapshot_source import read_source
+from host.snapshot_source import ImportOptions, read_source
 
 FILE = Path(__file__).with_name("etcd-3.5.snapshot")
 DATA = FILE.read_bytes()
@@ -82,7 +82,7 @@ def test_members_get_the_same_store_and_other_data_makes_another_cluster(tmp_pat
 
     def cluster(folder: str, bump: int) -> str:
         flags = {"name": "a", "data-dir": str(tmp_path / folder), "initial-cluster": "a=https://127.0.0.1:2380"}
-        return restore_for_etcd(FILE, flags, False, bump)[0].cluster
+        return restore_for_etcd(FILE, flags, ImportOptions(), bump)[0].cluster
 
     assert cluster("one", 0) == cluster("two", 0) != cluster("bumped", 100)
     assert (stored(tmp_path / "bumped")[1].revision, stored(tmp_path / "bumped")[1].compacted) == (107, 107)
@@ -91,7 +91,7 @@ def test_members_get_the_same_store_and_other_data_makes_another_cluster(tmp_pat
 @pytest.mark.parametrize(
     ("data", "error"),
     [
-        (b"", "is not a snapshot"),
+        (b"", "is empty"),
         (b"\x1f\x8b" + DATA, "compressed"),
         (DATA[:100], "truncated"),
         (DATA[:-32], "--skip-hash-check"),
@@ -125,10 +125,18 @@ def test_without_the_checksum_damage_is_still_an_error_and_never_a_crash() -> No
     assert refused > 20
 
 
-def test_directories_restored_for_hosts_do_not_become_one_cluster_each(tmp_path: Path) -> None:
-    restore(FILE, host_in(tmp_path))
+@pytest.mark.parametrize("is_host", [True, False])
+def test_directories_restored_alone_do_not_become_one_cluster_each(
+    is_host: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(etcd, "serve", lambda *_: 0)
+    if is_host:
+        restore(FILE, host_in(tmp_path))
+    else:
+        flags = {"name": "default", "data-dir": str(tmp_path), "initial-advertise-peer-urls": "http://localhost:2380"}
+        restore_for_etcd(FILE, flags, ImportOptions(), 0)
     founders = "--initial-cluster=default=http://localhost:2380,other=http://localhost:2390"
-    with pytest.raises(HostError, match="is that of a single host"):
+    with pytest.raises(HostError, match="was restored as a cluster of one"):
         etcd.run(parse([f"--data-dir={tmp_path}", founders], {}))
 
 
