@@ -76,8 +76,10 @@ def accepts(new: str, old: str) -> bool:
             after = next((one for one in offered if one.kind is before.kind), None)
         elif before.kind is Parameter.KEYWORD_ONLY:
             after = by_name.get(before.name)
+        elif index < len(by_position):
+            after = by_position[index]
         else:
-            after = by_position[index] if index < len(by_position) else None
+            after = next((one for one in offered if one.kind is Parameter.VAR_POSITIONAL), None)
         if after is None or (before.kind in _NAMED and by_name.get(before.name) is not after):
             return False
         if before.default is not Parameter.empty and not _keeps_default(after.default, before.default):

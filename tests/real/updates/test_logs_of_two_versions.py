@@ -22,6 +22,12 @@ def test_each_version_reads_the_logs_of_the_other(mixed: MixedCluster) -> None: 
             done = mixed.argosy("--endpoint", mixed.transport(asked), "unit", "logs", "--all", unit)
             assert numbers_in(done.stdout) == list(range(1, 1501))
             assert ("does not search earlier machines" in done.stderr) if asked == 2 else not done.stderr
+    done = mixed.argosy("--endpoint", mixed.transport(1), "unit", "logs", "--grep", "0777$", "new", "old")
+    assert numbers_in(done.stdout) == [777] and "old.service on m4: not searched" in done.stderr
+    for asked in (1, 2):
+        done = mixed.argosy("--endpoint", mixed.transport(asked), "events", "--since", "1h", "--unit", "old")
+        assert "old.service on m4: active (exited)" in done.stdout and "new.service" not in done.stdout
+        assert ("knows only the last events" in done.stderr) if asked == 2 else not done.stderr
     words = ("--context", str(mixed.context), "--endpoint", mixed.transport(1), "unit", "logs", "--all", "new")
     done = run_argosy(mixed.home, *words, PYTHONPATH=str(mixed.previous))
     found = numbers_in(done.stdout)
