@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import groupby
 from pathlib import Path
 
 import click
@@ -54,22 +55,25 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
 
 def _lines(report: Report) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
-    for problem in report.problems:
-        yield from _problem(problem)
+    for _, alike in groupby(report.problems, lambda one: (one.reason, one.details, one.remedy, one.fix, one.fix_on)):
+        yield from _problems(list(alike))
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
         by_reason.setdefault(gap.reason, []).append(gap.check)
     for reason, checks in by_reason.items():
         yield f"not checked: {', '.join(checks)} ({reason})", "yellow"
-    if fine := [check for check, outcome in report.checks.items() if outcome is Outcome.OK]:
-        yield f"ok: {', '.join(fine)}", "green"
+    for outcome, label, style in ((Outcome.UNUSED, "not enabled", "dim"), (Outcome.OK, "ok", "green")):
+        if names := [check for check, found in report.checks.items() if found is outcome]:
+            yield f"{label}: {', '.join(names)}", style
     count = len(report.problems)
     found = f"{count} problem{'s' * (count != 1)}" if count else "no problems"
     yield found + (" in what could be checked" if report.unchecked else ""), "bold"
 
 
-def _problem(problem: Problem) -> Iterator[tuple[str, str]]:
-    yield f"{problem.severity}: {problem.summary}", _STYLES[problem.severity]
+def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
+    """Problems that have the same reason and the same fix."""
+    for problem in alike:
+        yield f"{problem.severity}: {problem.summary}", _STYLES[problem.severity]
     yield f"  {problem.reason}", ""
     if problem.details:
         yield f"  see: {problem.details}", "dim"

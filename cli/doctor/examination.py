@@ -58,8 +58,8 @@ class Examination:
         if (identity := self._session.identity()) is not None:
             valid, path = ca.validity(identity.certificate), self._session.context or str(default_context())
             name = ca.common_name(identity.certificate).partition(".")[0]
-            end = self._access_ends = min(valid.end.timestamp(), self._access_ends or math.inf)
-            self._findings.add(advice.of_context(path, name, valid.start.timestamp(), end, time.time()))
+            start, end = valid.start.timestamp(), min(valid.end.timestamp(), self._access_ends or math.inf)
+            self._findings.add(advice.of_context(path, name, start, end, time.time(), end != self._access_ends))
 
     def _ask_host(self) -> None:
         """Ask a host that knows the verb; during an upgrade, that may be another than the first."""
@@ -103,7 +103,10 @@ class Examination:
             if any(row["state"] == "unknown" for row in states):
                 findings.skip(check, "the cluster has no leader")
                 return
-            rows = self._session.try_call(network_verbs.CHECK()) if states else []
+            if not states:
+                findings.not_used(check)
+                return
+            rows = self._session.try_call(network_verbs.CHECK())
         except _NO_ANSWER as error:
             if not _is_too_old(error):
                 findings.skip(check, str(error))

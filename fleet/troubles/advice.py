@@ -6,10 +6,13 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from ..cluster.voters import FIRST_VOTERS
 from ..records import MachineRecord
 from ..updates import drift
 from ..version import is_older
-from .machines import RESTART_HOST
+from .machines import FREE_SPACE, REGAIN_QUORUM, RESTART_HOST
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, argosy, deploy_again, id_of
 
@@ -33,37 +36,37 @@ def of_quorum(voters: Voters) -> list[Problem]:
     """The cluster cannot write, or would not survive the loss of one more voter."""
     if voters.margin > 0:
         return []
-    count, working = len(voters.voting), len(voters.voting) - len(voters.silent) - len(voters.unable)
-    causes = [
-        f"{some(names)}: {what}"
-        for names, what in ((voters.silent, "silent"), (voters.unable, "cannot write"))
-        if names
-    ]
-    reason = f"{working} of {count} voters work" + (f" ({'; '.join(causes)})" if causes else "")
+    count, silent, unable = len(voters.voting), voters.silent, voters.unable
+    causes = [f"{some(names)}: {what}" for names, what in ((silent, "silent"), (unable, "cannot write")) if names]
+    reason = f"{count - len(silent) - len(unable)} of {count} voters work ({'; '.join(causes)})"
+    problem = Problem(
+        check=Check.QUORUM,
+        id="quorum-margin",
+        summary="the cluster stops if one more voter fails",
+        reason=reason if causes else f"it has only {count} voter{'s' * (count != 1)}",
+        remedy="Add machines until three vote; this prints the command for one",
+        fix=argosy("cluster", "add"),
+        details=argosy("cluster", "status"),
+    )
     if voters.margin < 0:
-        remedy, fix = "Start or repair these machines, and check", argosy("cluster", "status")
-    elif voters.silent:
-        remedy = f"Start {voters.silent[0]}; if it is gone for good, replace it"
-        fix = f"{argosy('machine', 'remove', voters.silent[0])} && {argosy('cluster', 'add')}"
-    elif voters.unable:
-        remedy, fix = f"Repair {voters.unable[0]}, or add two voters", argosy("cluster", "add")
-    elif count + len(voters.standby) >= 3:
-        remedy, fix = "Let the machines that stand by vote", argosy("cluster", "voters", "3")
-    else:
-        remedy, fix = "Add machines until three vote; this prints the command for one", argosy("cluster", "add")
-    is_lost = voters.margin < 0
-    return [
-        Problem(
-            check=Check.QUORUM,
-            id=id_of(Kind.NO_QUORUM) if is_lost else "quorum-margin",
-            severity=Severity.CRITICAL if is_lost else Severity.WARNING,
-            summary="the cluster has no quorum" if is_lost else "the cluster stops if one more voter fails",
-            reason=reason,
-            remedy=remedy,
-            fix=fix,
-            details="" if is_lost else argosy("cluster", "status"),
+        problem = replace(
+            problem,
+            id=id_of(Kind.NO_QUORUM),
+            severity=Severity.CRITICAL,
+            summary="the cluster has no quorum",
+            reason=reason if causes else "no leader is known",
         )
-    ]
+    if unable:
+        return [replace(problem, remedy=f"Repair {some(unable)}. {FREE_SPACE}", fix=argosy("image", "prune"))]
+    if voters.margin < 0:
+        return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
+    if silent:
+        fix = f"{argosy('machine', 'remove', silent[0])} && {problem.fix}"
+        return [replace(problem, remedy=f"Start {silent[0]}; if it is gone for good, replace it", fix=fix)]
+    if count + len(voters.standby) >= FIRST_VOTERS > count:
+        fix = argosy("cluster", "voters", str(FIRST_VOTERS))
+        return [replace(problem, remedy="Let the machines that stand by vote", fix=fix)]
+    return [problem]
 
 
 def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
@@ -142,10 +145,13 @@ def of_authority(end: float, leader: str, now: float) -> list[Problem]:
     ]
 
 
-def of_context(path: str, name: str, start: float, end: float, now: float) -> list[Problem]:
-    """The caller's access has ended, or is in the last fifth of its time and ends soon."""
+def of_context(path: str, name: str, start: float, end: float, now: float, renews: bool) -> list[Problem]:
+    """The caller's access has ended, or ends soon.  ``renews``: its role outlasts its certificate."""
     if end - now > min(CONTEXT_S, (end - start) / 5):
         return []
+    remedy, fix = "An administrator writes a new context file", argosy("access", "grant", name, "--role", "ROLE")
+    if renews and end > now:
+        remedy, fix = "Make that file writable; other commands renew it once a day", argosy("cluster", "status")
     return [
         Problem(
             check=Check.CERTIFICATES,
@@ -153,8 +159,8 @@ def of_context(path: str, name: str, start: float, end: float, now: float) -> li
             severity=Severity.CRITICAL if end <= now else Severity.WARNING,
             summary=f"your access {'has ended' if end <= now else 'ends soon'}",
             reason=f"{path} is valid until {datetime.fromtimestamp(end, UTC):%Y-%m-%d %H:%M} UTC",
-            remedy="An administrator, or root on a voter, writes a new context file",
-            fix=argosy("access", "grant", name, "--role", "ROLE"),
+            remedy=remedy,
+            fix=fix,
         )
     ]
 

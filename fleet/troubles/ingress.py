@@ -54,7 +54,7 @@ def not_running() -> Trouble:
 
 
 def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
-    """The trouble of a certificate that is in use.  Its id names a host, which outlasts the certificate."""
+    """The trouble of a certificate that is in use.  Those of a host name share an id, whoever signs them."""
     if not row.serves or row.state not in _SUMMARIES:
         return None
     host = row.serves[0]
@@ -70,7 +70,7 @@ def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
     else:
         remedy, fix = "Remove the cause, and try again at once", argosy("certificate", "renew", host)
     return Trouble(
-        id=id_of(Kind.CERTIFICATE, "ingress", host),
+        id=id_of(Kind.CERTIFICATE, "ingress", row.name),
         kind=Kind.CERTIFICATE,
         severity=Severity.WARNING if row.state in (State.FAILING, State.ENDING) else Severity.CRITICAL,
         subject=Subject.CERTIFICATE,

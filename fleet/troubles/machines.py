@@ -13,7 +13,8 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 #: The share of a disk, or of the store's quota, from which it is nearly full.
 NEARLY_FULL = 0.9
 _MIB = 1024 * 1024
-_FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses"
+REGAIN_QUORUM = "Start or reconnect the voters; only if most are gone for good, use 'argosy cluster recover'"
+FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses"
 RESTART_HOST = "systemctl restart argosy"
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
@@ -55,7 +56,7 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
 def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write: bool) -> Trouble:
     if summary == "disk full":
         kind, fix = Kind.DISK_FULL, argosy("image", "prune")
-        return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, _FREE_SPACE, fix)
+        return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, FREE_SPACE, fix)
     kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
     remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", RESTART_HOST))
     found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
@@ -70,7 +71,7 @@ def disk_low(machine: str, name: str, disk: Disk) -> Trouble:
     kind, reason = Kind.DISK_LOW, f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
     summary, fix = f"a disk of {name} is nearly full", argosy("image", "prune")
     return replace(
-        _trouble(id_of(kind, machine), kind, name, summary, reason, _FREE_SPACE, fix), severity=Severity.WARNING
+        _trouble(id_of(kind, machine), kind, name, summary, reason, FREE_SPACE, fix), severity=Severity.WARNING
     )
 
 
@@ -101,9 +102,9 @@ def no_quorum(cluster: str, asked: str, since: float) -> Trouble:
         summary="the cluster has no quorum",
         reason=f"{asked} knows no leader: nothing can be written, started or moved",
         since=since,
-        remedy="Start or reconnect the voters that are missing; only if most are gone for good, stop this host and run",
-        fix=argosy("cluster", "recover", "--data-dir", "DIR", "--confirm", asked),
-        fix_on=asked,
+        remedy=REGAIN_QUORUM,
+        fix=RESTART_HOST,
+        fix_on="each missing voter",
         details=argosy("cluster", "status"),
     )
 

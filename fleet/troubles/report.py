@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from enum import StrEnum
+from itertools import islice
 
 from msgspec import Struct
 
@@ -35,6 +36,7 @@ class Outcome(StrEnum):
     OK = "ok"
     PROBLEM = "problem"
     UNCHECKED = "unchecked"  # wholly or in part, and no problem was found
+    UNUSED = "unused"  # the feature is not enabled
 
 
 #: The check that reports each kind of trouble.
@@ -95,19 +97,24 @@ class Findings:
     def __init__(self) -> None:
         self._problems: dict[str, Problem] = {}
         self._gaps: dict[Gap, None] = {}
-        self._made: set[Check] = set()
+        self._made: dict[Check, Outcome] = {}
 
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
         for problem in problems:
             self._problems.setdefault(problem.id, problem)
 
-    def made(self, check: Check, problems: Sequence[Problem] = ()) -> None:
+    def made(self, check: Check, problems: Iterable[Problem] = ()) -> None:
         """Note that a check was made, and what it has found."""
-        self._made.add(check)
-        self.add(problems[:PROBLEMS_MAX])
-        if len(problems) > PROBLEMS_MAX:
-            self.skip(check, f"{len(problems) - PROBLEMS_MAX} more problems are not listed")
+        self._made[check] = Outcome.OK
+        found = list(islice(problems, PROBLEMS_MAX + 1))
+        self.add(found[:PROBLEMS_MAX])
+        if len(found) > PROBLEMS_MAX:
+            self.skip(check, f"only the first {PROBLEMS_MAX} problems are listed")
+
+    def not_used(self, check: Check) -> None:
+        """Note that the cluster has nothing that a check is about."""
+        self._made[check] = Outcome.UNUSED
 
     def skip(self, check: Check, reason: str) -> None:
         """Note that a check, or a part of it, could not be made."""
@@ -125,7 +132,7 @@ class Findings:
         """Add what a host has found."""
         self.add(report.problems)
         self._gaps |= dict.fromkeys(report.unchecked)
-        self._made |= {check for check, outcome in report.checks.items() if outcome is Outcome.OK}
+        self._made |= report.checks
 
     def report(self, cluster: str, checks: Iterable[Check] = Check) -> Report:
         """The report of some checks."""
@@ -133,7 +140,7 @@ class Findings:
         problems = [problem for problem in self._problems.values() if problem.check in order]
         problems.sort(key=lambda problem: (problem.severity is not Severity.CRITICAL, order[problem.check]))
         gaps = sorted((gap for gap in self._gaps if gap.check in order), key=lambda gap: order[gap.check])
-        outcomes = {check: Outcome.OK if check in self._made else Outcome.UNCHECKED for check in order}
+        outcomes = {check: self._made.get(check, Outcome.UNCHECKED) for check in order}
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
         return Report(cluster, outcomes, problems, gaps)

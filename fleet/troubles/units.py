@@ -30,6 +30,8 @@ CALM_S = 60.0
 STUCK_S = 60.0
 #: The most instances that a command names; for more, it names their template.
 NAMED_MAX = 10
+#: The refusal of a machine that is drained.
+DRAINED = "it is being drained"
 
 
 class Copy(NamedTuple):
@@ -78,8 +80,8 @@ def _calm_at(state: StateRecord) -> float:
 
 def _loop(copy: Copy, state: StateRecord) -> Trouble:
     last = state.runs[-1]
-    how = _joined(RESULTS.get(last.result, "it has exited"), state.problem or last.exit)
-    reason = f"{how}, after {last.ended - last.began:.0f} s; restarts: {state.restarts}"
+    how = _in_words(last.result, state.problem or last.exit)
+    reason = f"{how} after {last.ended - last.began:.0f} s; restarts: {state.restarts}"
     since = state.runs[-LOOP_RUNS].ended
     if state.active == "failed":
         return _failure(copy, Kind.RESTART_LOOP, "has failed in a restart loop", reason, last.result, since)
@@ -99,10 +101,13 @@ def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since:
 
 
 def _why_failed(state: StateRecord) -> str:
-    detail = state.problem or state.health_detail or state.last_exit or ""
-    return (
-        detail if detail and state.result == "exit-code" else _joined(RESULTS.get(state.result, state.result), detail)
-    )
+    return _in_words(state.result, state.problem or state.health_detail or state.last_exit or "")
+
+
+def _in_words(result: str, detail: str) -> str:
+    if detail and result in ("exit-code", "success"):
+        return detail
+    return RESULTS.get(result, result) + (f" ({detail})" if detail else "")
 
 
 def exited(copy: Copy, state: StateRecord) -> Trouble:
@@ -133,6 +138,19 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
         remedy, fix = "Provide a machine that suits it, or deploy a file that asks for less", deploy_again(copy.app)
     found = _trouble(copy, Kind.UNIT_UNPLACED, "has no machine", reason, remedy, fix)
     return replace(found, details=argosy("unit", "why", copy.unit))
+
+
+def refused(trouble: Trouble, refusal: str) -> Trouble:
+    """A trouble of :func:`unplaced` with the scheduler's reason, which is that of the first machine."""
+    if trouble.machine:
+        return trouble if "its volume" in trouble.reason else replace(trouble, reason=f"{trouble.reason}; {refusal}")
+    trouble = replace(trouble, reason=f"{trouble.reason}: {refusal}")
+    if label := re.match(r"MachineMetadata=([\w./-]+=[^|:]+)[|:]", refusal):
+        remedy = "Correct its file, or give a machine that label"
+        return replace(trouble, remedy=remedy, fix=argosy("machine", "metadata", "MACHINE", label[1]))
+    if refusal == DRAINED:
+        return replace(trouble, remedy="Add a machine, or end a drain", fix=argosy("machine", "undrain", "MACHINE"))
+    return trouble
 
 
 def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
@@ -189,7 +207,3 @@ def _trouble(
 
 def _restart(units: Sequence[str]) -> str:
     return argosy("unit", "restart", *units)
-
-
-def _joined(*parts: str) -> str:
-    return ", ".join(filter(None, parts))

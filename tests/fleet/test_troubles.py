@@ -80,12 +80,20 @@ def everything() -> Iterator[Any]:
     yield from (ingress.route_down("a.example.com", COPY), ingress.not_running())
     yield from (certificate(State.FAILING), certificate(State.UNREADABLE), certificate(State.ENDING, "operator"))
     yield certificate(State.PROVISIONAL, order="no server")
-    for voters in ((-1, "abc", "bc", "", ""), (0, "abc", "c", "", ""), (0, "a", "", "", ""), (0, "a", "", "", "bc")):
+    for voters in (
+        (-1, "abc", "bc", "", ""),
+        (0, "abc", "c", "", ""),
+        (0, "abc", "", "c", ""),
+        (0, "a", "", "", ""),
+        (0, "a", "", "", "bc"),
+    ):
         yield from advice.of_quorum(advice.Voters(*voters))
     for slot in ("", "a"):
         yield from advice.of_versions([MACHINE, replace(MACHINE, argosy="0.2.0", slot=slot)])
     yield from advice.of_host_certificates({"id": MACHINE}, NOW) + advice.of_authority(NOW + DAY, "m1", NOW)
-    yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW)
+    for renews in (False, True):
+        yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW, renews)
+    yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))
 
 

@@ -94,8 +94,14 @@ async def _check_machines(
 
 
 async def _check_units(call: Call, findings: Findings) -> None:
-    services = await precautions.survey(call)
     findings.made(Check.UNITS)
+    services = await precautions.survey(call)
+    if services.unread_timers:
+        for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
+            findings.skip(one, f"there was no time to read {services.unread_timers} timers")
+        return
+    if services.unread:
+        findings.skip(Check.HEALTH_CHECKS, f"there was no time to read {services.unread} unit files")
     findings.made(Check.HEALTH_CHECKS, precautions.without_health_check(call.fleet, services))
     problems, spread = await precautions.without_backup(call, services)
     findings.made(Check.BACKUPS, problems)

@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterable
 import msgspec
 from msgspec.structs import replace
 
-from fleet.records import LOCKS, MACHINES, name_in
-from fleet.troubles import machines
+from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
+from fleet.troubles import machines, units
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
+from fleet.unitfile import parser
 from kernel.errors import ArgosyError, BadRequest
 
 from ...leader.scheduler import Unplaced
@@ -18,8 +19,9 @@ from ...lock_manager import GroupStatus, LockStatus
 from ...replica.messages import ReplicaStatus
 from ..call import Call
 from ..conditions import conditions
-from ..troubles import ingress
+from ..pace import Pace
 from ..troubles.index import TroubleIndex
+from ..troubles.ingress import IngressTroubles
 from ..verbs import trouble as trouble_verbs
 from ..verbs.trouble import LIMIT_MAX, TroublesArguments
 
@@ -66,6 +68,14 @@ async def low_disks(call: Call, known: Iterable[Trouble]) -> tuple[list[Trouble]
     return found, unseen
 
 
+def _is_scheduled(unit: str, record: UnitRecord) -> bool:
+    """Whether the scheduler gives a reason if it cannot place a unit."""
+    try:
+        return not parser.load_shared(unit, record.content).is_global
+    except ValueError:
+        return False
+
+
 class _Survey:
     """Collects the troubles of some kinds, and notes what could not be checked."""
 
@@ -99,7 +109,8 @@ class _Survey:
             await self._check_locks()
         if any(kind in self._kinds for kind in _OF_INGRESS):
             try:
-                self._found += await ingress.find(call, self._index.examiner)
+                is_complete = self._unchecked.keys().isdisjoint(_OF_INGRESS)
+                self._found += await fleet.index(IngressTroubles).find(call, self._index.examiner, is_complete)
             except Exception as error:
                 self._skip(_OF_INGRESS, f"the records of the ingress could not be read: {error}")
 
@@ -122,7 +133,7 @@ class _Survey:
                 await call.actor.sleep(0)
 
     async def _add_reasons(self, is_leader: bool) -> None:
-        """Say why the scheduler has not placed units; it has not tried yet if it does not know."""
+        """Say why the scheduler has not placed units, and leave out those that it has not tried yet."""
         waiting = {one.unit: at for at, one in enumerate(self._found) if one.kind is Kind.UNIT_UNPLACED}
         scheduler = self._call.actor.system.find("scheduler")
         if not waiting or not is_leader or scheduler is None:
@@ -131,10 +142,16 @@ class _Survey:
             reasons: dict[str, str] = await self._call.ask(scheduler, Unplaced(tuple(waiting)), ACTOR_S)
         except Exception:  # it is being restarted; the units have no machine all the same
             return
+        pace, untried = Pace(self._call.actor), set[str]()
         for unit, at in waiting.items():
-            trouble = self._found[at]
-            if unit in reasons and "volume" not in trouble.reason:
-                self._found[at] = replace(trouble, reason=f"{trouble.reason}: {reasons[unit]}")
+            if unit in reasons:
+                self._found[at] = units.refused(self._found[at], reasons[unit])
+            elif not self._found[at].machine and (record := self._call.fleet.unit(unit)) is not None:
+                untried.update([self._found[at].id] if _is_scheduled(unit, record) else [])
+                await pace.spend(len(record.content))
+        if untried:
+            self._found = [trouble for trouble in self._found if trouble.id not in untried]
+            self._skip([Kind.UNIT_UNPLACED], "units are being placed")
 
     async def _check_locks(self) -> None:
         try:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Iterator
+from copy import copy
 from functools import partial
 from itertools import islice
 
 from brain.store import Item, Store, prefix_end
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
+from fleet.ingress.certificates import Source
 from fleet.ingress.records import CONFIG, INGRESS, ROUTES, RouteRecord
 from fleet.ingress.servers import target
 from fleet.records import endpoints_prefix, key_of
@@ -18,21 +21,51 @@ from fleet.troubles.trouble import Trouble
 from ...ingress.sources import routed_endpoint
 from ..call import Call
 from ..commands.certificates import unreadable_secrets
+from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 
 #: Records, and routes, that are read in one turn.
 TURN_KEYS, TURN_ROUTES = 500, 100
 #: Endpoints of one service that are searched for a route; a service with more counts as serving.
 ENDPOINTS_MAX = 50
+#: A result is used for so many times what it took, and at most for so many seconds.
+REST, REST_S_MAX = 20.0, 30.0
 
 
-async def find(call: Call, examiner: Examiner) -> list[Trouble]:
-    """The troubles, from this host's copy of the store; none while the ingress is disabled."""
-    if not await call.read(lambda store: CONFIG in store.live, linearizable=False):
-        return []
-    inventory = await _inventory(call)
-    judged = rows(inventory, call.wall(), await unreadable_secrets(call))
-    found = [trouble for row in judged if (trouble := ingress.of_certificate(row, inventory)) is not None]
+class IngressTroubles:
+    """Reads this host's copy of the store.  With many routes that takes a while, so the result is used again."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self.reset()
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """The result ages by time alone."""
+
+    def reset(self) -> None:
+        """Forget the result."""
+        self._found: list[Trouble] = []
+        self._valid_until = -math.inf
+
+    async def find(self, call: Call, examiner: Examiner, is_complete: bool) -> list[Trouble]:
+        """The troubles; none while the ingress is disabled.  ``is_complete``: the examiner has seen all units."""
+        began = call.actor.now()
+        if began < self._valid_until:
+            return self._found
+        is_enabled = await call.read(lambda store: CONFIG in store.live, linearizable=False)
+        found, now = await _find(call, examiner) if is_enabled else [], call.actor.now()
+        if is_complete:
+            self._found, self._valid_until = found, now + min(REST * (now - began), REST_S_MAX)
+        return found
+
+
+async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
+    inventory, by_id = await _inventory(call), dict[str, Trouble]()
+    unreadable = await unreadable_secrets(call) if not call.fleet.last_seen_s else {}  # it needs a quorum
+    for part in _parts(inventory):
+        judged = (ingress.of_certificate(row, part) for row in rows(part, call.wall(), unreadable))
+        by_id |= {trouble.id: trouble for trouble in judged if trouble is not None}
+        await call.actor.sleep(0)
+    found = list(by_id.values())
     if not inventory.serving:
         return [*found, ingress.not_running()]
     routes = iter(list(examiner.routed))
@@ -53,6 +86,17 @@ async def _inventory(call: Call) -> Inventory:
             inventory.put(key, item.value)
         key += b"\0"
     return inventory
+
+
+def _parts(whole: Inventory) -> Iterator[Inventory]:
+    """The inventory for some host names at a time, with the certificates that may serve them."""
+    added = {name: record for name, record in whole.certificates.items() if record.source is Source.OPERATOR}
+    hosts = iter(whole.hosts().items())
+    while some := dict(islice(hosts, TURN_ROUTES)):
+        part, own = copy(whole), (f"{source}/{host}" for host in some for source in (Source.ACME, Source.INTERNAL))
+        part.routes = some
+        part.certificates = added | {name: whole.certificates[name] for name in own if name in whole.certificates}
+        yield part
 
 
 def _unserved(routes: list[str], store: Store) -> list[str]:

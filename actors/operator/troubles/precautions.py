@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 
 from fleet.ingress.claims import family
 from fleet.ingress.records import UNIT as INGRESS_UNIT
@@ -22,6 +24,8 @@ from .examiner import app_of
 
 #: Units that are passed over in one turn.
 TURN_UNITS = 2_000
+#: Seconds for parsing files; the rest counts as not checked.
+READ_S = 15.0
 _WITH_VOLUMES = re.compile(r"^WithVolumes=(.*)", re.MULTILINE)
 
 
@@ -33,25 +37,36 @@ class Services:
     unchecked: dict[str, str] = field(default_factory=dict)
     timed: set[str] = field(default_factory=set)
     scheduled: set[str] = field(default_factory=set)  # by a timer that is started
+    unread: int = 0  # files for which there was no time
+    unread_timers: int = 0
 
 
 async def survey(call: Call) -> Services:
-    """Read each file once, however many instances have it."""
-    found, pace, seen = Services(), Pace(call.actor), set[tuple[bytes, str]]()
+    """Read the timers, and then each file of a started service once, however many instances have it."""
+    timers, services = await _candidates(call)
+    found, pace, deadline = Services(), Pace(call.actor), call.actor.now() + READ_S
+    for number, unit in enumerate(chain(timers, services)):
+        if call.actor.now() > deadline:
+            found.unread_timers, found.unread = max(0, len(timers) - number), len(timers) + len(services) - number
+            break
+        if (record := call.fleet.unit(unit)) is not None:
+            _read(call.fleet, found, unit, record)
+            await pace.spend(len(record.content))
+    return found
+
+
+async def _candidates(call: Call) -> tuple[list[str], list[str]]:
+    timers, services = list[str](), dict[tuple[bytes, str], str]()
     for number, key in enumerate(list(call.fleet.items(UNITS)), 1):
+        if key.endswith(b".timer"):
+            timers.append(name_in(UNITS, key))
+        elif (item := call.fleet.items(UNITS).get(key)) and (
+            record := unit_record(item.value)
+        ).desired is Desired.LAUNCHED:
+            services.setdefault((key.partition(b"@")[0], record.hash), name_in(UNITS, key))
         if number % TURN_UNITS == 0:
             await call.actor.sleep(0)
-        if (item := call.fleet.items(UNITS).get(key)) is None:
-            continue
-        record, is_service = unit_record(item.value), key.endswith(b".service")
-        identity = key.partition(b"@")[0], record.hash
-        if is_service and (record.desired is not Desired.LAUNCHED or identity in seen):
-            continue
-        if is_service:
-            seen.add(identity)
-        _read(call.fleet, found, name_in(UNITS, key), record)
-        await pace.spend(len(record.content))
-    return found
+    return timers, list(services.values())
 
 
 def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) -> None:
@@ -64,7 +79,7 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
-    if spec.type == "oneshot" or spec.is_checked or spec.watchdog_sec or unit == INGRESS_UNIT:
+    if spec.type == "oneshot" or spec.is_checked or spec.watchdog_sec or unit == INGRESS_UNIT or unit in found.timed:
         return
     if spec.container is not None and (spec.container.is_pod or _has_health(fleet, unit)):
         return
@@ -76,10 +91,9 @@ def _has_health(fleet: FleetMirror, unit: str) -> bool:
     return any(state.health != "none" for state in fleet.states_of(unit).values())
 
 
-def without_health_check(fleet: FleetMirror, services: Services) -> list[Problem]:
+def without_health_check(fleet: FleetMirror, services: Services) -> Iterator[Problem]:
     """One problem for each service or template."""
-    units = ((name, unit) for name, unit in sorted(services.unchecked.items()) if unit not in services.timed)
-    return [advice.no_health_check(name, app_of(fleet, unit)) for name, unit in units]
+    return (advice.no_health_check(name, app_of(fleet, unit)) for name, unit in services.unchecked.items())
 
 
 async def without_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:

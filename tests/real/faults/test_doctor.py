@@ -40,7 +40,7 @@ def fix(cluster: Cluster, found: dict[str, str], **blanks: str) -> None:
 
 
 def await_health(cluster: Cluster, *before: str) -> None:
-    wait_until("every check to pass", lambda: set(examine(cluster, *before)["checks"].values()) == {"ok"})
+    wait_until("every check to pass", lambda: set(examine(cluster, *before)["checks"].values()) == {"ok", "unused"})
 
 
 def test_the_fixes_of_units_and_volumes_end_their_problems(cluster: Cluster, tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from actors.lock_manager import SetPhase
 from actors.operator.command import Command
 from actors.operator.troubles.examiner import Examiner
 from actors.replica.messages import TransferLeadership
@@ -75,6 +76,33 @@ def test_a_restart_loop_lasts_between_crashes_and_ends_by_itself(world: World) -
     until(stage)
 
 
+def test_a_loop_that_has_hit_its_start_limit_ends_with_a_restart(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.put(web="Restart=always\n")
+    stage.do("unit.start", "web")
+    for _ in range(5):
+        stage.end("web")
+        world.run(0.5)
+    assert until(stage, "restart-loop/web.service")[0].fix == "argosy unit restart web.service"
+    stage.do("unit.restart", "web")
+    until(stage)
+
+
+def test_a_drained_machine_and_an_overdue_lock(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.put(web="")
+    until(stage)
+    stage.fleet.do("machine.drain", machine="m1", no_block=True)
+    stage.do("unit.start", "web", no_block=True)
+    token = stage.fleet.do("lock.acquire", machine="db1", reason="kernel")["token"]
+    stage.machine("m1").host.lock_manager.tell(SetPhase("default", "db1", token, "draining", 2))
+    waiting, held = until(stage, "unit-unplaced/web.service", "lock-overdue/default/db1")
+    assert waiting.fix == "argosy machine undrain MACHINE" and held.fix.endswith("--force -- db1")
+    stage.fleet.do("machine.undrain", machine="m1")
+    stage.fleet.do("lock.release", machine="db1", force=True)
+    until(stage)
+
+
 def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
     stage = Stage(world, 1)
     stage.put(
@@ -88,9 +116,11 @@ def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_e
     leader = stage.fleet.do("cluster.status")["leader"]
     stage.machine(leader).host.raft.tell(TransferLeadership())
     for _ in range(20):
-        assert tuple(trouble.id for trouble in listed(stage).troubles) == ids
+        answer = listed(stage)
+        assert all(one.id in [t.id for t in answer.troubles] or not answer.is_complete(one.kind) for one in found)
         world.run(0.01)
     assert stage.fleet.do("cluster.status")["leader"] not in ("", leader)
+    assert unplaced.fix == "argosy machine metadata MACHINE gpu=yes"
     stage.fleet.do("machine.metadata", machine="m2", metadata={"gpu": "yes"})
     stage.do("unit.stop", "sick")
     until(stage)
