@@ -644,6 +644,7 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     jobs: dict[str, str] = {}
     launches: tuple[str, ...] = ()  # units that are started when they have
     skips_old: bool = False  # it is of a job whose old version has completed: a rollback does not run that again
+    is_given_up: bool = False  # it has failed, and an update has asked for the file that the unit has
 
 
 class UnitVersion(Record, frozen=True):

@@ -83,6 +83,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     ended: float = 0.0
     failure: str = ""  # why it was undone
     culprit: str = ""  # the unit that failed
+    is_given_up: bool = False  # it has failed, and the live release was deployed again
 
     @property
     def undone(self) -> set[str]:

@@ -13,8 +13,10 @@ UNDONE_S = 86400.0
 
 def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | None] | None:
     """The last failure unless a later release has succeeded, and when it stops counting by itself."""
-    settled = [one for one in record.releases if one.failure != CANCELED and (one.failure or one.ended)]
-    if not settled or not (last := settled[-1]).failure:
+    settled = [
+        one for one in record.releases if one.is_given_up or (one.failure != CANCELED and (one.failure or one.ended))
+    ]
+    if not settled or not (last := settled[-1]).failure or last.is_given_up:
         return None
     until = last.ended + UNDONE_S if last.ended and record.current else None
     if until is not None and now >= until:
@@ -31,7 +33,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is being undone'}",
         reason=last.failure,
         since=last.ended or None,
-        remedy="Correct the cause, and deploy again",
+        remedy="Correct the cause or take the change back, and deploy again",
         fix=deploy_again(name),
         details=argosy("app", "status", name),
     )
@@ -45,9 +47,9 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
         return None
     reason = record.reason if is_paused or record.phase.is_over else record.cause
     until = record.ended + UNDONE_S if record.ended else None
-    if reason == CANCELED or (until is not None and now >= until):
+    if reason == CANCELED or record.is_given_up or (until is not None and now >= until):
         return None
-    remedy, fix = "Correct the cause, and update it again", deploy_again("")
+    remedy, fix = "Correct the cause or take the change back, and update it again", deploy_again("")
     if is_paused:
         remedy, fix = "Resume the rollout once the cause is removed, or undo it", argosy("unit", "rollback", unit)
     trouble = Trouble(

@@ -53,6 +53,7 @@ case $(pwd -P) in "$lib/{name}" | "$lib/private/{name}") ;;
 # `run` waits for locks: restic before 0.16 cannot.  `restic unlock` removes only stale ones, which are those of dead
 # processes of this machine and all that are older than 30 minutes; 700 attempts take longer than that.
 # Status 3 means that files were left out, which is no failure if they were deleted meanwhile.
+# restic refuses an empty directory, which is no failure unless the volume has had data.
 _BACK_UP = """\
 run() {{ for try in $(seq 700); do
   {{ said=$(restic "$@" 2>&1 >&3); status=$?; }} 3>&1;
@@ -62,7 +63,8 @@ run() {{ for try in $(seq 700); do
 done; [ -z "$said" ] || echo "$said" >&2; return $status; }};
 flock --wait 60 "$(command -v restic)" sh -c "restic cat config --no-lock >/dev/null 2>&1 || restic init" || exit;
 run backup --host "{volume}" --tag "{tag}$(stat -c %u:%g:%a .)" --exclude "$(pwd -P)/{staging}*" . ||
-  [ $status = 3 ] || exit $status;
+  [ $status = 3 ] || {{ [ -z "$(ls -A)" ] && [ "$(restic snapshots --no-lock --json --host "{volume}")" = "[]" ] &&
+  echo "the volume has no data yet" && exit 0; exit $status; }};
 if echo "$said" | grep -v "no such file or directory" | grep -q "^error"; then
   run tag --host "{volume}" --add {incomplete} latest; exit 3; fi;
 run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import parts, release
@@ -282,6 +283,7 @@ async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, rest
         draft = await _draft(call, name, files, new)
         answer = await _plan(call, draft, files, is_rollback=bool(restores))
         if not draft.is_new:
+            await _give_up(call, draft)
             return answer
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
         begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows))
@@ -295,6 +297,16 @@ async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, rest
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+async def _give_up(call: Call, draft: _Draft) -> None:
+    """Whoever deploys the live release again has withdrawn the one that failed, so that is no trouble any more."""
+    record, key = draft.record, key_of(APPS, draft.name)
+    if record is not None and record.deployment is None:
+        *earlier, newest = record.releases
+        if newest.failure and not newest.is_given_up:
+            changed = replace(record, releases=(*earlier, replace(newest, is_given_up=True)))
+            await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])
 
 
 async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: bool = False) -> AppPlan:

@@ -73,12 +73,25 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
         refuse_cycles(stored.units, checked.only(unit))
         if call.keeps_rights and unit in stored.units:
             check_change(unit, stored.wanted(unit), files[unit])
-        return begin(stored, unit, files[unit], how, call.wall())
+        planned = begin(stored, unit, files[unit], how, call.wall())
+        return _give_up(stored, planned) if planned.answer.change == "none" else planned
 
     known = call.fleet.stored_units()
     targets = {name: files[unit] for unit in files for name in (unit, *known.instances(unit))}
     await reserve(call, targets, updated=targets.keys())  # no rollout begins if a later one would be refused
     return Updated([await transact(call, partial(change, unit=unit)) for unit in sorted(files)], warnings)
+
+
+def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedChange[Begun]:
+    """An update to the file that a unit has withdraws the one that failed, so that is no trouble any more."""
+    unit = planned.answer.unit
+    last = stored.rollout(unit)
+    if last is None or last.phase is RolloutPhase.DONE or last.is_given_up:
+        return planned
+    if stored.revision(ROLLOUTS, unit) <= stored.units.created(unit):  # it is that of a destroyed unit
+        return planned
+    step = commands.put(key_of(ROLLOUTS, unit), replace(last, is_given_up=True).dump())
+    return PlannedChange(planned.answer, [stored.guard(ROLLOUTS, unit)], [step])
 
 
 async def roll_back(call: Call, args: RollbackArguments) -> Begun:

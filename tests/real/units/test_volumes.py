@@ -171,6 +171,29 @@ def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
     assert f"volume.restore snapshot {first['snapshot']}; volume {VOLUME}: done" in shop.ok("access", "log")
 
 
+def test_the_doctor_follows_backups_from_a_new_empty_volume_to_one_that_was_emptied(shop: Shop) -> None:
+    def problems() -> list[dict]:
+        found = json.loads(shop.argosy("doctor", "--json").stdout)["problems"]
+        return [problem for problem in found if problem["check"] == "backups"]
+
+    def fix(problem: dict) -> None:
+        shop.ok(*problem["fix"].replace("REPOSITORY", str(shop.folder / "repository")).split()[1:])
+
+    rows = shop.data("h2") / "rows"
+    wait_until("the first row", rows.exists)
+    rows.unlink()
+    fix(*problems())
+    assert not problems()
+    rows.write_text("data")
+    shop.ok("unit", "restart", "backup-var-lib-shop")
+    rows.unlink()
+    assert shop.argosy("unit", "restart", "backup-var-lib-shop").returncode == 1
+    (failed,) = wait_until("the failure to be reported", problems)
+    rows.write_text("data")
+    fix(failed)
+    wait_until("the problem to end", lambda: not problems())
+
+
 def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
     with s3_server(shop.folder / "s3") as address:
         repository = f"s3:{address}/backups"

@@ -286,7 +286,11 @@ def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCl
     )
     for words, expected in LISTINGS.items():
         assert expected in mixed.ok(*words.split()), words
-    for machine in (*VOTERS, AGENT):
+    assert "the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout
+    mixed.upgrade("m3")
+    report = json.loads(mixed.argosy("doctor", "--json").stdout)  # it finds the one voter that knows the command
+    assert report["checks"]["versions"] == "problem" and report["checks"]["clocks"] == "unchecked"
+    for machine in ("m1", "m2", AGENT):
         mixed.upgrade(machine)
     for words, expected in LISTINGS.items():
         assert expected in mixed.by_previous(*words.split()), words

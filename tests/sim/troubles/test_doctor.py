@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
 
 import msgspec
 import pytest
 
 from actors.operator.command import Command
+from cli.doctor.examination import Examination
+from fleet.network.check import Finding, Result, Step
 from fleet.troubles.report import Check, Outcome, Report
 from kernel.sim import Faults, World
 
+from ..network.test_overlay import Networked
 from ..stage import Stage
 
 
@@ -43,6 +48,7 @@ def test_a_wrong_clock_is_blamed_whichever_host_measures(stage: Stage) -> None:
         assert [one.summary for one in report(stage, asked).problems] == ["the clock of m1 is 5.0 s behind the others"]
 
 
+@pytest.mark.thorough
 def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     leader, carry = stage.fleet.do("cluster.status")["leader"], stage.world.carry
     one, other = cut = sorted({"m1", "m2", "m3"} - {leader})
@@ -53,6 +59,7 @@ def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage, monk
     assert found == [f"{one} does not answer {other}", f"{other} does not answer {one}"]
 
 
+@pytest.mark.thorough
 def test_without_a_quorum_the_silent_voters_are_named_and_nothing_is_fine(stage: Stage) -> None:
     stage.machine("m3").crash()
     stage.wait(lambda: stage.state("m3") == "lost")
@@ -85,3 +92,20 @@ def test_advice_is_for_services_and_volumes_in_use(stage: Stage) -> None:
     stage.fleet.do("unit.start", units=["nightly.timer"])
     stage.world.run(1)
     assert ids(report(stage)) == ["no-health-check/api@.service"]
+
+
+def test_the_private_network_is_unused_untested_or_broken() -> None:
+    def examine() -> Report:
+        session: Any = SimpleNamespace(endpoints=["m1"], client=lambda: None, identity=lambda: None)
+        session.try_call = lambda command: fleet.do(command.verb, **command.args)
+        return Examination(session, [Check.PRIVATE_NETWORK]).run()
+
+    with World(1, Faults()) as world:
+        fleet = Networked(world, 1)
+        fleet.ready()
+        assert examine().checks == {Check.PRIVATE_NETWORK: Outcome.UNUSED}
+        fleet.do("network.enable")
+        assert [gap.reason for gap in examine().unchecked] == ["a1, a2, m1: the simulator moves no packets"]
+        fleet["a1"].check = lambda targets, done: done([Finding(Step.HANDSHAKE, Result.FAILED, "m1", "UDP")], None)
+        (problem,) = examine().problems
+        assert (problem.reason, problem.fix) == ("UDP", "argosy network check a1 m1")

@@ -12,12 +12,15 @@ from actors.lock_manager import SetPhase
 from actors.operator.command import Command
 from actors.operator.troubles.examiner import Examiner
 from actors.replica.messages import TransferLeadership
-from fleet.troubles.trouble import Kind, Trouble, Troubles
+from fleet.ingress.issuer import AcmeError
+from fleet.ingress.orders import DAY_S
+from fleet.troubles.trouble import Kind, Severity, Trouble, Troubles
 from fleet.troubles.units import CALM_S
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop
 from ..ingress.edge import Edge, file
+from ..ingress.test_certificates import ACME, HOST, scene
 from ..stage import Stage
 
 
@@ -60,6 +63,7 @@ def test_instances_share_a_trouble_that_their_restart_ends(world: World) -> None
     until(stage)
 
 
+@pytest.mark.thorough
 def test_a_restart_loop_lasts_between_crashes_and_ends_by_itself(world: World) -> None:
     stage = Stage(world, 1, 1)
     stage.put(web="Restart=always\nRestartSec=1s\n")
@@ -103,6 +107,7 @@ def test_a_drained_machine_and_an_overdue_lock(world: World) -> None:
     until(stage)
 
 
+@pytest.mark.thorough
 def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
     stage = Stage(world, 1)
     stage.put(
@@ -157,6 +162,41 @@ def test_a_failed_release_names_its_job_until_another_succeeds(world: World, mon
     assert (trouble.app, trouble.unit) == ("shop", "shop-migrate.service") and "exit status" in trouble.reason
     shop.deploy(replicas=1, migrate="2")
     until(shop.stage)
+    shop.deploy(replicas=1, migrate="bad")
+    until(shop.stage, "release-failed/shop/4")
+    assert not shop.begin(replicas=1, migrate="2")["changes"]
+    until(shop.stage)
+
+
+@pytest.mark.thorough
+def test_a_failed_update_ends_when_it_is_taken_back(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    good, bad = (file("web", f"HealthCheck=exec:/bin/{check}\nHealthStartPeriod=1s") for check in ("true", "bad"))
+    stage.fleet.do("unit.submit", files=[good])
+    stage.do("unit.start", "web")
+    stage.fleet.do("unit.update", files=[bad], policy="deadline 3s")
+    stage.wait(lambda: stage.fleet.do("unit.rollouts")[0]["ended"])
+    (trouble,) = listed(stage).troubles
+    assert trouble.kind is Kind.RELEASE_FAILED and trouble.reason.startswith("rolled back, because web.service")
+    stage.fleet.do("unit.update", files=[good])
+    until(stage)
+
+
+@pytest.mark.thorough
+def test_a_certificate_is_a_trouble_from_its_failed_renewal_past_its_expiry() -> None:
+    with scene() as s:
+        s.route(HOST)
+        s.expect({ACME: "valid"})
+        until(s)
+        s.server.error = AcmeError("connection refused", False)
+        for days, severity in ((70, Severity.WARNING), (21, Severity.CRITICAL)):
+            s.skip(days * DAY_S)
+            (trouble,) = until(s, f"certificate/ingress/{HOST}")
+            assert trouble.severity is severity and "connection refused" in trouble.reason
+        assert trouble.fix == f"argosy certificate renew {HOST}"
+        s.server.error = None
+        s.fleet.do("certificate.reissue", name=HOST)
+        until(s)
 
 
 def test_a_route_is_down_only_while_its_unit_should_run(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
