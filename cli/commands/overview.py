@@ -23,14 +23,16 @@ from ..session import ClientSession, print_json
 from .cluster import quorum
 from .options import as_json_option, pass_session
 
-#: The tables of ``top`` fit 80 columns; it prints problems in full, below them.
+#: ``top`` prints problems in full, below the table.
 _MACHINE_COLUMNS: show.Columns = [
     *(column for column in show.MACHINE_COLUMNS if column[0] in ("MACHINE", "STATE", "VOTER", "UNITS", "VERSION")),
     *show.USAGE_COLUMNS,
     ("LOAD", lambda row: show.processors(row.get("load"))),
     ("DISK", lambda row: show.percent(row.get("disk_used"))),
 ]
-_UNIT_COLUMNS = [column for column in show.UNIT_USAGE_COLUMNS if column[0] != "PID"]
+#: A terminal with fewer columns gets fewer of each unit; in a pipe, nothing is cut.
+WIDE_COLUMNS, PIPE_COLUMNS = 110, 1000
+_NARROW_COLUMNS = [column for column in show.UNIT_USAGE_COLUMNS if column[0] not in ("PID", "SINCE")]
 #: The key of the rows for each order of ``top``.
 _ORDERS = {"cpu": "cpu", "memory": "memory_bytes", "restarts": "restarts"}
 
@@ -63,6 +65,8 @@ def top(session: ClientSession, interval: float, once: bool, sort: str | None, a
         overview = _fetch(session)
         print_json({name: getattr(overview, name) for name in Overview.__slots__})
         return
+    if not screen.console.is_terminal:
+        screen.console.width = PIPE_COLUMNS
     if once or not screen.console.is_terminal:
         screen.console.print(_render(_fetch(session), sort))
         return
@@ -117,7 +121,8 @@ def _render(overview: Overview, sort: str | None = None) -> Group:
     height = len(units)
     if screen.console.is_terminal:
         height = max(5, screen.console.height - len(overview.machines) - len(problems) - len(rollouts) - 8)
-    parts += [Text(), screen.table(show.lines(units[:height], _UNIT_COLUMNS))]
+    columns = _NARROW_COLUMNS if screen.console.width < WIDE_COLUMNS else show.UNIT_USAGE_COLUMNS
+    parts += [Text(), screen.table(show.lines(units[:height], columns))]
     if len(units) > height:
         parts.append(Text(f"and {len(units) - height} more", "dim"))
     return Group(*parts)

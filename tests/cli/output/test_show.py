@@ -11,7 +11,10 @@ ROW = {"machine": "m1", "desired": "launched", "active": "active", "sub": "runni
 CONTAINER = "4f1c9a7be0d2" + "0" * 52
 
 
-def test_top_shows_a_unit_of_a_lost_machine_first_and_containers_in_short(capsys: pytest.CaptureFixture[str]) -> None:
+def test_top_shows_a_unit_of_a_lost_machine_first_and_containers_in_short(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(screen.console, "_width", overview.WIDE_COLUMNS)
     units = [
         {**ROW, "unit": "a", "pid_or_container": CONTAINER, "since_s": 1},
         {**ROW, "unit": "stopped", "desired": "loaded", "active": "inactive", "pid_or_container": None, "since_s": 1},
