@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from playwright.sync_api import Browser, Page
@@ -39,17 +38,6 @@ _IS_DRAWN = """() => document.querySelector('h1') && !document.querySelector('.l
     && [...document.querySelectorAll('.plot')].every((plot) => plot.querySelector('.trace'))"""
 
 
-@contextmanager
-def browsing(browser: Browser, url: str, width: int, is_dark: bool) -> Iterator[Page]:
-    """A page on which nothing goes wrong."""
-    tab = open_tab(browser, url, width=width, dark=is_dark)
-    try:
-        yield tab.page
-        assert not tab.problems, tab.problems
-    finally:
-        tab.page.close()
-
-
 def show(page: Page, view: str) -> None:
     """Go to a view, and wait until all of it is drawn."""
     page.evaluate("view => { location.hash = '#/' + view }", view)
@@ -57,10 +45,21 @@ def show(page: Page, view: str) -> None:
     wait_until(f"the view {view}", lambda: page.evaluate(_IS_DRAWN))
 
 
+def take_for_readme(browser: Browser, url: str, folder: Path) -> Iterator[Path]:
+    """The first page in light, and a unit in dark."""
+    for name, is_dark in (("overview", False), ("unit", True)):
+        with open_tab(browser, url, width=1200, height=760, dark=is_dark) as tab:
+            page = tab.page
+            show(page, VIEWS[name])
+            page.screenshot(path=(path := folder / f"console-{name}.png"))
+        yield path
+
+
 def take_all(browser: Browser, url: str, folder: Path) -> None:
     """Every view and a dialog: wide and narrow, light and dark."""
     for width, size in ((WIDE, "wide"), (NARROW, "narrow")):
-        with browsing(browser, url, width, False) as page:
+        with open_tab(browser, url, width=width) as tab:
+            page = tab.page
             for name, view in VIEWS.items():
                 show(page, view)
                 _take(page, folder / f"{name}-{size}")

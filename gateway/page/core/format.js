@@ -10,7 +10,8 @@ export const count = (number) => number.toLocaleString("en");
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 export const percent = (fraction) => `${rounded(fraction * 100)}%`;
 export const decimal = (number) => String(Number(number.toFixed(2)));
-export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+/** With a capital letter, unless it begins with a name such as web@1 or m2. */
+export const sentence = (text) => (/^[a-z]+(:? |$)/.test(text) ? text[0].toUpperCase() + text.slice(1) : text);
 
 export function bytes(number) {
   const power = Math.max(0, Math.min(4, Math.floor(Math.log2(number || 1) / 10)));

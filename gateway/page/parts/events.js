@@ -30,7 +30,7 @@ export function subjectLink(row) {
   return row.machine ? machineLink(row.machine, around(row.time)) : "cluster";
 }
 
-export const eventText = (row) => [
+export const eventText = (row) => row.kind === "command" ? [sentence(row.by), faint(` · ${row.text.replace(/^command: /, "")}`)] : [
   sentence(row.text),
   row.reason && !row.text.includes(row.reason) && `: ${row.reason}`,
   row.by && faint(` · ${row.by}`),

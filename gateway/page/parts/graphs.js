@@ -2,20 +2,23 @@
 
 import { call, isConsole } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { bytes, decimal, moment, plural, sentence } from "../core/format.js";
+import { bytes, decimal, moment, now, plural, sentence } from "../core/format.js";
 import { watch } from "../core/queries.js";
 import { bounds } from "../core/range.js";
 import { redraw } from "../core/redraw.js";
 import { changed, go } from "../core/route.js";
-import { isTemplate } from "./actions.js";
+import { isTemplate, templateOf } from "./actions.js";
 import { rangePicker } from "./filters.js";
 import { empty, loaded, notice, panel, shortName } from "./layout.js";
 import { COLOURS, plot } from "./plot.js";
 
-const POINTS = 240, MARKS_MAX = 100, EVERY_MS = 10000;
+const POINTS = 240, MARKS_MAX = 100, EVERY_MS = 10000, SAMPLED_S = 8;
 const SPANS = ["15m", "1h", "6h", "24h"];
 /** The mark of each kind of event. */
-const MARKS = { release: "release", rollout: "release", restarted: "restart", failed: "restart", moved: "restart" };
+const MARKS = {
+  release: "release", rollout: "release", updated: "release",
+  restarted: "restart", failed: "restart", moved: "restart",
+};
 const LIMIT_COLOUR = "#8892a6";
 const CORES = { format: (value) => String(Number(value.toFixed(3))), base: 10, least: 0.04 };
 const BYTES = { format: bytes, base: 1024, least: 4096 };
@@ -46,12 +49,12 @@ function ofMachine({ series, disks }) {
   ];
 }
 
-/** A release and a rollout have several events each; their beginning is marked. */
-function isMarked({ kind, cause, app }, index, rows) {
+/** A deployment has many events, of which only the first is marked. */
+function isMarked({ kind, cause, time, unit, app }, index, rows) {
   if (kind === "release") return cause === "begun";
-  if (kind !== "rollout") return kind in MARKS;
-  const { time, unit } = rows[index], isSame = (row) => row.unit === unit || (row.kind === "release" && row.app === app);
-  return !rows.slice(0, index).some((row) => MARKS[row.kind] === "release" && isSame(row) && time - row.time < 60);
+  if (MARKS[kind] !== "release") return kind in MARKS;
+  const isPartOf = (row) => MARKS[row.kind] === "release" && (app ? row.app === app : templateOf(row.unit) === templateOf(unit));
+  return !rows.slice(0, index).some((row) => isPartOf(row) && time - row.time < 60);
 }
 
 async function load(subject, range) {
@@ -65,7 +68,12 @@ async function load(subject, range) {
   if (events.error) notices.push(`deployments and restarts are not marked: ${events.error.message}`);
   else if (events.older) notices.push(`only the last ${MARKS_MAX} deployments and restarts are marked`);
   const marks = (events.rows ?? []).filter(isMarked).map((row) => ({ ...row, kind: MARKS[row.kind] }));
-  return { ...figures, span: [since, until], marks, notices };
+  // The newest step may lack some machines yet, and would show a fall that has not happened.
+  const times = figures.times.filter((time) => time < now() - SAMPLED_S);
+  const cut = (values) => values.slice(0, times.length);
+  const series = Object.fromEntries(Object.entries(figures.series).map(([name, values]) => [name, cut(values)]));
+  const disks = figures.disks.map((disk) => ({ ...disk, free_bytes: cut(disk.free_bytes), size_bytes: cut(disk.size_bytes) }));
+  return { times, series, disks, span: [since, until], marks, notices };
 }
 
 const handlers = {

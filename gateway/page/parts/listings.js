@@ -15,11 +15,11 @@ const APP_ORDER = ["failed", "degraded", "rolling-back", "unknown", "deploying"]
 const urgency = (app) => (APP_ORDER.includes(app.state) ? APP_ORDER.indexOf(app.state) : APP_ORDER.length + !app.detail);
 
 export const byUrgency = (apps) => [...apps].sort((a, b) => urgency(a) - urgency(b));
-export const cores = (figure) => (isSeen(figure) ? figure.toFixed(2) : NOTHING);
+export const cores = (figure) => (isSeen(figure) ? figure.toFixed(3) : NOTHING);
 
 export function memory(used, limit) {
   if (!isSeen(used)) return NOTHING;
-  return limit ? meter([bytes(used), faint(` / ${bytes(limit)}`)], used / limit) : bytes(used);
+  return limit ? meter([bytes(used), faint(` / ${bytes(limit)}`)], used / limit) : meter(bytes(used));
 }
 
 export const APP_COLUMNS = [

@@ -63,7 +63,7 @@ function summary(status) {
   return [
     status.release ? `Release ${status.release}` : "No release is live",
     `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
-    typeof status.memory_bytes === "number" && `${status.cpu?.toFixed(2)} cores, ${bytes(status.memory_bytes)}`,
+    typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
     status.detail && !status.detail.startsWith("release ") && sentence(status.detail),
   ].filter(Boolean).join(" · ");
 }

@@ -38,12 +38,11 @@ function instance(row) {
 }
 
 function placement({ reason, machines }) {
-  return [
-    h("p", { class: "lead" }, sentence(reason)),
-    Object.keys(machines).length > 0 && pagedTable(Object.entries(machines), ([name]) => name, [
-      ["Machine", ([name]) => machineLink(name), "tight name"], ["Verdict", ([, why]) => why, "text"],
-    ]),
-  ];
+  const rows = Object.entries(machines).sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true }));
+  return pagedTable(rows, ([name]) => name, [
+    ["Machine", ([name]) => machineLink(name), "tight name"],
+    ["Whether it may run the unit", ([, why]) => why, "text"],
+  ], sentence(reason));
 }
 
 function versions(rows, app) {
