@@ -80,7 +80,8 @@ def _names(context: click.Context, kind: Kind, prefix: str) -> list[str]:
     def ask() -> None:
         with suppress(Exception, SystemExit):  # the command itself will say what is wrong
             if not session.is_http:
-                found.extend(session.client().ask(name_verbs.LIST(kind, prefix), WAIT_S))
+                client = session.client()  # not session.call(), which may rewrite the context file
+                found.extend(client.ask(name_verbs.LIST(kind, prefix), WAIT_S))
 
     thread = threading.Thread(target=ask, daemon=True)  # getaddrinfo(3) has no timeout
     thread.start()

@@ -27,6 +27,7 @@ from ..image_archives import write_archive
 from ..sim.acme import add_issuers
 from ..sim.images.yard import Disk, SimEngine, SimImages
 from ..sim.ingress.edge import add_proxies
+from ..sim.notify.senders import add_senders
 from ..sim.shell import Shell, open_shell
 from ..sim.slots import Publisher
 from .commands import walk
@@ -142,6 +143,10 @@ certificate add own.pem
 certificate list
 certificate renew shop.test
 certificate remove own.test
+notify add json://127.0.0.1/hook
+notify test
+notify list
+notify remove json
 release keygen signing.key
 release trust --public {key} --key signing.key
 release build tree release --version 2 --sequence 2
@@ -209,6 +214,7 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
         (folder / "own.pem").write_bytes(own.pem + own.key_pem)
         add_proxies(shell.fleet, patch)
         add_issuers(shell.fleet, patch)
+        add_senders(shell.fleet)
         write_archive(folder / "image.tar", [b"layer"])
         _equip(shell, folder)
         shell.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", "/var/lib/db", 1.0), b"rows")]

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -13,59 +12,26 @@ from actors.leader import notifier
 from actors.operator.command import Command
 from actors.replica.messages import Propose, TransferLeadership
 from brain import commands
-from fleet.notify.port import SEND_S, Message, Outcome
+from fleet.notify.port import SEND_S, Outcome
 from fleet.notify.records import NOTICES, NOTIFY, TARGETS_MAX
 from fleet.records import MACHINES, MachineRecord, key_of
-from kernel.sim import Faults, SimMachine, World
+from kernel.sim import Faults, World
 
 from ..apps.shop import Shop
 from ..fleet import Fleet, FleetMachine
 from ..stage import Stage
+from .senders import Server, add_senders
 
 LOST, BACK = "Argosy: lost machine a1", "Argosy: resolved: lost machine a1"
 
 
-@dataclasses.dataclass
-class Server:
-    """Has a message at once, unless it fails, and answers after ``delay_s``."""
-
-    outcome: Outcome = dataclasses.field(default_factory=Outcome)
-    delay_s: float = 0.1
-    attempts: list[float] = dataclasses.field(default_factory=list)
-    messages: list[Message] = dataclasses.field(default_factory=list)
-
-    @property
-    def titles(self) -> list[str]:
-        return [message.title for message in self.messages]
-
-
-class SimSender:
-    def __init__(self, scene: Scene, machine: SimMachine) -> None:
-        self._scene, self._machine, self._life = scene, machine, machine.life
-
-    def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
-        world, machine = self._scene.world, self._machine
-        server = self._scene.servers[url] if message is not None else Server()
-        server.attempts.append(world.now)
-        if not (outcome := server.outcome).error:
-            server.messages.append(message)
-        world.call_later(server.delay_s, lambda: machine.alive and machine.life == self._life and done(outcome, None))
-
-
 class Scene(Stage):
     def __init__(self, world: World, size: int, agents: int) -> None:
-        self.servers: dict[str, Server] = {}
         super().__init__(world, 1, size, self._equip, agents)
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
 
     def _equip(self, fleet: Fleet) -> None:
-        ports_of = fleet._ports
-
-        def with_sender(machine: SimMachine) -> Any:
-            ports, *rest = ports_of(machine)
-            return dataclasses.replace(ports, sender=SimSender(self, machine)), *rest
-
-        fleet._ports = with_sender
+        self.servers = add_senders(fleet)
 
     def add(self, name: str, **behaviour: Any) -> Server:
         url = f"json://127.0.0.1/SECRET-{name}"
