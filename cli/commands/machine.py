@@ -53,7 +53,7 @@ def machine_show(session: ClientSession, name: str) -> Answer:
 
 
 def _about_disk(disk: dict[str, Any]) -> str:
-    space = f"{show.size(disk['free_bytes'])} of {show.size(disk['size_bytes'])} free"
+    space = f"{show.amount(disk['free_bytes'])} of {show.amount(disk['size_bytes'])} free"
     return f"{disk['path']} ({', '.join(disk['uses'])}): {show.percent(disk['used'])} used, {space}"
 
 

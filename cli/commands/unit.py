@@ -29,9 +29,9 @@ _FILE_COLUMNS: show.Columns = [
 ]
 _STATUS_COLUMNS: show.Columns = [
     *show.UNIT_USAGE_COLUMNS,
-    ("LIMIT", lambda row: show.size(row.get("memory_limit_bytes"))),
-    ("IN/S", lambda row: show.size(row.get("network_in_bytes_per_s"))),
-    ("OUT/S", lambda row: show.size(row.get("network_out_bytes_per_s"))),
+    ("LIMIT", lambda row: show.amount(row.get("memory_limit_bytes"))),
+    ("IN/S", lambda row: show.amount(row.get("network_in_bytes_per_s"))),
+    ("OUT/S", lambda row: show.amount(row.get("network_out_bytes_per_s"))),
 ]
 _PROCESS_COLUMNS: show.Columns = [
     ("MACHINE", "machine"),

@@ -141,7 +141,7 @@ def stamp(moment: float) -> str:
     return time.strftime("%b %d %H:%M:%S", time.localtime(moment))
 
 
-def size(count: float | None) -> str:
+def amount(count: float | None) -> str:
     """512B, 1.5G; empty for None."""
     return "" if count is None else format_size(round(count))
 
@@ -175,7 +175,7 @@ UNIT_COLUMNS: Columns = [
 ]
 USAGE_COLUMNS: Columns = [
     ("CPU", lambda row: processors(row.get("cpu"))),
-    ("MEMORY", lambda row: size(row.get("memory_bytes"))),
+    ("MEMORY", lambda row: amount(row.get("memory_bytes"))),
 ]
 UNIT_USAGE_COLUMNS: Columns = [*UNIT_COLUMNS, *USAGE_COLUMNS]
 MACHINE_COLUMNS: Columns = [
