@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import network as network_verbs
+from actors.operator.verbs import notify as notify_verbs
 from actors.operator.verbs import trouble as trouble_verbs
 from fleet.network.check import Result
 from fleet.troubles import advice
@@ -26,6 +27,7 @@ from ..session import ClientSession, default_context
 
 #: The id of the problem that no host answers.
 UNREACHABLE = "unreachable"
+_NO_LEADER = "the cluster has no leader"
 _NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
 
 
@@ -50,6 +52,8 @@ class Examination:
         else:
             if Check.PRIVATE_NETWORK in checks:
                 self._check_private_network()
+            if Check.NOTIFICATIONS in checks:
+                self._check_notifications()
         self._check_context()
         return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
 
@@ -96,12 +100,29 @@ class Examination:
             if check is not but:
                 self._findings.skip(check, reason)
 
+    def _check_notifications(self) -> None:
+        check, findings = Check.NOTIFICATIONS, self._findings
+        try:
+            if not self._session.try_call(cluster_verbs.RAFT_STATUS())["leader"]:
+                findings.skip(check, _NO_LEADER)
+                return
+            targets = self._session.try_call(notify_verbs.LIST())
+        except _NO_ANSWER as error:
+            if not _is_too_old(error):
+                findings.skip(check, str(error))
+            return
+        findings.made(check, (advice.failing_target(one["name"], one["error"]) for one in targets if one["error"]))
+        if untried := [one["name"] for one in targets if one["state"] == "untried"]:
+            findings.skip(check, f"{some(untried)}: never tried; run 'argosy notify test'")
+        if not targets:
+            findings.not_used(check)
+
     def _check_private_network(self) -> None:
         check, findings = Check.PRIVATE_NETWORK, self._findings
         try:
             states = self._session.try_call(network_verbs.STATUS())
             if any(row["state"] == "unknown" for row in states):
-                findings.skip(check, "the cluster has no leader")
+                findings.skip(check, _NO_LEADER)
                 return
             if not states:
                 findings.not_used(check)

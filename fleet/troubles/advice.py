@@ -190,5 +190,18 @@ def no_health_check(unit: str, app: str) -> Problem:
     )
 
 
+def failing_target(name: str, error: str) -> Problem:
+    """The last notification to a target was not delivered."""
+    return Problem(
+        check=Check.NOTIFICATIONS,
+        id=f"notification/{name}",
+        summary=f"notifications do not reach {name}",
+        reason=error,
+        remedy="Remove the cause, or replace the target; then try it",
+        fix=argosy("notify", "test", name),
+        details=argosy("notify", "list"),
+    )
+
+
 def _day(moment: float) -> str:
     return f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d}"

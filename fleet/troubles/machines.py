@@ -113,10 +113,6 @@ def of_store(cluster: str, size: int, live: int, quota: int) -> Trouble | None:
     """The store's bytes, those of them that are not history, and its quota."""
     if not quota or size < NEARLY_FULL * quota:
         return None
-    if live < NEARLY_FULL * quota:
-        remedy, fix = "Keep less history", argosy("cluster", "history", "--revisions", "1000", "--age", "60")
-    else:
-        remedy, fix = "Delete keys; their space is free once they have left the history", argosy("kv", "del", "KEY")
     return Trouble(
         id=id_of(Kind.STORE_FULL),
         kind=Kind.STORE_FULL,
@@ -125,9 +121,9 @@ def of_store(cluster: str, size: int, live: int, quota: int) -> Trouble | None:
         name=cluster,
         summary="the store is full, and refuses writes" if size > quota else "the store is nearly full",
         reason=f"it has {size / _MIB:.1f} of {quota / _MIB:.1f} MiB, of which {(size - live) / _MIB:.1f} are history",
-        remedy=remedy,
-        fix=fix,
-        details=argosy("cluster", "history"),
+        remedy="Delete keys that are not needed",
+        fix=argosy("kv", "del", "KEY"),
+        details=argosy("kv", "ls"),
     )
 
 

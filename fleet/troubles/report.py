@@ -28,6 +28,7 @@ class Check(StrEnum):
     UNITS = "units"
     BACKUPS = "backups"
     HEALTH_CHECKS = "health-checks"
+    NOTIFICATIONS = "notifications"
 
 
 class Outcome(StrEnum):

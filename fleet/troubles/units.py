@@ -28,7 +28,7 @@ LOOP_RUNS, SHORT_RUN_S = 3, 300.0
 CALM_S = 60.0
 #: Seconds after which a start that waits for something, such as a secret or an image, is a trouble.
 STUCK_S = 60.0
-#: The most instances that a command names; for more, it names their template.
+#: The most instances that a command names.  Their template would stand for the healthy ones, too.
 NAMED_MAX = 10
 #: The refusal of a machine that is drained.
 DRAINED = "it is being drained"
@@ -177,9 +177,10 @@ def shared(trouble: Trouble, units: Sequence[str], count: int) -> Trouble:
     """The trouble of ``count`` instances or machines; ``units``: the first of them."""
     if count == 1:
         return trouble
-    named = sorted(set(units))
     if trouble.fix == _restart([trouble.unit]):
-        trouble = replace(trouble, fix=_restart(named if count <= NAMED_MAX else [trouble.name]))
+        named = sorted(set(units))
+        part = f" (the first {len(named)})" if count > len(units) and trouble.name != trouble.unit else ""
+        trouble = replace(trouble, remedy=trouble.remedy + part, fix=_restart(named))
     return replace(trouble, count=count, summary=f"{trouble.summary} (and {count - 1} more of {trouble.name})")
 
 

@@ -74,7 +74,7 @@ def everything() -> Iterator[Any]:
     yield from machines.of_problems("id", "m1", [f"{summary}: why" for summary in summaries], False)
     yield from (machines.lost("id", "m1", Orders()), machines.disk_low("id", "m1", Disk("/", (), 100, 5, 0.95)))
     yield from (machines.no_quorum("c", "m1", NOW), machines.lock_overdue("db", "--help; ls", "", NOW))
-    yield from (machines.of_store("c", 101, live, 100) for live in (1, 100))
+    yield machines.of_store("c", 101, 100, 100)
     found = [releases.of_app("shop", AppRecord((LIVE, BAD), 1), NOW), releases.of_rollout("a.service", ROLLOUT, NOW)]
     yield from (one and one[0] for one in found)
     yield from (ingress.route_down("a.example.com", COPY), ingress.not_running())
@@ -94,6 +94,7 @@ def everything() -> Iterator[Any]:
     for renews in (False, True):
         yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW, renews)
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
+    yield advice.failing_target("mail", "refused")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))
 
 

@@ -1,6 +1,6 @@
 """The command that checks the whole cluster, and its parts on other hosts.
 
-It changes nothing, and needs no quorum.  The private network and the caller's certificate are left to the client.
+It changes nothing, and needs no quorum.  The client adds the checks that need more than the right to look.
 """
 
 from __future__ import annotations

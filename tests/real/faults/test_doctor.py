@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import socket
 from pathlib import Path
 from typing import Any
 
@@ -66,6 +67,15 @@ def test_a_reader_gets_every_check(cluster: Cluster, tmp_path: Path) -> None:
     cluster.ok("access", "revoke", "bob")
     refused = run_argosy(cluster.home, "--context", str(tmp_path / "bob.toml"), "doctor")
     assert refused.returncode == 3 and "argosy access grant" in refused.stdout and "ok:" not in refused.stdout
+
+
+def test_a_target_that_refuses_notifications_is_a_problem(cluster: Cluster) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        cluster.argosy("notify", "add", f"json://127.0.0.1:{closed.getsockname()[1]}/")
+        cluster.argosy("notify", "test")
+        name = shlex.split(problem(cluster, "notification/")["fix"])[-1]
+    cluster.ok("notify", "remove", name)
 
 
 def test_its_command_brings_a_lost_quorum_back(cluster: Cluster) -> None:

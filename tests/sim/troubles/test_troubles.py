@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from typing import Any
 
@@ -89,6 +90,17 @@ def test_a_loop_that_has_hit_its_start_limit_ends_with_a_restart(world: World) -
         world.run(0.5)
     assert until(stage, "restart-loop/web.service")[0].fix == "argosy unit restart web.service"
     stage.do("unit.restart", "web")
+    until(stage)
+
+
+def test_a_full_store_is_one_trouble_that_deleting_ends(world: World) -> None:
+    def limit(fleet: Any) -> None:
+        fleet.settings = dataclasses.replace(fleet.settings, quota_bytes=100_000)
+
+    stage = Stage(world, 1, 1, limit)
+    stage.fleet.do("kv.put", key="/k", value="v" * 120_000)
+    assert until(stage, "store-full")[0].severity is Severity.CRITICAL
+    stage.fleet.do("kv.del", key="/k")
     until(stage)
 
 
