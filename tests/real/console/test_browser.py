@@ -78,7 +78,7 @@ def test_a_template_is_scaled_and_rolled_back(cluster: Cluster, url: str, browse
     cluster.ok("unit", "update", str(cluster.write_unit("web@.service", SERVICE.format("second"))))
     with open_tab(browser, f"{url}#/units/web@.service") as tab:
         confirm(tab.page, "Scale", "2")
-        expect(tab.page.get_by_role("row").filter(has_text="web@2")).to_contain_text("active")
+        expect(tab.page.get_by_role("row", name="web@2 active").first).to_be_visible()
         tab.page.get_by_role("link", name="File", exact=True).click()
         confirm(tab.page, "Roll back")
     wait_until("the first version", lambda: cluster.log("web@2")[-1:] == ["first"])
