@@ -212,8 +212,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
         if self._instances is None:
             self._instances = {}
             for unit in self._items:
-                if "@" in unit:
-                    keep(self._instances, names.parse(unit).template, unit, True)
+                prefix, at, rest = unit.partition("@")  # stored names are valid; parsing them takes five times as long
+                if at and (dot := rest.rfind(".")):
+                    keep(self._instances, f"{prefix}@{rest[dot:]}", unit, True)
         return sorted(self._instances.get(template, ()))
 
     def created(self, unit: str) -> int:

@@ -15,8 +15,6 @@ from actors.operator.verbs import (
     kv,
     lock,
     machine,
-    network,
-    release,
     service,
     trouble,
     unit,
@@ -46,8 +44,6 @@ VIEWS = frozenset(
         lock.STATUS,
         machine.PAGE,
         machine.SHOW,
-        network.STATUS,
-        release.STATUS,
         service.LIST,
         trouble.LIST,
         unit.CAT,
@@ -72,8 +68,6 @@ ACTIONS = frozenset(
         machine.UNDRAIN,
         unit.RESTART,
         unit.RESTART_ROLLING,
-        unit.START,
-        unit.STOP,
     )
 )
 

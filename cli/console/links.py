@@ -32,6 +32,7 @@ class Client(Protocol):
 
 @dataclass(slots=True)
 class _Link:
+    endpoint: str
     client: Client
     probed: float  # monotonic seconds
 
@@ -69,7 +70,7 @@ class Links:
             self._idle.put(link)
             raise
         except BaseException:
-            link.client.close()
+            self._drop(link)
             raise
         self._idle.put(link)
         return answer
@@ -84,11 +85,16 @@ class Links:
             return link
         try:
             if _knows_leader(link.client):
-                return _Link(link.client, time.monotonic())
+                return _Link(link.endpoint, link.client, time.monotonic())
         except (UnreachableError, ClientTimeout):
             pass  # the search reports it, unless another host answers
-        link.client.close()
+        self._drop(link)
         return self._open()
+
+    def _drop(self, link: _Link) -> None:
+        """Close a link, and try its host last from now on."""
+        link.client.close()
+        self._endpoints = tuple(sorted(self._endpoints, key=lambda endpoint: endpoint == link.endpoint))
 
     def _open(self) -> _Link:
         """A link to the first host that knows a leader; without a quorum, to the first that answers."""
@@ -98,7 +104,7 @@ class Links:
             try:
                 if _knows_leader(client):
                     self._endpoints = endpoints[at:] + endpoints[:at]
-                    return _Link(client, time.monotonic())
+                    return _Link(endpoint, client, time.monotonic())
                 leaderless = leaderless or endpoint
             except UnreachableError as error:
                 reasons.append(str(error))
@@ -107,7 +113,7 @@ class Links:
             client.close()
         if leaderless is None:
             raise CodedError("unreachable", f"the cluster is not reachable: {'; '.join(reasons)}")
-        return _Link(self._connect(leaderless), time.monotonic())
+        return _Link(leaderless, self._connect(leaderless), time.monotonic())
 
 
 def _knows_leader(client: Client) -> bool:

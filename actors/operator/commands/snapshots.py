@@ -13,7 +13,7 @@ from ..call import Call
 from ..pace import Pace
 
 #: The keys that are compared in one turn.
-TURN_KEYS = 100_000
+TURN_KEYS = 50_000
 
 
 async def take_snapshot(call: Call) -> Placements:

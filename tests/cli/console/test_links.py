@@ -21,10 +21,12 @@ class Host:
     leader: str = "a"
     fault: Exception | None = None
     dies_at: str = ""  # a verb that it executes, but does not answer
+    failures: int = 0
     executed: list[str] = field(default_factory=list)
 
     def ask(self, message: Command, timeout: float) -> object:
         if self.fault is not None:
+            self.failures += 1
             raise self.fault
         if message.verb == "raft.status":
             return {"leader": self.leader}
@@ -69,15 +71,15 @@ def test_a_host_that_hangs_or_is_cut_off_is_left(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(links, "TRUST_S", 0.0)
     pool, first, second = connected()
     first.fault = ClientTimeout("no answer")
-    assert pool.view(VIEW) == "b"
+    assert pool.view(VIEW) == "b" and first.failures == 1, "the hung host is waited for only once"
     first.fault, second.leader = None, ""
     assert pool.view(VIEW) == "a"
     first.leader = ""
-    assert pool.view(VIEW) == "a", "without a quorum, any host shows what it knows"
+    assert pool.view(VIEW) == "b", "without a quorum, any host shows what it knows"
 
 
 def test_every_endpoint_is_named_if_none_answers() -> None:
     pool, first, second = connected()
     first.fault, second.fault = UnreachableError("a: connection refused"), ClientTimeout("no answer")
-    with pytest.raises(ArgosyError, match="not reachable: a: connection refused; b: no answer"):
+    with pytest.raises(ArgosyError, match="not reachable: b: no answer; a: connection refused"):
         pool.act(ACTION)

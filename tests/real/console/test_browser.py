@@ -218,7 +218,7 @@ def test_a_page_on_another_port_can_neither_read_nor_act(cluster: Cluster, url: 
         site.shutdown()
         outcomes = page.evaluate(
             """async (url) => {
-                const body = JSON.stringify({verb: "unit.stop", arguments: {units: ["db"]}});
+                const body = JSON.stringify({verb: "unit.restart-rolling", arguments: {units: ["db"]}});
                 const tries = [
                     fetch(url + "ui/v1/session"),
                     fetch(url + "ui/v1/call", {method: "POST", body, headers: {"Content-Type": "application/json"}}),
@@ -231,4 +231,4 @@ def test_a_page_on_another_port_can_neither_read_nor_act(cluster: Cluster, url: 
             url,
         )
         assert outcomes == ["rejected"] * 3 and 200 not in statuses[1:]
-    assert commands(cluster, "unit.stop") == []
+    assert commands(cluster, "unit.restart-rolling") == []

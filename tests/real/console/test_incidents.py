@@ -128,7 +128,7 @@ def test_a_unit_that_was_killed_for_memory_an_hour_ago(
         cluster.submit(
             "worker",
             f"[Service]\nExecStart={sys.executable} -IS {tmp_path}/worker.py {tmp_path}\nRestart=always\n"
-            f"MemoryMax=64M\nMemorySwapMax=0\n[X-Argosy]\n{STAYS}\n",
+            f"MemoryMax=64M\n[X-Argosy]\n{STAYS}\n",
         )
         cluster.start("worker")
         wait_until("its figures", lambda: any(cluster.ask("figures.series", unit="worker")["series"]["memory_bytes"]))
