@@ -41,11 +41,11 @@ function valueAxis({ lines, format, base, least }) {
     fixedrange: true, ticklabelstandoff: 6 };
 }
 
-function trace({ values, colour, isLimit }, times, isFilled) {
+function trace({ name, values, colour, isLimit }, times, isFilled) {
   const isAlone = (index) => (values[index - 1] ?? null) === null && (values[index + 1] ?? null) === null;
   return {
     x: times, y: values, type: "scatter", mode: "lines+markers", hoverinfo: "none",
-    line: { color: colour, width: isLimit ? 1 : 1.75, dash: isLimit ? "3px,3px" : "solid" },
+    line: { color: colour, width: isLimit || name === "peak" ? 1 : 1.75, dash: isLimit ? "3px,3px" : "solid" },
     marker: { color: colour, line: { width: 0 }, size: values.map((_, index) => (isAlone(index) ? 4 : 0)) },
     ...(isFilled && { fill: "tozeroy", fillcolor: `${colour}1f` }),
   };

@@ -2,7 +2,7 @@
 
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { count } from "../core/format.js";
+import { count, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { drain, restartApp, restartUnit, rollBackApp, templateOf, undrain } from "./actions.js";
@@ -41,9 +41,9 @@ function card(trouble) {
     icon(tone),
     h("div", null,
       h("div", { class: "summary" },
-        h("h3", null, link(addressOf(trouble), trouble.summary)),
+        h("h3", null, link(addressOf(trouble), trouble.summary.startsWith(`${trouble.name} `) ? trouble.summary : sentence(trouble.summary))),
         faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
-      trouble.reason && h("p", null, trouble.reason),
+      trouble.reason && h("p", null, sentence(trouble.reason)),
       h("div", { class: "fix" }, faint(`${trouble.remedy}:`),
         command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
 }

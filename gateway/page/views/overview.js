@@ -45,6 +45,13 @@ function share(counts, state, word = state) {
   return { figure: count(counts[state] ?? 0), of: `of ${count(sum(Object.values(counts)) - (counts.completed ?? 0))} ${word}`, counts };
 }
 
+/** The counts of machines, in which those that hold their lease but report a problem are not ready. */
+function withProblems({ ready = 0, ...others }, troubles) {
+  const names = troubles.filter(({ kind }) => ["disk-full", "machine-problem"].includes(kind)).map(({ name }) => name);
+  const failing = Math.min(ready, new Set(names).size);
+  return { failing, ...others, ready: ready - failing };
+}
+
 function tally(states) {
   const counts = {};
   for (const state of states) counts[state] = (counts[state] ?? 0) + 1;
@@ -77,15 +84,16 @@ export function overview() {
   const troubles = askTroubles(), cluster = askCluster();
   const apps = ask("app.list", {}, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
   const current = troubles.value?.troubles ?? [];
-  const isPast = (event) => !current.some(({ unit, name, since }) =>
-    [unit, name].includes(event.unit || event.app || event.machine) && event.time >= (since ?? 0) - 60);
+  const isPast = (event) => !current.some(({ unit, name, since, reason }) =>
+    [unit, name].includes(event.unit || event.app || event.machine)
+    && (event.time >= (since ?? 0) - 60 || event.text.includes(reason)));
   return [
     heading("Overview", { about: current.length > 0 && `${plural(current.length, "problem")} ${current.length > 1 ? "need" : "needs"} attention` }),
     trouble(troubles),
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
-      tile("machines", "Machines", machines, ({ counts }) => share(counts, "ready")),
+      tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
     pastTrouble("Earlier trouble", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other trouble in the last 24 hours." }),
