@@ -33,7 +33,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	container image lock reference clean test-images debian-demo debian-test debian-qemu app-tools
+	container image lock reference pictures clean test-images debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -95,6 +95,11 @@ check: $(INSTALLED_TEST)
 # Write docs/reference/ from the code.
 reference: $(INSTALLED)
 	$(BIN)/python docs/generate_reference.py
+
+# Write the README's pictures of the console, and those of all its views into .cache/pictures.  As root; 20 minutes.
+pictures: $(INSTALLED_TEST)
+	@deploy/debian-packages chromium fonts-inter pngquant haproxy restic iproute2
+	unshare --mount --net $(BIN)/python -m tests.pictures .cache/pictures
 
 # What is shipped.  `pip install .` needs no compiler, and gives the same program without compiled modules.
 WHEEL := dist/.built

@@ -47,7 +47,7 @@ def show(page: Page, view: str) -> None:
 
 def take_for_readme(browser: Browser, url: str, folder: Path) -> Iterator[Path]:
     """The first page in light, and a unit in dark."""
-    for name, is_dark, height in (("overview", False, 760), ("unit", True, 900)):
+    for name, is_dark, height in (("overview", False, 684), ("unit", True, 900)):
         with open_tab(browser, url, width=1200, height=height, dark=is_dark) as tab:
             page = tab.page
             show(page, VIEWS[name])
