@@ -22,7 +22,9 @@ def test_an_image_has_argosy_and_what_it_requires(tmp_path: Path) -> None:
     packages = {name.partition("site-packages/")[2].partition("/")[0] for name in entries}
     assert packages >= {"cli", "runners", "pykka", "cryptography", "click"}
     assert any(name.endswith("site-packages/cli/example_files/hello/hello@.service") for name in entries)
-    assert not packages & {"pytest", "mypy", "ruff", "tests"}
+    of_plotly = {name.partition("site-packages/plotly/")[2] for name in entries} - {""}
+    assert of_plotly == {"__init__.py", "package_data/plotly.min.js"}
+    assert not packages & {"narwhals", "pytest", "mypy", "ruff", "tests"}
     assert not [name for name in entries if name.endswith(("direct_url.json", ".pyc", ".pth"))]
 
 
