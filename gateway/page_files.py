@@ -5,14 +5,11 @@ from __future__ import annotations
 import hashlib
 import re
 from functools import lru_cache
-from importlib.util import find_spec
 from pathlib import Path
 
 from .http.request import Request
 
 FOLDER = Path(__file__).with_name("page")
-#: Scripts of dependencies, by their names below ``/ui/vendor/``: the package, and the path in it.
-LIBRARIES = {"plotly.js": ("plotly", "package_data/plotly.min.js")}
 #: Nothing from elsewhere, nothing inline, and nothing for other sites to frame, embed or keep a handle on.
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
@@ -37,16 +34,6 @@ def find(path: str, start_page: str) -> Path | None:
         return FOLDER / start_page
     found = _ASSET.fullmatch(path)
     return FOLDER / found[1] if found and (FOLDER / found[1]).is_file() else None
-
-
-def find_library(path: str) -> Path | None:
-    """The script of a dependency at a URL's path; the package is not imported."""
-    library = LIBRARIES.get(path.removeprefix("/ui/vendor/"))
-    spec = find_spec(library[0]) if library is not None else None
-    if library is None or spec is None or spec.origin is None:
-        return None
-    file = Path(spec.origin).parent / library[1]
-    return file if file.is_file() else None
 
 
 def serve(request: Request, file: Path, headers: dict[str, str]) -> None:

@@ -64,8 +64,9 @@ class Links:
             raise CodedError("no_answer", text) from None
 
     def _send(self, link: _Link, command: Command, seconds: float) -> object:
+        client = link.client
         try:
-            answer = link.client.ask(command, seconds)
+            answer = client.ask(command, seconds)
         except RemoteError:
             self._idle.put(link)
             raise

@@ -15,7 +15,7 @@ from gateway.http.request import Request
 from gateway.http.server import HttpServer
 from gateway.page_calls import Reply
 
-from . import peers
+from . import libraries, peers
 from .calls import Calls
 
 ADDRESS = "127.0.0.1"
@@ -86,7 +86,7 @@ class ConsoleServer:
             _text(request, 415, "a call has the type application/json")  # which no form can send
         elif method == "POST":
             self._calls.call(request.body, reply)
-        elif file := page_files.find(path, "console.html") or page_files.find_library(path):
+        elif file := page_files.find(path, "console.html") or libraries.find(path):
             page_files.serve(request, file, _HEADERS)
         else:
             _text(request, 404, "no such page; the console is at /")

@@ -13,8 +13,10 @@ from transport.local import COMMAND_PATH
 LISTED = {
     "/": "GET",
     "/metrics": "HEAD",
+    "/ui/v1/call": "GET",
     "/ui/v1/events": "GET",
     "/ui/v1/overview": "GET",
+    "/ui/v1/session": "GET",
     "/ui/v1/unit": "GET",
     "/v2/auth/enable": "GET PUT DELETE",
     "/v2/auth/roles": "GET",
@@ -32,7 +34,7 @@ LISTED = {
     "/v2/stats/store": "GET",
     COMMAND_PATH: "POST",
 }
-#: Other files of the web page, and its calls, may change with it.
+#: Other files of the web page may change with it.
 RELEASED_FILES = ("/ui/icon.svg", "/ui/page.css", "/ui/page.js")
 
 
