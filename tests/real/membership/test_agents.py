@@ -18,7 +18,7 @@ from actors.operator.command import Command
 from transport.local import SOCKET_NAME, LocalClient, LocalConnection
 
 from ...waiting import PATIENCE_S, wait_until
-from ..api.test_grpc import b64, client, watching
+from ..api.test_grpc import b64, client, text, watching
 from ..cluster import alive, processes_of, request, run_argosy
 from ..hosts import Hosts
 
@@ -190,9 +190,10 @@ def test_an_agent_holds_no_large_answer_whole(hosts: AgentHosts) -> None:
         of_v2.request("GET", "/v2/keys/agents/lists?quorum=true")
         responses = [connection.getresponse() for connection in connections]
         leaving.close()
-        assert json.load(responses[0])["kvs"] == over_grpc.result()["kvs"]
+        for answer in (json.load(responses[0]), over_grpc.result()):
+            assert [(text(kv["key"]), text(kv["value"])) for kv in answer["kvs"]] == pairs
         assert [(node["key"], node["value"]) for node in json.load(responses[2])["node"]["nodes"]] == pairs
-        assert len(over_grpc.result()["kvs"]) == len(pairs) and peak_mb() - before < 45
+        assert peak_mb() - before < 45
         for connection in connections:
             connection.close()
         voter.call("etcdserverpb.KV", "DeleteRange")(asked, timeout=PATIENCE_S)
