@@ -15,7 +15,7 @@ from .view import View
 
 def phase_of(view: View, unit: str, near: str = "") -> Phase:
     """The phase of a unit; of a global one, its phase on the machine ``near``, if it is placed there."""
-    wanted, spec = view.units[unit], view.specs[unit]
+    wanted, spec = view.units[unit], view.specs.get(unit)
     if wanted.desired is Desired.LAUNCHED and view.job_end(unit) is not None:  # even if its machine is lost
         return Phase.UP if spec is not None and spec.remain_after_exit else Phase.DONE
     machines, states = view.placed.get(unit, set()), view.states(unit)
@@ -29,7 +29,7 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
 
 def place_value(view: View, unit: str, machine: str, item: Item | None = None) -> bytes:
     """The value of a unit's placement on a machine; ``item`` is the stored one."""
-    wanted, spec = view.units[unit].on(machine), view.specs[unit]
+    wanted, spec = view.units[unit].on(machine), view.specs.get(unit)
     hold, end = None, view.job_end(unit)
     is_skipped = end is not None and not end.machine
     if unit in view.involved and not is_skipped:

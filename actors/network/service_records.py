@@ -6,6 +6,7 @@ Nothing is read or written while the cluster has no private network.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network
 from typing import ClassVar
 
@@ -30,9 +31,11 @@ from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import parser
 from kernel.actor import Ref
 
+from ..leader.indexed import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..ports import Ports
+from ..replica.window import scan
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32
@@ -51,7 +54,8 @@ class ServiceRecords(LeaderActor):
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
         self._claims = Claims()
-        self._unread: set[bytes] = set()  # keys of units
+        self._all: Iterator[bytes] = iter(())  # keys of units that were not read in this term
+        self._unread: set[bytes] = set()  # of those that have changed
         self._names: set[str] = set()  # whose records may be out of date
         self._aliases: set[Alias] = set()
         self._homeless: set[str] = set()  # names for which the range has no address
@@ -60,12 +64,14 @@ class ServiceRecords(LeaderActor):
     def on_lead(self) -> None:
         """Only the leader knows whether the range is full."""
         self.system.problems.clear(_PROBLEM)
+        self._all = iter(())
 
     def on_mirror_ready(self) -> None:
         """Check every record."""
         for prefix in (UNITS, SERVICES, ADDRESSES, ALIASES):
             self.follow(prefix, CONFIG in self.items(CONFIG))
-        self._claims, self._unread, self._homeless = Claims(), set(self.items(UNITS)), set()
+        self._claims, self._homeless = Claims(), set()
+        self._all, self._unread = scan(self.items(UNITS)), set()
         self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
         self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
         self._schedule(0.0)
@@ -88,15 +94,18 @@ class ServiceRecords(LeaderActor):
         self._is_due = False
         if not self.may_decide or CONFIG not in self.items(CONFIG):
             return
-        self._read_files()
-        pause = 0.0 if self._unread or await self._write_records() else RETRY_S
-        if self._unread or self._names or self._aliases:
+        is_read = self._read_files()
+        pause = 0.0 if not is_read or await self._write_records() else RETRY_S
+        if not is_read or self._unread or self._names or self._aliases:
             self._schedule(pause)
 
-    def _read_files(self) -> None:
+    def _read_files(self) -> bool:
+        """Read the files of one turn; returns whether none is left."""
         parsed = 0
-        while self._unread and parsed < BATCH_MAX:
-            key = self._unread.pop()
+        for _ in range(TURN_KEYS):
+            key = self._unread.pop() if self._unread else next(self._all, None)
+            if key is None:
+                return True
             unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
             claim = None
             if item is not None and services.MAY_SERVE.search(item.value):
@@ -105,6 +114,9 @@ class ServiceRecords(LeaderActor):
             names, aliases = self._claims.replace(unit, claim)
             self._names |= names
             self._aliases |= aliases
+            if parsed == BATCH_MAX:
+                break
+        return False
 
     async def _write_records(self) -> bool:
         """False if they must be tried again."""
