@@ -70,6 +70,7 @@ from .replica.messages import (
     WatchProgress,
 )
 from .replica.metrics import replica_metrics
+from .replica.packing import Packing
 from .replica.problems import report_problems
 from .replica.proposals import Proposals
 from .replica.reads import ASK_S, Reads
@@ -126,6 +127,7 @@ class RaftPeer(Actor):
         self.membership = Membership(self.replica, self, self.reads)
         self.expiry = Expiry(self.replica, self, self.proposals, self.reads)
         self.compaction = Compaction(self.replica, self, self.proposals, lambda member: router.ref(member, "control"))
+        self.packing = Packing(self.replica, self, self.proposals)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
@@ -162,7 +164,7 @@ class RaftPeer(Actor):
         draw, settings = self._ports.rng.below, replica.settings
         raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, draw, settings.raft)
         replica.raft, replica.store, replica.is_up = raft, opened.store, True
-        self.snapshots.index = opened.log.snapshot_index
+        self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision, opened.store.was_compact)
         if self.committed is not None:
             self.committed.begin(mark)
         if config.voters == {replica.machine}:
@@ -213,6 +215,7 @@ class RaftPeer(Actor):
             self.membership.tick(now)
         self.expiry.tick(gap)
         self.compaction.tick(now)
+        self.packing.tick(now)
         self._check_disk(now)
         if self.committed is not None:
             self.committed.tick(now)

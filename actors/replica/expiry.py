@@ -72,8 +72,7 @@ class Expiry:
             if room <= 0:
                 parts.append([])
                 room = REVOKE_KEYS
-            held = self._replica.store.leases.get(lease)
-            room -= len(held.keys) if held is not None else 0
+            room -= self._replica.store.count_leased(lease)
             parts[-1].append(lease)
         return parts
 

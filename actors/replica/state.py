@@ -140,6 +140,8 @@ class Replica:
         self.store = Store()
         self.journal = Journal(ports.disk, settings.segment_bytes)
         self.log_clock = LogClock()
+        #: the revision of the snapshot on the disk, and whether it has the compact format
+        self.snapshot_revision, self.snapshot_is_compact = 0, False
         self.quarantine = ""  # why this peer must not serve
         self.leader_since = 0.0  # when the last leader began, on this host's monotonic clock
         self.counters = Counters()
