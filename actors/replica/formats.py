@@ -65,3 +65,9 @@ def plain_since(store: Store) -> int:
 def is_rewriting(replica: Replica) -> bool:
     """Whether the snapshot and log on this host's disk may still have what was written before that choice."""
     return replica.snapshot_revision < plain_since(replica.store)
+
+
+def may_be_compact(replica: Replica, member: str) -> bool:
+    """Whether a member may have files in the compact format: it is not known to run an earlier version."""
+    item = replica.store.live.get(key_of(MACHINES, member))
+    return item is None or MachineRecord.load(item.value).reads_compact
