@@ -350,10 +350,10 @@ def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
     key = compare.key
     if compare.end is None:
         return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), compare)
-    pairs = find(store, key, compare.end, Options(outer=outer)).items
-    if not pairs:  # an empty range compares like a missing key
+    items = [item for low, high in _spans(key, compare.end, outer) for item in store.live.versions(low, high)]
+    if not items:  # an empty range compares like a missing key
         return _holds(None, compare)
-    return all(_holds(item, compare) for _, item in pairs)
+    return all(_holds(item, compare) for item in items)
 
 
 def _holds(item: Item | None, compare: CompareView) -> bool:

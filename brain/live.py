@@ -78,6 +78,15 @@ class Live:
         loose = self._loose_pairs(low, high)
         return iter(heapq.merge(loose, self.sets.pairs(low, high))) if self.sets.may_overlap(low, high) else loose
 
+    def containing(self, low: bytes, high: bytes, mark: bytes) -> list[Pair]:
+        """Those of them whose values contain ``mark``; most sets need not be unpacked for that."""
+        pairs = [*self._loose_pairs(low, high), *self.sets.pairs(low, high, mark)]
+        return sorted([pair for pair in pairs if mark in pair[1].value])
+
+    def versions(self, low: bytes, high: bytes) -> list[Item]:
+        """Their versions in any order; one that the keys of a set share may come only once."""
+        return [item for _, item in self._loose_pairs(low, high)] + self.sets.versions(low, high)
+
     def _loose_pairs(self, low: bytes, high: bytes) -> Iterator[Pair]:
         loose = self.loose
         for key in loose.irange(low, high or None, (True, False)):

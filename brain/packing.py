@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
+from sys import getsizeof
+from typing import Any, Final
+
+from sortedcontainers import SortedDict
 
 from .keyspace import Keyspace, prefix_end
 from .sets import MEMBERS_MAX, SET_PREFIXES, KeySet, Pair, fits, make_set
@@ -17,8 +20,11 @@ from .sets import MEMBERS_MAX, SET_PREFIXES, KeySet, Pair, fits, make_set
 MEMBERS_MIN = 4
 #: Keys that a step looks at or packs, at least; it takes a millisecond or two.
 KEYS_PER_STEP: Final = 256
-#: Most loose keys whose table is rebuilt, which takes some 10 ms.
-REBUILT_KEYS_MAX: Final = 100_000
+#: A dictionary does not shrink by itself.  It is copied if it takes so many bytes for each key and so many in all, and
+#: has at most so many keys, which take some 20 ms.
+SPARSE_BYTES: Final = 200
+SPARSE_BYTES_MIN: Final = 64 * 1024
+COPIED_KEYS_MAX: Final = 100_000
 
 
 def steps(store: Keyspace, revision: int) -> Iterator[None]:
@@ -26,7 +32,6 @@ def steps(store: Keyspace, revision: int) -> Iterator[None]:
 
     It waits for the store's images: one in the compact format relies on loose keys staying loose.
     """
-    packed = store.live.sets.count
     for prefix in SET_PREFIXES:
         start, end, work = prefix, prefix_end(prefix), 0
         while start < end:
@@ -36,11 +41,15 @@ def steps(store: Keyspace, revision: int) -> Iterator[None]:
             else:
                 start, done = _pack_next(store, start, end, revision)
                 work += done
+    if _is_sparse(store.history):
+        store.history = dict(store.history)
     loose = store.live.loose
-    if len(loose) < min(REBUILT_KEYS_MAX, store.live.sets.count - packed):  # a dictionary does not shrink by itself
-        pairs = list(dict.items(loose))
-        dict.clear(loose)
-        dict.update(loose, pairs)
+    if _is_sparse(loose):  # replaced, not cleared and filled: another thread may look up a key
+        store.live.loose = SortedDict([(key, loose[key]) for key in loose])
+
+
+def _is_sparse(table: Any) -> bool:
+    return len(table) <= COPIED_KEYS_MAX and getsizeof(table) > max(SPARSE_BYTES * len(table), SPARSE_BYTES_MIN)
 
 
 def _pack_next(store: Keyspace, start: bytes, end: bytes, revision: int) -> tuple[bytes, int]:

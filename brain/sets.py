@@ -244,14 +244,28 @@ class Sets:
             keys = [key for _, key in one.members() if low <= key and (not high or key < high)]
             yield from keys[::-1] if reverse else keys
 
-    def pairs(self, low: bytes, high: bytes) -> Iterator[Pair]:
-        """The same, with their versions."""
+    def pairs(self, low: bytes, high: bytes, mark: bytes = b"") -> Iterator[Pair]:
+        """The same, with their versions; sets are passed over if none of their shared values contains ``mark``."""
         first, after = self._between(low, high)
         for number in range(first, after):
             one = self._sets[number]
+            if mark and one.items and not any(mark in item.value for item in one.items):
+                continue
             for position, key in one.members():
                 if low <= key and (not high or key < high):
                     yield key, self._item(one, position)
+
+    def versions(self, low: bytes, high: bytes) -> list[Item]:
+        """The versions of the keys in [low, high); one that several keys share may come only once."""
+        first, after = self._between(low, high)
+        found: list[Item] = []
+        for number in range(first, after):
+            one = self._sets[number]
+            if one.items and not one.gone and first < number < after - 1:
+                found.extend(one.items)
+            else:
+                found += [self._item(one, at) for at, key in one.members() if low <= key and (not high or key < high)]
+        return found
 
     def rank(self, key: bytes) -> int:
         """The number of keys that are lower than this one."""

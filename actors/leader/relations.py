@@ -10,6 +10,7 @@ from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Phase
 
 from . import sidecars
+from .stored_units import dumped
 from .view import View
 
 
@@ -45,7 +46,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
-    return PlaceRecord(
+    record = PlaceRecord(
         wanted.content,
         wanted.hash,
         wanted.desired is Desired.LAUNCHED and hold is None and not is_skipped,
@@ -53,7 +54,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         "keep" if keeps_running else None,
         hold.reason if hold is not None else None,
         hold.blocked if hold is not None else None,
-    ).dump()
+    )
+    return dumped(record)
 
 
 def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:

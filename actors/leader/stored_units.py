@@ -14,7 +14,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.keyspace import SHARED_MAX
 from brain.store import Item
-from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, key_of, name_in
+from fleet.records import DONE, UNITS, Desired, JobEnd, PlaceRecord, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
@@ -27,6 +27,8 @@ from ..replica.window import Window, scan
 _RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
+#: The number of records whose stored form is kept.
+DUMPED_MAX = 16
 
 
 @lru_cache(SHARED_MAX)
@@ -61,6 +63,18 @@ def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
     """
     default = "keep" if template is None else template.on_partition
     return UnitRecord(content, parser.content_hash(content), Desired.INACTIVE, on_partition=default)
+
+
+@lru_cache(DUMPED_MAX)
+def _of_instance(template: UnitRecord, desired: Desired, again: bool) -> bytes:
+    """The stored form of a new instance's record; the instances of one command share it."""
+    return replace(new_record(template.content, template), desired=desired, run=int(again)).dump()
+
+
+@lru_cache(DUMPED_MAX)
+def dumped(record: UnitRecord | PlaceRecord) -> bytes:
+    """The stored form of a record, which instances that change alike share."""
+    return record.dump()
 
 
 def skip(unit: str, record: UnitRecord, now: float) -> Operation:
@@ -282,16 +296,15 @@ class StoredUnits(Mapping[str, StoredUnit]):
         Raises ``KeyError`` if neither the unit nor its template is stored.
         """
         stored = self[unit].record if unit in self else None
-        record = stored
-        if record is None:
+        if stored is None:
             template = self[self.source(unit)].record
             if unit.endswith(".timer"):
                 parser.load_timer(unit, template.content)
             elif self.spec(unit) is None:
                 parser.load(unit, template.content)  # raises the problems
-            record = new_record(template.content, template)
-        changed = replace(record, desired=Desired(desired), run=record.run + again)
-        return commands.put(key_of(UNITS, unit), changed.dump()) if changed != stored else None
+            return commands.put(key_of(UNITS, unit), _of_instance(template, Desired(desired), again))
+        changed = replace(stored, desired=Desired(desired), run=stored.run + again)
+        return commands.put(key_of(UNITS, unit), dumped(changed)) if changed != stored else None
 
     def launched(self, units: list[str]) -> list[str]:
         """Those of these units whose desired state is launched."""

@@ -67,10 +67,12 @@ class Twins:
         pick, key = self.random.choice, self.key()
         item = self.plain.live.get(key)
         guard = commands.modified_at(key, item.mod if item is not None else 0)
+        unchanged = commands.compare_range(*self.bounds(), "mod", "<", self.plain.revision - 3)
         makers = (
             lambda: commands.txn([guard], self._writes()),
             lambda: commands.txn([commands.absent(key)], self._writes(), [commands.put_leased(key, None, None)]),
             lambda: commands.txn([], [commands.delete(key) for key in sorted({self.key() for _ in range(20)})]),
+            lambda: commands.txn([unchanged], self._writes()),
             lambda: commands.delete_range(key, key[:-9] + b"A"),
             lambda: commands.client_delete(*self.bounds()),
             lambda: commands.lease_grant(pick((1, 2)), 1_000),
@@ -91,6 +93,9 @@ class Twins:
         assert View(packed, low, high, revision).read(10_000) == plain.range(low, high, revision)
         span = low, high, (pick((True, False)), pick((True, False))), pick((True, False))
         assert list(packed.live.irange(*span)) == list(plain.live.loose.irange(*span))
+        pairs = plain.range(low, high)
+        assert set(packed.live.versions(low, high)) == {item for _, item in pairs}
+        assert packed.live.containing(low, high, b"oth") == [pair for pair in pairs if b"oth" in pair[1].value]
         assert (low in packed.live, packed.live.get(low)) == (low in plain.live, plain.live.get(low))
         for lease in (1, 2):
             assert packed.count_leased(lease) == plain.count_leased(lease)
@@ -159,9 +164,10 @@ def test_an_instance_costs_some_hundred_bytes_whatever_its_text(text: str) -> No
 
 
 def test_the_size_of_sets_is_what_they_take_in_memory() -> None:
-    file = file_of(settle(fleet(1_000, 5)))
+    file = file_of(settle(fleet(1_000, 5)), is_plain=True)
     tracemalloc.start()
     store = snapshot.load("snap", file)[1]
+    pack(store)
     gc.collect()
     used = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
