@@ -163,6 +163,7 @@ class RaftPeer(Actor):
         config = opened.meta.config if opened.meta is not None else Config(frozenset())
         draw, settings = self._ports.rng.below, replica.settings
         raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, draw, settings.raft)
+        replica.pumped_at = self.now()
         replica.raft, replica.store, replica.is_up = raft, opened.store, True
         self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision, opened.store.was_compact)
         if self.committed is not None:
@@ -210,6 +211,8 @@ class RaftPeer(Actor):
         now = self.now()
         gap = now - self._last_tick
         self._last_tick = now
+        while self.replica.heard:  # their messages may still be in the mailbox
+            self.replica.raft.heard_from(*self.replica.heard.popitem())
         if not self.snapshots.installing:
             self.replica.raft.tick()
             self.membership.tick(now)
@@ -276,6 +279,8 @@ class RaftPeer(Actor):
             self._connect()
         self.membership.settle()
         self._publish()
+        self.expiry.share()
+        self.replica.pumped_at = self.now()
 
     def _send(self, message: Message) -> None:
         if message.to == self.replica.machine:
@@ -300,6 +305,7 @@ class RaftPeer(Actor):
 
     @handles(LinkDown)
     def _on_link_down(self, message: LinkDown) -> None:
+        self.replica.heard.pop(message.machine, None)
         self.replica.raft.unreachable(message.machine)
         self.compaction.link_down(message.machine)
 

@@ -133,6 +133,15 @@ class Raft:
             self._elapsed = max(self._elapsed, self.election_ticks)
             self._timeout = self._elapsed + 1 + self._draw(self.settings.lost_link_ticks)
 
+    def heard_from(self, peer: str, term: int) -> None:
+        """A heartbeat or its reply has arrived, and waits to be handled: the peer counts as reachable."""
+        if term != self.term:
+            return
+        if self.role is Role.FOLLOWER and peer == self.leader:
+            self._elapsed = 0
+        elif peer in self.progress:
+            self.progress[peer].active = True
+
     def step(self, m: Message) -> None:
         """Handle one message from a peer (or from itself, after a sync)."""
         if m.term > self.term:

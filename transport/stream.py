@@ -67,7 +67,7 @@ class Stream:
         self.socket = connection
         self._loop = loop
         self._lock = lock
-        self._descriptor = connection.fileno()
+        self.descriptor = connection.fileno()
         self.session: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._receiver: Receiver | None = None
@@ -121,14 +121,14 @@ class Stream:
         """Begin or continue to pass bytes to the receiver."""
         if not (self._is_reading or self.is_closed):
             self._is_reading = True
-            self._loop.add_reader(self._descriptor, self._on_readable)
+            self._loop.add_reader(self.descriptor, self._on_readable)
             self._loop.call_soon(self._on_readable)  # what arrived with the end of the handshake
 
     def pause_reading(self) -> None:
         """Leave further bytes in the socket."""
         if self._is_reading:
             self._is_reading = False
-            self._loop.remove_reader(self._descriptor)
+            self._loop.remove_reader(self.descriptor)
 
     def _on_readable(self) -> None:
         if not self._is_reading:
@@ -228,20 +228,22 @@ class Stream:
     def _watch_writes(self) -> None:
         is_wanted = bool(self._unsent) and not self.is_over
         if is_wanted and not self._is_writing:
-            self._loop.add_writer(self._descriptor, self._on_writable)
+            self._loop.add_writer(self.descriptor, self._on_writable)
         elif self._is_writing and not is_wanted:
-            self._loop.remove_writer(self._descriptor)
+            self._loop.remove_writer(self.descriptor)
         self._is_writing = is_wanted
 
     # -- another thread ----------------------------------------------------------------------------
 
-    def serve(self) -> None:
-        """Read and write what the socket allows now, in place of the loop.  Any thread may call."""
+    def serve(self) -> bool:
+        """Read and write what the socket allows now; False if there is nothing to serve.  Any thread may call."""
         with self._lock:
-            if self._is_reading and not self.is_over:
-                self._send()
-                self._read()
-                self._call_loop()
+            if self.is_over or not self._is_reading:
+                return False
+            self._send()
+            self._read()
+            self._call_loop()
+            return True
 
     def _call_loop(self) -> None:
         if not self._is_loop_called:

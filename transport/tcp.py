@@ -18,6 +18,7 @@ import socket
 import ssl
 import struct
 import threading
+import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 
@@ -454,15 +455,22 @@ class TcpNet:
             stream.write(frame(payload))
 
     def attend(self, seconds: float) -> None:
-        """Serve the control links that are ready within this time, in place of the loop."""
-        poll, streams = select.poll(), {}
+        """Serve the control links for this time, in place of the loop."""
+        until, poll, streams = time.monotonic() + seconds, select.poll(), {}
+
+        def watch(descriptor: int, stream: Stream) -> None:
+            streams[descriptor] = stream
+            poll.register(descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
+
         for link in [*self._callers.copy().values(), *(peer.link for peer in self._peers.copy().values())]:
-            stream = link.stream if link is not None and link.sender else None
-            if stream is not None and not stream.is_over and (descriptor := stream.socket.fileno()) >= 0:
-                streams[descriptor] = stream
-                poll.register(descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
-        for descriptor, _ in poll.poll(seconds * 1000):
-            streams[descriptor].serve()
+            if link is not None and link.sender and link.stream is not None:
+                watch(link.stream.descriptor, link.stream)
+        while (left := until - time.monotonic()) > 0:
+            for descriptor, _ in poll.poll(left * 1000):
+                if streams[descriptor].serve():
+                    watch(descriptor, streams[descriptor])
+                else:
+                    poll.unregister(descriptor)
 
     # -- serving ------------------------------------------------------------------------
 

@@ -111,7 +111,8 @@ async def test_a_link_that_ends_meanwhile_is_reported_by_the_loop(loopback: Loop
     """A link whose socket is gone has no round trip: the Raft peer asks at any time."""
     one, two = await loopback.pair()
     link = one.peer("m2", tcp.CONTROL).link
-    assert link is not None and (stream := link.stream) is not None
+    assert link is not None and link.stream is not None
+    stream = link.stream
     for inbound in list(two.inbound()):
         inbound.close()
     _attend(lambda: stream.is_over, one)
