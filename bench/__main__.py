@@ -1,7 +1,7 @@
 """The command: ``python -m bench [--quick] [--only NAME]...``.
 
 Prints one table and keeps it in ``bench/results/``.  A row that cannot be measured says why
-and fails the command; one that misses its goal does not.
+and fails the command, as does a long turn of an event loop; one that misses its goal does not.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from bench import (
     shims,
     stores,
     table,
+    turns,
     units,
     updates,
     v2_api,
@@ -178,7 +179,7 @@ def main() -> int:
             for name, work in works.items():
                 if not name.startswith(("traffic", "deploy", "kubernetes")):
                     lab.unshare()
-                fresh = _measure(name, work, lab)
+                fresh = _measure(name, work, lab) + turns.check(name, lab.running)
                 rows += fresh
                 for row in fresh:
                     say(f"{row.work}: {row.argosy} | {row.peer} | {row.ratio} {row.note}")

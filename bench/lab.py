@@ -131,6 +131,11 @@ class Lab:
         return self._argosy
 
     @property
+    def running(self) -> ArgosyCluster | None:
+        """Those hosts, if a row has started them."""
+        return self._argosy
+
+    @property
     def etcd(self) -> EtcdCluster:
         """Three etcd members that run, with the same keys."""
         self.need("etcd")

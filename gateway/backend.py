@@ -20,6 +20,7 @@ from kernel.address import Address
 
 from .auth.unit_tokens import UnitTokens
 from .auth.users import Access
+from .http.backlog import Backlog
 from .http.budget import Bytes
 from .http.caller import Caller
 from .http.request import Request
@@ -53,10 +54,12 @@ class Backend:
         secure: bool,
         fleet: FleetAccess | None,
         held: Bytes,
+        backlog: Backlog,
         settings: ApiSettings = ApiSettings(),
     ) -> None:
         """``gateway``: the actor whose timers handlers use; ``fleet``: None if only the store runs."""
         self.settings = settings
+        self.backlog = backlog
         self._loop = loop
         self._has_fleet = fleet is not None
         self._password_threads = ThreadPoolExecutor(PASSWORD_THREADS, "passwords")

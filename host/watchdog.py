@@ -30,7 +30,7 @@ class Watchdog:
         self._meter = meter
         self._stopped = threading.Event()
         self._cpu_s = self._computed_at = self._active_s = 0.0
-        self._is_hung = self._has_failed = False
+        self._was_hung = self._has_failed = False
         self._thread = threading.Thread(target=self._run, name="watchdog", daemon=True)
         self._thread.start()
 
@@ -64,12 +64,13 @@ class Watchdog:
             time.sleep(TICK_S)
         if is_active:
             self._active_s += time.monotonic() - began
-        elif is_held and not self._is_hung and self._stand_in.late_s() > HUNG_S:
-            self._is_hung = True
+        if self._stand_in.is_hung and not self._was_hung:
             logger.error(
-                "the event loop has been held for %g s, so the host counts as hung: %s", HUNG_S, self._meter.calls
+                "the host gives up its lease after %g s without progress: %s",
+                HUNG_S,
+                self._meter.calls or "an actor hangs",
             )
-        self._is_hung &= is_held
+        self._was_hung = self._stand_in.is_hung
 
     def _see(self, sender: str, frame: bytes) -> None:
         try:

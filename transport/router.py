@@ -38,6 +38,8 @@ _AGENT: Final = AGENT + "-"
 AGENTS_REACH: Final = frozenset({"desk", "relay", "control", "figures"})
 #: Asks of one host that may wait for answers.
 ASKS_MAX = 100_000
+#: Items from which on the size of a list is checked in parts, before it is encoded whole.
+LONG_LIST: Final = 20_000
 #: Seconds that an ask waits by default.
 ASK_S_DEFAULT: Final = 10.0
 
@@ -218,6 +220,8 @@ class Router:
     def _reply(self, sender: str, number: int, value: Any, error: BaseException | None) -> None:
         if error is None:
             try:
+                if type(value) is list and len(value) > LONG_LIST:
+                    _check_size(value)
                 answer = encode([REPLY, number, True, pack(value)])
                 if len(answer) > FRAME_BYTES_MAX:
                     raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, this has {len(answer)}")
@@ -279,6 +283,15 @@ class FromAgent:
 def agent_sender(machine: str) -> str:
     """How the net port names an agent as the sender of a frame."""
     return _AGENT + machine
+
+
+def _check_size(items: list[Any]) -> None:
+    """Encoding a million rows only to refuse them would stop all threads for seconds."""
+    size = 0
+    for start in range(0, len(items), 1_000):
+        size += len(encode(items[start : start + 1_000]))
+        if size > FRAME_BYTES_MAX:
+            raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, these {len(items)} rows have more")
 
 
 def _clients_reach_control(sender: str, path: str) -> bool:

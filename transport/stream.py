@@ -92,6 +92,8 @@ class Stream:
             self.socket.setblocking(False)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls is not None:
+                if not dialed:  # a peer that says nothing gets no session
+                    await self._receive()
                 self.session = tls.wrap_bio(self._incoming, self._outgoing, not dialed, dialed or None)
                 await self._shake_hands(self.session)
         except BaseException:
@@ -110,10 +112,13 @@ class Stream:
                 await self._loop.sock_sendall(self.socket, self._outgoing.read())
             if is_done:
                 return
-            data = await self._loop.sock_recv(self.socket, _RECORD_BYTES)
-            if not data:
-                raise ConnectionResetError("the connection was closed during the TLS handshake")
-            self._incoming.write(data)
+            await self._receive()
+
+    async def _receive(self) -> None:
+        data = await self._loop.sock_recv(self.socket, _RECORD_BYTES)
+        if not data:
+            raise ConnectionResetError("the connection was closed during the TLS handshake")
+        self._incoming.write(data)
 
     # -- reading -----------------------------------------------------------------------------------
 

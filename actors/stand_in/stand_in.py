@@ -48,6 +48,7 @@ class StandIn:
 
     def __init__(self, actors: HostActors, send: Send, now: Callable[[], float]) -> None:
         """``now``: the clock of the actors."""
+        self.is_hung = False
         self._actors = actors
         self._send = send
         self._now = now
@@ -58,8 +59,10 @@ class StandIn:
         self._leader = (0, "")  # term and sender of the newest heartbeat
         self._is_unanswered = False  # the last renewal of this machine's lease
         self._failovers = 0
+        self._progress = (0.0, 0)  # at the last tick: when the Raft peer had run, and the size of its store
+        self._applied_at = -math.inf  # when the store last changed within one run of the peer
 
-    def late_s(self) -> float:
+    def _late_s(self) -> float:
         """By how much the regular work of the Raft peer or of the machine's lease is overdue."""
         now, late = self._now(), 0.0
         replica, lease = self._replica(), self._lease()
@@ -71,11 +74,11 @@ class StandIn:
 
     def tick(self) -> bool:
         """Do what is due; whether the stand-in is active, and needs the frames that arrive."""
-        now, late, desk = self._now(), self.late_s(), self._actors.desk
+        now, late, desk = self._now(), self._late_s(), self._actors.desk
         if late > LATE_S or (desk is not None and len(desk.actor_inbox.user) > BACKLOG_MAX):
             self._until = now + LINGER_S
         renewals, self._waiting = self._waiting, []
-        if late > HUNG_S or now >= self._until:
+        if self._is_hung(late, now) or now >= self._until:
             self._leading.rest()
             return False
         renewals += self._own_renewal(now)
@@ -85,6 +88,16 @@ class StandIn:
         elif (replica := self._replica()) is not None:
             self._lead_or_forward(replica, renewals, now)
         return True
+
+    def _is_hung(self, late: float, now: float) -> bool:
+        """A Raft peer that applies one entry, such as the deletion of millions of keys, does not hang."""
+        replica = self._replica()
+        if replica is not None:
+            before, self._progress = self._progress, (replica.pumped_at, replica.store.bytes_live)
+            if late > LATE_S and before[0] == self._progress[0] and before != self._progress:
+                self._applied_at = now
+        self.is_hung = late > HUNG_S and now - self._applied_at > HUNG_S
+        return self.is_hung
 
     def _replica(self) -> Replica | None:
         """The view of the Raft peer's current incarnation; an earlier one may be behind in its term."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -173,7 +173,7 @@ class GrpcCall(Exchange):
         assert message is not None  # the call is not served without one
         return message
 
-    def all_messages(self) -> list[Message] | None:
+    def all_messages(self) -> Iterator[Message] | None:
         return None
 
     def on_message(self, action: Callable[[], None]) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 
 from kernel._aliases import keep_old_names
 
+from .backlog import Backlog
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
 from .frames import Code
@@ -83,6 +84,7 @@ class Clients:
         self.clients = Shares()
         self._unflushed: list[Http1Client] = []
         self.bytes = Bytes()
+        self.backlog = Backlog()
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)
         self.bodies: Deadlines[AwaitedClient] = Deadlines(BODY_S_MAX)

@@ -10,9 +10,12 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
+from functools import partial
+from time import monotonic
 from typing import Final
 
 from . import frames
+from .backlog import Backlog
 from .budget import Bytes, Deadlines
 from .caller import Caller, client_of
 from .clients import Client
@@ -39,6 +42,8 @@ RESET_COST: Final = 4.0
 SETTINGS_COST_PER_STREAM: Final = 0.1
 #: Frames that are read in one turn of the loop, where so many bytes of headers count as one more.
 FRAMES_PER_TURN, HEADER_BYTES_PER_FRAME = 100, 64
+#: Frames that are read, and streams that are canceled, in a turn however long that takes.
+FRAMES_MIN: Final = 8
 #: The shortest gRPC message: DATA that carry less are not worth a frame.
 _DATA_BYTES_MIN: Final = 5
 _SETTINGS: Final = {
@@ -60,11 +65,12 @@ class Http2(Link):
         held: Bytes,
         unfinished: Deadlines[Stream],
         idle: Deadlines[Client],
+        backlog: Backlog,
     ) -> None:
         """``serve`` gives a new stream its handler, before anything else; ``left`` is called at the end.
 
-        ``held``, ``unfinished`` and ``idle`` belong to the server: its byte budget, incomplete requests, and
-        connections without a request.
+        The others belong to the server: its byte budget, incomplete requests, connections without a request, and the
+        work that waits for another turn.
         """
         super().__init__(caller, client_of(transport), held)
         self._transport = transport
@@ -72,6 +78,8 @@ class Http2(Link):
         self._left = left
         self._unfinished = unfinished
         self._idle = idle
+        self._backlog = backlog
+        self._is_lost = False
         self._loop = asyncio.get_running_loop()
         self._unread = b""  # frames that wait for another turn, or for their end
         self._is_behind = False  # the client reads more slowly than it is answered
@@ -129,13 +137,13 @@ class Http2(Link):
 
     def _take_frames(self) -> bool:
         """Whether there is another one for the next turn."""
-        data, at = self._unread, 0
+        data, at, until = self._unread, 0, self._backlog.deadline()
         while len(data) - at >= frames.HEAD_BYTES:
             size, kind, flags, number = frames.head_at(data, at)
             end = at + frames.HEAD_BYTES + size
             if end > len(data):
                 break
-            if self._left_in_turn <= 0:
+            if self._left_in_turn <= 0 or (self._left_in_turn <= FRAMES_PER_TURN - FRAMES_MIN and monotonic() >= until):
                 self._unread = data[at:]
                 return True
             self._left_in_turn -= 1
@@ -149,7 +157,7 @@ class Http2(Link):
     def _rest(self, is_more: bool) -> None:
         """Continue in another turn of the event loop if more was received, and pause reading until then."""
         if is_more:
-            self._loop.call_soon(self._read)
+            self._backlog.add(self._read)
         if is_more and not self._resting:
             self._transport.pause_reading()
         elif self._resting and not is_more:
@@ -159,6 +167,8 @@ class Http2(Link):
 
     def _count(self) -> None:
         """Report the bytes that this connection buffers in addition to those of its streams."""
+        if self._is_lost:
+            return
         unsent = self._transport.get_write_buffer_size() if self._is_behind else 0
         stays = self._head_bytes + unsent  # until the client continues
         kept = len(self._unread) + stays
@@ -176,14 +186,21 @@ class Http2(Link):
         self._unread = b""
         self._head_bytes = 0
         self._new.clear()
-        for stream in list(self._streams.values()):
-            self._forget(stream)
+        self._cancel(list(self._streams.values())[::-1])
         if self._transport.is_closing():
             return
         if self._resting:
             self._transport.resume_reading()
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)
+
+    def _cancel(self, streams: list[Stream]) -> None:
+        """End streams, from the last one on; thousands take several turns."""
+        until, later = self._backlog.deadline(), len(streams) - FRAMES_MIN
+        while streams and (len(streams) > later or monotonic() < until):
+            self._forget(streams.pop())
+        if streams:
+            self._backlog.add(partial(self._cancel, streams))
 
     def _send_goaway(self, code: int) -> None:
         self._out.append(frame(frames.GOAWAY, 0, 0, self._last.to_bytes(4) + code.to_bytes(4)))
@@ -206,8 +223,8 @@ class Http2(Link):
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all streams."""
         self._left(self)
-        for stream in list(self._streams.values()):
-            self._forget(stream)
+        self._is_lost = True
+        self._cancel(list(self._streams.values())[::-1])
         self._idle.end(self)
         self.bytes.add(self.client, -self._counted)
         self._counted = 0
@@ -479,7 +496,7 @@ class Http2(Link):
             self._streams.pop(stream.number, None)
             self._behind.pop(stream.number, None)
             self._unfinished.end(stream)
-            if not self._streams:
+            if not self._streams and not self._is_lost:
                 self._idle.begin(self, self._loop.time())
             stream.handler.gone()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from ..http.caller import Caller
@@ -53,8 +53,8 @@ class Exchange(ABC):
         """The request of a method that takes one message; raises :class:`V3Error`."""
 
     @abstractmethod
-    def all_messages(self) -> list[Message] | None:
-        """The requests of a method that takes several; raises :class:`V3Error`.
+    def all_messages(self) -> Iterator[Message] | None:
+        """The requests of a method that takes several; taking the next one raises :class:`V3Error`.
 
         None if they are still arriving: then :meth:`on_message` and :meth:`next_message` deliver them.
         """

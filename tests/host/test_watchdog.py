@@ -26,12 +26,10 @@ class Echo:
 
     def __init__(self, net: TcpNet) -> None:
         self._net = net
+        self.is_hung = False
 
     def tick(self) -> bool:
         return True
-
-    def late_s(self) -> float:
-        return 0.0
 
     def see(self, sender: str, frame: bytes) -> None:
         self._net.send_now(sender, frame)

@@ -97,6 +97,16 @@ def test_a_leader_that_hangs_loses_term_and_lease(stage: Stage) -> None:
     assert stage.fleet.books.starts == len(homes)
 
 
+def test_a_host_that_applies_one_large_entry_does_not_hang(stage: Stage) -> None:
+    before, follower = _kept(stage), _voters(stage)[1]
+    follower.stall(HUNG_S + LEASE_S + 1)
+    for change in (-1, 1):  # as while keys are deleted
+        stage.world.run(HUNG_S / 2)
+        follower.host.raft.view.store.bytes_live += change
+    stage.world.run(LEASE_S + 2)
+    assert _kept(stage) == before
+
+
 def test_a_busy_leader_that_hears_nobody_is_replaced_and_stops_its_unit(stage: Stage) -> None:
     leader = _voters(stage)[0]
     leader.stall(HUNG_S)
