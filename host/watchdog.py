@@ -47,7 +47,7 @@ class Watchdog:
                 self._watch()
             except Exception:
                 self._failed()
-                time.sleep(TICK_S)
+                self._stopped.wait(TICK_S)
 
     def _watch(self) -> None:
         """One tick."""
@@ -61,7 +61,7 @@ class Watchdog:
         if is_active and is_held:
             self._net.attend(TICK_S)
         else:
-            time.sleep(TICK_S)
+            self._stopped.wait(TICK_S)
         if is_active:
             self._active_s += time.monotonic() - began
         if self._stand_in.is_hung and not self._was_hung:

@@ -59,7 +59,7 @@ class StandIn:
         self._leader = (0, "")  # term and sender of the newest heartbeat
         self._is_unanswered = False  # the last renewal of this machine's lease
         self._failovers = 0
-        self._progress = (0.0, 0)  # at the last tick: when the Raft peer had run, and the size of its store
+        self._progress = (0.0, 0, 0)  # at the last tick: when the Raft peer had run, and the sizes of its store
         self._applied_at = -math.inf  # when the store last changed within one run of the peer
 
     def _late_s(self) -> float:
@@ -93,7 +93,10 @@ class StandIn:
         """A Raft peer that applies one entry, such as the deletion of millions of keys, does not hang."""
         replica = self._replica()
         if replica is not None:
-            before, self._progress = self._progress, (replica.pumped_at, replica.store.bytes_live)
+            before, self._progress = (
+                self._progress,
+                (replica.pumped_at, len(replica.store.live), len(replica.store.history)),
+            )
             if late > LATE_S and before[0] == self._progress[0] and before != self._progress:
                 self._applied_at = now
         self.is_hung = late > HUNG_S and now - self._applied_at > HUNG_S

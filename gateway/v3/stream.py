@@ -115,6 +115,7 @@ class KeepAlives:
     def __init__(self, call: Call, messages: Messages) -> None:
         self._call = call
         self._messages = messages
+        self._batch: list[Message] = []  # may be collected in several turns
         self._asking = False
         self._closed = False
 
@@ -129,8 +130,7 @@ class KeepAlives:
         self._closed = True
 
     def _proceed(self) -> None:
-        exchange = self._call.exchange
-        batch: list[Message] = []
+        exchange, batch = self._call.exchange, self._batch
         if self._asking or self._closed or exchange.done:
             return
         try:
@@ -140,9 +140,10 @@ class KeepAlives:
             if not batch:
                 exchange.refuse(error)
                 return
-        if batch:
+        if batch and (len(batch) == KEEPALIVES_MAX or not self._messages.resting):
+            self._batch = []
             self._ask(batch)
-        elif self._messages.over:
+        elif not batch and self._messages.over:
             exchange.begin()
             exchange.end()
         exchange.hold(self._asking or exchange.full or self._messages.resting)

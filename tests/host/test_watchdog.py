@@ -96,7 +96,11 @@ def test_a_blocked_loop_gets_no_stand_in(tmp_path: Any) -> None:
     _watched(tmp_path, test)
 
 
-def test_a_long_turn_is_measured_and_named(tmp_path: Any, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_long_turn_is_measured_and_named(
+    tmp_path: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(logging.getLogger("argosy"), "propagate", True)  # the fuzzed gateway turns it off
+
     async def test(meter: TurnMeter, dispatcher: LoopDispatcher, **_: Any) -> None:
         def parse_a_large_file() -> None:
             meter._quiet_until, began = 0.0, time.monotonic()

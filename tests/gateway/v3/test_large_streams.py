@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Iterator
 from functools import partial
+
+import pytest
 
 from gateway.http.connection import Connection
 from gateway.http.frames import PREFACE
@@ -12,6 +15,16 @@ from gateway.v3.stream import DOCUMENTS_PER_TURN
 
 from ...attacks import watch_request
 from ...fuzz import apis
+
+
+@pytest.fixture
+def gateway() -> Iterator[apis.FuzzedGateway]:
+    logger = logging.getLogger("argosy")
+    propagates, made = logger.propagate, apis.FuzzedGateway()
+    made.backend.subscriptions.renew()
+    yield made
+    logger.removeHandler(made.faults)
+    logger.propagate = propagates
 
 
 class Wire(apis.Wire):
@@ -48,7 +61,7 @@ def _changes(gateway: apis.FuzzedGateway, begin: Callable[[], None], measure: Ca
             return changes
 
 
-def test_the_watches_of_one_request_begin_and_end_in_many_turns() -> None:
+def test_the_watches_of_one_request_begin_and_end_in_many_turns(gateway: apis.FuzzedGateway) -> None:
     def client(gateway: apis.FuzzedGateway) -> None:
         wire, watches = Wire(gateway), partial(len, gateway.backend.subscriptions)
         begun = _changes(gateway, partial(wire.protocol.data_received, watch_request(450)), watches)
@@ -56,10 +69,10 @@ def test_the_watches_of_one_request_begin_and_end_in_many_turns() -> None:
         assert max(begun) <= DOCUMENTS_PER_TURN + 1
         assert max(_changes(gateway, wire.hang_up, watches)) == watch.CLOSES_PER_TURN
 
-    apis.serve(client)
+    gateway.serve(client)
 
 
-def test_a_long_body_is_read_in_the_backlog_and_refused_as_a_whole() -> None:
+def test_a_long_body_is_read_in_the_backlog_and_refused_as_a_whole(gateway: apis.FuzzedGateway) -> None:
     def client(gateway: apis.FuzzedGateway) -> None:
         wire = Wire(gateway)
         wire.protocol.data_received(watch_request(1, b'{"create_request":{}}' * 100 + b"{"))
@@ -68,19 +81,19 @@ def test_a_long_body_is_read_in_the_backlog_and_refused_as_a_whole() -> None:
         assert b"the body is not JSON" in wire.answer and b"created" not in wire.answer
         wire.hang_up()
 
-    apis.serve(client)
+    gateway.serve(client)
 
 
-def test_a_client_that_leaves_while_its_body_is_read_gets_no_watch() -> None:
+def test_a_client_that_leaves_while_its_body_is_read_gets_no_watch(gateway: apis.FuzzedGateway) -> None:
     def client(gateway: apis.FuzzedGateway) -> None:
         wire = Wire(gateway)
         wire.protocol.data_received(watch_request(100))
         assert not any(_changes(gateway, wire.hang_up, partial(len, gateway.backend.subscriptions)))
 
-    apis.serve(client)
+    gateway.serve(client)
 
 
-def test_all_streams_of_a_lost_connection_end() -> None:
+def test_all_streams_of_a_lost_connection_end(gateway: apis.FuzzedGateway) -> None:
     """However many turns that takes; the gateway checks that nothing is left of them."""
 
     def client(gateway: apis.FuzzedGateway) -> None:
@@ -93,4 +106,16 @@ def test_all_streams_of_a_lost_connection_end() -> None:
         gateway.turns_of_loop.turn()
         assert not wire.protocol._streams
 
-    apis.serve(client)
+    gateway.serve(client)
+
+
+@pytest.mark.parametrize("count", [DOCUMENTS_PER_TURN, 2 * DOCUMENTS_PER_TURN + 1])
+def test_every_keepalive_of_a_long_body_is_answered(gateway: apis.FuzzedGateway, count: int) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire, asked = Wire(gateway), watch_request(count, b'{"ID":7}').replace(b"/watch", b"/lease/keepalive")
+        answered = _changes(gateway, partial(wire.protocol.data_received, asked), lambda: wire.answer.count(b'"ID"'))
+        assert sum(answered) == max(answered) == count  # with one request to the leader
+        assert wire.answer.endswith(b"0\r\n\r\n")
+        wire.hang_up()
+
+    gateway.serve(client)

@@ -100,9 +100,10 @@ def test_a_leader_that_hangs_loses_term_and_lease(stage: Stage) -> None:
 def test_a_host_that_applies_one_large_entry_does_not_hang(stage: Stage) -> None:
     before, follower = _kept(stage), _voters(stage)[1]
     follower.stall(HUNG_S + LEASE_S + 1)
-    for change in (-1, 1):  # as while keys are deleted
-        stage.world.run(HUNG_S / 2)
-        follower.host.raft.view.store.bytes_live += change
+    stage.world.run(HUNG_S / 2)
+    follower.host.raft.view.store.history[b"deleted"] = []  # as while keys are deleted
+    stage.world.run(HUNG_S / 2)
+    del follower.host.raft.view.store.history[b"deleted"]
     stage.world.run(LEASE_S + 2)
     assert _kept(stage) == before
 
