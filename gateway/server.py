@@ -98,7 +98,7 @@ class Gateway(ListeningActor):
 
     def _dispatch(self, request: Request) -> None:
         path = request.path
-        if path == "/v2/keys" or path.startswith("/v2/keys/"):
+        if path.startswith("/v2/keys/") or path == "/v2/keys":
             self._v2_keys.answer(request)
         elif path in ("/v3", "/v3beta") or (path.startswith("/v3") and "//" in path):
             clean = "/".join(["", *filter(None, path.split("/"))]) if "//" in path else path + "/"

@@ -57,11 +57,15 @@ class AwaitedClient(Client, Protocol):
         """The time is over."""
 
 
-class Http1Client(AwaitedClient, Protocol):
-    """A connection of HTTP/1.1."""
+class Buffered(Protocol):
+    """A connection whose answers wait for the end of the turn."""
 
     def flush(self) -> None:
         """Send the answers of this turn of the loop."""
+
+
+class Http1Client(AwaitedClient, Protocol):
+    """A connection of HTTP/1.1."""
 
     def poll(self) -> None:
         """Reading has been paused for a while: find out whether the client has disconnected."""
@@ -82,7 +86,7 @@ class Clients:
         self.connections: set[Client] = set()
         #: Connections of each address.
         self.clients = Shares()
-        self._unflushed: list[Http1Client] = []
+        self._unflushed: list[Buffered] = []
         self.bytes = Bytes()
         self.backlog = Backlog()
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
@@ -123,7 +127,7 @@ class Clients:
             500, b"the request could not be answered; the host's log says why\n", "text/plain; charset=utf-8"
         )
 
-    def flush_soon(self, connection: Http1Client, loop: asyncio.AbstractEventLoop) -> None:
+    def flush_soon(self, connection: Buffered, loop: asyncio.AbstractEventLoop) -> None:
         """Send all answers of a turn together: each write wakes a client, which may take the processor."""
         if not self._unflushed:
             loop.call_soon(self._flush)

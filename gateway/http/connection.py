@@ -207,7 +207,7 @@ class Connection(asyncio.Protocol):
         since = (request, self._body_bytes // BODY_BYTES_LEAST)
         if due is self._due and since == self._due_since:
             return
-        if self._due is not None:
+        if self._due is not None and self._due is not due:
             self._due.end(self)
         if due is not None:
             due.begin(self, self._loop.time())
@@ -272,16 +272,7 @@ class Connection(asyncio.Protocol):
         assert clients.streams_of_http2 is not None
         if self._due is not None:
             self._due.end(self)
-        successor = Http2(
-            self._transport,
-            self.caller,
-            clients.streams_of_http2,
-            clients.left,
-            clients.bytes,
-            clients.unfinished,
-            clients.idle,
-            clients.backlog,
-        )
+        successor = Http2(self._transport, self.caller, clients.streams_of_http2, clients)
         clients.connections.remove(self)
         clients.connections.add(successor)
         self._transport.set_protocol(successor)

@@ -15,12 +15,10 @@ from time import monotonic
 from typing import Final
 
 from . import frames
-from .backlog import Backlog
-from .budget import Bytes, Deadlines
 from .caller import Caller, client_of
-from .clients import Client
+from .clients import Clients
 from .frames import Code, Http2Error, frame
-from .headers import HEADERS_BYTES_MAX, NO_TABLE, HeaderDecoder, Headers, encode
+from .headers import HEADERS_BYTES_MAX, NO_TABLE, FixedHeaders, HeaderDecoder, Headers, encode
 from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream, too_slow
 
 #: Streams that a client may have open on one connection.
@@ -57,28 +55,16 @@ class Http2(Link):
     """One connection, taken over from HTTP/1.1 when its first bytes were the preface."""
 
     def __init__(
-        self,
-        transport: asyncio.Transport,
-        caller: Caller,
-        serve: Callable[[Stream], None],
-        left: Callable[[Http2], None],
-        held: Bytes,
-        unfinished: Deadlines[Stream],
-        idle: Deadlines[Client],
-        backlog: Backlog,
+        self, transport: asyncio.Transport, caller: Caller, serve: Callable[[Stream], None], clients: Clients
     ) -> None:
-        """``serve`` gives a new stream its handler, before anything else; ``left`` is called at the end.
-
-        The others belong to the server: its byte budget, incomplete requests, connections without a request, and the
-        work that waits for another turn.
-        """
-        super().__init__(caller, client_of(transport), held)
+        """``serve`` gives a new stream its handler, before anything else."""
+        super().__init__(caller, client_of(transport), clients.bytes)
         self._transport = transport
         self._serve = serve
-        self._left = left
-        self._unfinished = unfinished
-        self._idle = idle
-        self._backlog = backlog
+        self._clients = clients
+        self._unfinished = clients.unfinished
+        self._idle = clients.idle
+        self._backlog = clients.backlog
         self._is_lost = False
         self._loop = asyncio.get_running_loop()
         self._unread = b""  # frames that wait for another turn, or for their end
@@ -204,7 +190,7 @@ class Http2(Link):
 
     def _send_goaway(self, code: int) -> None:
         self._out.append(frame(frames.GOAWAY, 0, 0, self._last.to_bytes(4) + code.to_bytes(4)))
-        self._flush()
+        self.flush()
 
     def pause_writing(self) -> None:
         """The client does not read its answers."""
@@ -222,7 +208,7 @@ class Http2(Link):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all streams."""
-        self._left(self)
+        self._clients.left(self)
         self._is_lost = True
         self._cancel(list(self._streams.values())[::-1])
         self._idle.end(self)
@@ -402,19 +388,19 @@ class Http2(Link):
     def send_headers(self, stream: Stream, headers: Headers, end: bool) -> None:
         """Headers or trailers."""
         self._credit += CREDIT_PER_MESSAGE
-        self._send(frames.header_frames(stream.number, self._encode(headers), end, self._payload_max))
+        self._send(frames.header_frames(stream.number, self._block(encode(headers)), end, self._payload_max))
         if end:
             if not stream.is_whole:  # the client need not send the rest (RFC 9113, section 8.1)
                 self._send(frame(frames.RST_STREAM, 0, stream.number, Code.NO_ERROR.to_bytes(4)))
             self._forget(stream)
 
-    def _encode(self, headers: Headers) -> bytes:
+    def _block(self, encoded: bytes) -> bytes:
         if not self._owes_table_size:
-            return encode(headers)
+            return encoded
         self._owes_table_size = False
-        return NO_TABLE + encode(headers)
+        return NO_TABLE + encoded
 
-    def send_at_once(self, stream: Stream, headers: Headers, data: bytes, trailers: Headers) -> bool:
+    def send_at_once(self, stream: Stream, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> bool:
         """Send a whole answer if it is short and the client takes it now."""
         size = len(data)
         if size > min(stream.window, self._window, self._payload_max) or not stream.is_whole or not self._has_room():
@@ -422,12 +408,7 @@ class Http2(Link):
         self._window -= size
         self._pending += size
         self._credit += 3 * CREDIT_PER_MESSAGE  # as much as in parts
-        number = stream.number
-        self._send(
-            frame(frames.HEADERS, frames.END_HEADERS, number, self._encode(headers))
-            + frame(frames.DATA, 0, number, data)
-            + frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, number, encode(trailers))
-        )
+        self._send(frames.whole_answer(stream.number, self._block(headers.block), data, trailers.block))
         self._forget(stream)
         return True
 
@@ -494,7 +475,8 @@ class Http2(Link):
             self.kept -= stream.kept
             self.bytes.add(self.client, -(stream.least + stream.kept + stream.waiting))
             self._streams.pop(stream.number, None)
-            self._behind.pop(stream.number, None)
+            if self._behind:
+                self._behind.pop(stream.number, None)
             self._unfinished.end(stream)
             if not self._streams and not self._is_lost:
                 self._idle.begin(self, self._loop.time())
@@ -505,9 +487,10 @@ class Http2(Link):
         self._out.append(data)
         if not self._flushing:
             self._flushing = True
-            self._loop.call_soon(self._flush)
+            self._clients.flush_soon(self, self._loop)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Write the frames of this turn."""
         self._flushing = False
         self._pending = 0
         data = b"".join(self._out)

@@ -9,7 +9,7 @@ from typing import Any, Final
 from ..http.caller import Caller
 from ..http.large_body import Body
 from .convert import V3Error
-from .encoding import Form
+from .encoding import Form, lean
 
 #: A request with all of its fields, decoded and checked against ``messages.py``.
 Message = dict[str, Any]
@@ -17,6 +17,22 @@ Message = dict[str, Any]
 Document = dict[str, Any]
 #: The media type of messages of gRPC.
 GRPC_TYPE: Final = "application/grpc"
+
+
+class Header:
+    """The header of an answer."""
+
+    def __init__(self, cluster_id: int, member_id: int, revision: int, raft_term: int) -> None:
+        self.cluster_id = cluster_id
+        self.member_id = member_id
+        self.revision = revision
+        self.raft_term = raft_term
+
+    def document(self) -> Document:
+        """In the JSON gateway's spelling."""
+        return lean(
+            cluster_id=self.cluster_id, member_id=self.member_id, revision=self.revision, raft_term=self.raft_term
+        )
 
 
 class Exchange(ABC):
@@ -79,8 +95,8 @@ class Exchange(ABC):
     # -- one answer ----------------------------------------------------------------------------
 
     @abstractmethod
-    def answer(self, fields: dict[str, Any]) -> None:
-        """Answer with fields in :attr:`form`, which need no conversion."""
+    def answer(self, header: Header, fields: dict[str, Any]) -> None:
+        """Answer with a header, and other fields in :attr:`form`, which need no conversion."""
 
     @abstractmethod
     def answer_document(self, document: Document) -> None:

@@ -16,7 +16,7 @@ from ..v2.convert import dumps
 from . import convert
 from .convert import V3Error
 from .encoding import BadMessage, body, documents, each_document, lean, line, read
-from .exchange import GRPC_TYPE, Document, Exchange, Message
+from .exchange import GRPC_TYPE, Document, Exchange, Header, Message
 from .messages import BY_PATH, STREAMS, Method
 from .request import ALIASES, V3Request
 from .splitter import Splitter
@@ -135,8 +135,8 @@ class JsonExchange(Exchange):
     def hold(self, waits: bool) -> None:
         self._request.hold(waits)
 
-    def answer(self, fields: dict[str, Any]) -> None:
-        self.answer_document(fields)
+    def answer(self, header: Header, fields: dict[str, Any]) -> None:
+        self.answer_document({"header": header.document(), **fields})
 
     def answer_document(self, document: Document) -> None:
         self._request.answer(200, body(document), headers=self._headers)
