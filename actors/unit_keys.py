@@ -11,23 +11,31 @@ class UnitKeys:
     def __init__(self) -> None:
         self._keys: dict[str, str | dict[str, None]] = {}
 
-    def add(self, unit: str, machine: str) -> None:
-        """Add the key of a unit on a machine."""
-        known = self._keys.setdefault(unit, machine)
-        if isinstance(known, dict):
-            known[machine] = None
-        elif known != machine:
-            self._keys[unit] = {known: None, machine: None}
-
-    def remove(self, unit: str, machine: str) -> None:
-        """Remove a key; unknown ones are ignored."""
+    def add(self, unit: str, machine: str) -> bool:
+        """Add the key of a unit on a machine; returns whether it is new."""
         known = self._keys.get(unit)
-        if isinstance(known, dict):
-            known.pop(machine, None)
+        if known is None:
+            self._keys[unit] = machine
+        elif isinstance(known, dict) and machine not in known:
+            known[machine] = None
+        elif isinstance(known, str) and known != machine:
+            self._keys[unit] = {known: None, machine: None}
+        else:
+            return False
+        return True
+
+    def remove(self, unit: str, machine: str) -> bool:
+        """Remove a key; returns whether it was known."""
+        known = self._keys.get(unit)
+        if isinstance(known, dict) and machine in known:
+            del known[machine]
             if len(known) == 1:
                 self._keys[unit] = next(iter(known))
         elif known == machine:
             del self._keys[unit]
+        else:
+            return False
+        return True
 
     def of(self, unit: str) -> tuple[str, ...]:
         """The machines of a unit, in the order in which they were added."""

@@ -20,7 +20,7 @@ from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..operator.pace import Pace
 from ..ports import Ports
-from ..replica.window import scan
+from ..replica.window import scan_items
 
 #: Seconds before a failed write is repeated.
 RETRY_S = 0.5
@@ -50,7 +50,7 @@ class RouteKeeper(LeaderActor):
         self._by_unit: dict[str, list[Claim]] = {}
         self._by_route: dict[str, set[Claim]] = {}
         self._created: dict[str, int] = {}  # the revision that created each unit with a claim
-        self._unread: Iterator[bytes] | None = None  # units that were not searched for claims yet
+        self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
         self._units: set[str] = set()  # that have changed
         self._routes: set[str] = set()  # whose records may be wrong
         self._is_stale = True  # everything must be compared
@@ -94,15 +94,15 @@ class RouteKeeper(LeaderActor):
         self._is_working = False
 
     def _note_all(self) -> None:
-        self._is_stale, self._unread = False, scan(self.items(UNITS))
+        self._is_stale, self._unread = False, scan_items(self.items(UNITS))
         self._units = set(self._by_unit)
         self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
 
-    def _search(self, unread: Iterator[bytes]) -> None:
+    def _search(self, unread: Iterator[tuple[bytes, Item]]) -> None:
         """Look for claims in the next units."""
-        keys, items, mark = list(islice(unread, TURN_KEYS)), self.items(UNITS), MARK.encode()
-        self._units.update(name_in(UNITS, key) for key in keys if (item := items.get(key)) and mark in item.value)
-        if len(keys) < TURN_KEYS:
+        some, mark = list(islice(unread, TURN_KEYS)), MARK.encode()
+        self._units.update(name_in(UNITS, key) for key, item in some if mark in item.value)
+        if len(some) < TURN_KEYS:
             self._unread = None
 
     def _read(self, unit: str) -> int:

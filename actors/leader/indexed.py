@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Iterator, Mapping
-from itertools import islice
 from typing import Any
 
 from brain.store import Item
-from fleet.records import PLACES, STATES, UNITS, key_of, name_in, names_in
+from fleet.records import PLACES, STATES, UNITS, key_of, name_in
 
 from ..ports import Ports
-from ..replica.window import scan
-from ..unit_keys import UnitKeys
+from ..record_index import RecordIndex
 from .leader_actor import LeaderActor
 from .stored_units import StoredUnits
 
 #: Keys that are indexed in one turn.
-TURN_KEYS = 2_000
+TURN_KEYS = 500
 
 
 class IndexedActor(LeaderActor):
@@ -26,8 +24,7 @@ class IndexedActor(LeaderActor):
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
         self.stored = StoredUnits({})
-        self._machines: dict[bytes, UnitKeys] = {}  # of placements and states
-        self._unread: dict[bytes, Iterator[bytes]] = {}
+        self._indexes: dict[bytes, RecordIndex] = {}  # of placements and states
         self._is_reading = False
 
     def on_lead(self) -> None:
@@ -41,9 +38,8 @@ class IndexedActor(LeaderActor):
             self._drop_unused()
 
     def _drop_unused(self) -> None:
-        for prefix in self._machines.keys() - self._pictures.keys():
-            del self._machines[prefix]
-            self._unread.pop(prefix, None)
+        for prefix in self._indexes.keys() - self._pictures.keys():
+            del self._indexes[prefix]
         if UNITS not in self._pictures:
             self.stored = StoredUnits({})
 
@@ -51,20 +47,13 @@ class IndexedActor(LeaderActor):
         if prefix == UNITS:
             self.stored = StoredUnits(items)
         elif prefix in (PLACES, STATES):
-            self._machines[prefix], self._unread[prefix] = UnitKeys(), scan(items)
+            self._indexes[prefix] = RecordIndex(prefix, items)
         if not self._is_reading:
             self._read_more()
 
     def _read_more(self) -> None:
-        for prefix, unread in list(self._unread.items()):
-            keys, items = list(islice(unread, TURN_KEYS)), self.items(prefix)
-            for key in keys:
-                if key in items:
-                    machine, unit = names_in(prefix, key)
-                    self._machines[prefix].add(unit, machine)
-            if len(keys) < TURN_KEYS:
-                del self._unread[prefix]
-        self._is_reading = not self.stored.read_more(TURN_KEYS) or bool(self._unread)
+        are_read = [index.read_more(TURN_KEYS) for index in self._indexes.values()]
+        self._is_reading = not self.stored.read_more(TURN_KEYS) or not all(are_read)
         if self._is_reading:
             self.after(0, self._read_more)
         else:
@@ -80,10 +69,9 @@ class IndexedActor(LeaderActor):
         if key.startswith(UNITS):
             self.stored.update(name_in(UNITS, key), item)
         elif (item is None) != (before is None):
-            for prefix, machines in self._machines.items():
+            for prefix, index in self._indexes.items():
                 if key.startswith(prefix):
-                    machine, unit = names_in(prefix, key)
-                    (machines.add if item is not None else machines.remove)(unit, machine)
+                    index.update(key, item is not None)
         self.on_indexed(key, item)
 
     @abstractmethod
@@ -92,11 +80,11 @@ class IndexedActor(LeaderActor):
 
     def units_with(self, prefix: bytes) -> Iterator[str]:
         """The units that have a placement, or a state."""
-        return iter(self._machines.get(prefix, ()))
+        return self._indexes[prefix].units() if prefix in self._indexes else iter(())
 
     def machines_of(self, prefix: bytes, unit: str) -> list[str]:
         """The machines on which a unit has a placement, or a state."""
-        return sorted(self._machines[prefix].of(unit)) if prefix in self._machines else []
+        return sorted(self._indexes[prefix].machines(unit)) if prefix in self._indexes else []
 
     def items_of(self, prefix: bytes, unit: str) -> dict[str, Item]:
         """The placements or states of a unit, by machine."""

@@ -37,7 +37,7 @@ from fleet.records import (
 )
 from fleet.scheduling.backlog import Backlog
 from fleet.version import KEEPS_VOLUMES, older_voters
-from kernel.actor import handles
+from kernel.actor import Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
@@ -102,13 +102,14 @@ class Scheduler(LeaderActor):
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
-        self._armed = False
+        self._next: Timer | None = None  # the next pass; it is kept while that pass asks for silent machines
         self._view: View | None = None
         self._is_reading = False  # the view is not complete yet
         self._is_view_new = False  # no pass of this term has used it
         self._losses = Losses()
         self._due = Backlog()
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
+        self._final: set[str] = set()  # those that need no check, unless something else changes first
         self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
         self._waiting: set[str] = set()  # units to examine again after a delay
         self._is_pending = False  # another pass is due after a delay
@@ -156,6 +157,7 @@ class Scheduler(LeaderActor):
         """Forget another term's losses and moves."""
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
         self._due, self._waiting, self._just_placed = Backlog(), set(), set()
+        self._final = set()
         self._unconfirmed.clear()
         self._is_view_new = True
 
@@ -184,13 +186,25 @@ class Scheduler(LeaderActor):
             self._machines_changed = self._room_changed = True
         elif key.startswith(VOLUME_OPERATIONS) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
-        if item is not None and key.startswith(PLACES):
+        is_own = self._is_own(key, item, touched)
+        if self._final and not is_own and not (before is None and key.startswith(UNITS)):
+            self._final = set()
+        is_placed = item is not None and key.startswith(PLACES)
+        if is_placed and before is None:
+            self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
+        if is_placed or is_own:
             self._just_placed.update(touched)
-            if before is None:
-                self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
         else:
             self._due.add(touched)
         self._arm()
+
+    def _is_own(self, key: bytes, item: Item | None, units: set[str]) -> bool:
+        """Whether a change is a part of a final placement of the last pass."""
+        if self._view is None or not units <= self._final:
+            return False
+        if item is None:
+            return key.startswith(PLACES) and names_in(PLACES, key)[0] not in self._view.alive
+        return key.startswith((PLACES, MOVES))
 
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
@@ -210,16 +224,21 @@ class Scheduler(LeaderActor):
             self._arm()
 
     def _arm(self) -> None:
-        if not self._armed:
-            self._armed = True
-            self.after(DEBOUNCE_S, self._pass)
+        if self._next is None:
+            self._next = self.after(DEBOUNCE_S, self._pass)
+
+    def _hurry(self) -> None:
+        """Begin the next pass at once: there is no need to collect changes."""
+        if self._next is not None:
+            self._next.cancel()
+        self._next = self.after(0, self._pass)
 
     # -- one pass ------------------------------------------------------------------------
 
     async def _pass(self) -> None:
         """Decide and write; soon after a loss, only once it is known which other machines are silent."""
         if not self.active:
-            self._armed = False
+            self._next = None
             if self._view is not None:
                 self._view.begin(self._ports.clock.wall())
             return
@@ -231,10 +250,10 @@ class Scheduler(LeaderActor):
                 try:
                     silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
                 except Exception:  # the Raft peer is restarting, or is no longer the leader
-                    self._armed = False
+                    self._next = None
                     self._arm()
                     return
-        self._armed = False
+        self._next = None
         if was_ready and self._is_ready() and not self._is_ahead():
             await self._write(self._decide(silent))
         elif self._is_ready():
@@ -306,7 +325,7 @@ class Scheduler(LeaderActor):
             if unit not in view.units:
                 self._recovering.pop(unit, None)
                 self._upheld.pop(unit, None)
-        placed, self._just_placed = self._just_placed, set()
+        placed, self._just_placed = self._just_placed - self._final, set()
         return sorted(view.involved.union(units, placed, view.followers))
 
     def _unplaced_again(self, view: View) -> list[str]:
@@ -331,6 +350,7 @@ class Scheduler(LeaderActor):
 
     def _keep_results(self, turn: Pass) -> None:
         """Keep what later passes and the metrics need."""
+        self._final = turn.final
         self._waiting |= turn.waiting
         self._is_pending = turn.is_pending
         self._is_draining = bool(turn.view.draining)
@@ -359,6 +379,7 @@ class Scheduler(LeaderActor):
             except NotWritten as error:
                 logger.info("placements were not written: %s", error)
                 pause = WRITE_RETRY_S
+            self._final = set()
             self._due.add(turn.units)
             self._machines_changed = self._room_changed = True
             if pause:
@@ -366,5 +387,7 @@ class Scheduler(LeaderActor):
             else:
                 self._arm()
             return
-        if rounds or self._due:
+        if rounds and self._due.has_queued:
+            self._hurry()
+        elif rounds or self._due:
             self._arm()

@@ -21,7 +21,7 @@ from fleet.unitfile import names, parser
 from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
-from ..replica.window import Window, scan
+from ..replica.window import Window, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
@@ -94,7 +94,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def __init__(self, items: Mapping[bytes, Item]) -> None:
         self._items = items
-        self._unread: Iterator[bytes] | None = scan(items)  # keys that the next three sets do not cover yet
+        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(items)  # not yet in the next three sets
         self._timers: set[str] = set()
         self._aliased: set[str] = set()  # units whose files may have aliases
         self._related: set[str] = set()  # units whose files may name others
@@ -107,10 +107,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
         """Index so many more units, by default all; returns whether all are.  Otherwise the first use reads them."""
         if self._unread is not None:
             some = list(islice(self._unread, keys))
-            for key in some:
-                item = self._items.get(key)
-                if item is not None and (key.endswith(b".timer") or _may_relate(item.value) or _has_alias(item.value)):
-                    self._index(name_in(UNITS, key), item)
+            for key, item in some:
+                if key.endswith(b".timer") or _may_relate(item.value) or _has_alias(item.value):
+                    self._index(name_in(UNITS, key), self._items.get(key))  # it may have changed since
             if keys is None or len(some) < keys:
                 self._unread = None
         return self._unread is None

@@ -59,6 +59,8 @@ AVOIDED_POLL_S = 1.0
 STATES_MAX = 10_000
 #: What a large view reads gradually, in this order.
 _GRADUAL = (UNITS, PLACES, STATES, MOVES)
+#: Where the names of all units are found, including destroyed ones.
+_NAMING = (REACTED, MOVES, DONE, UNITS)
 
 
 def _mark(units: set[str], unit: str, belongs: bool) -> None:
@@ -533,7 +535,7 @@ class View:
 
     def all_names(self) -> Iterator[str]:
         """The units, and those of which other records are left; the result may be read over many passes."""
-        for prefix in (*BESIDE_UNITS, UNITS):
+        for prefix in _NAMING:
             for key in scan(self._items(prefix)):
                 yield name_in(prefix, key)
 

@@ -7,11 +7,14 @@ Nothing is read or written while the cluster has no private network.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
+from itertools import islice
 from typing import ClassVar
 
 from brain import commands
 from brain.commands import Operation
+from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet.network import services
 from fleet.network.attachments import needs_bridge
@@ -35,7 +38,7 @@ from ..leader.indexed import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..ports import Ports
-from ..replica.window import scan
+from ..replica.window import scan_items
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32
@@ -54,8 +57,8 @@ class ServiceRecords(LeaderActor):
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
         self._claims = Claims()
-        self._all: Iterator[bytes] = iter(())  # keys of units that were not read in this term
-        self._unread: set[bytes] = set()  # of those that have changed
+        self._all: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched in this term
+        self._unread: set[bytes] = set()  # keys of units
         self._names: set[str] = set()  # whose records may be out of date
         self._aliases: set[Alias] = set()
         self._homeless: set[str] = set()  # names for which the range has no address
@@ -64,14 +67,14 @@ class ServiceRecords(LeaderActor):
     def on_lead(self) -> None:
         """Only the leader knows whether the range is full."""
         self.system.problems.clear(_PROBLEM)
-        self._all = iter(())
+        self._all = None
 
     def on_mirror_ready(self) -> None:
         """Check every record."""
         for prefix in (UNITS, SERVICES, ADDRESSES, ALIASES):
             self.follow(prefix, CONFIG in self.items(CONFIG))
         self._claims, self._homeless = Claims(), set()
-        self._all, self._unread = scan(self.items(UNITS)), set()
+        self._all, self._unread = scan_items(self.items(UNITS)), set()
         self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
         self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
         self._schedule(0.0)
@@ -101,22 +104,23 @@ class ServiceRecords(LeaderActor):
 
     def _read_files(self) -> bool:
         """Read the files of one turn; returns whether none is left."""
+        if self._all is not None and len(self._unread) < BATCH_MAX:
+            some = list(islice(self._all, TURN_KEYS))
+            self._unread.update(key for key, item in some if _may_serve(item.value))
+            if len(some) < TURN_KEYS:
+                self._all = None
         parsed = 0
-        for _ in range(TURN_KEYS):
-            key = self._unread.pop() if self._unread else next(self._all, None)
-            if key is None:
-                return True
+        while self._unread and parsed < BATCH_MAX:
+            key = self._unread.pop()
             unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
             claim = None
-            if item is not None and services.MAY_SERVE.search(item.value):
+            if item is not None and _may_serve(item.value):
                 parsed += 1
                 claim = _claim(unit, unit_record(item.value).content)
             names, aliases = self._claims.replace(unit, claim)
             self._names |= names
             self._aliases |= aliases
-            if parsed == BATCH_MAX:
-                break
-        return False
+        return self._all is None and not self._unread
 
     async def _write_records(self) -> bool:
         """False if they must be tried again."""
@@ -179,6 +183,11 @@ class ServiceRecords(LeaderActor):
     def _report(self) -> None:
         text = "service range full: some services have no address and no name; destroy units that are no longer needed"
         self.system.problems.report(_PROBLEM, text if self._homeless else "")
+
+
+@lru_cache(SHARED_MAX)
+def _may_serve(value: bytes) -> bool:
+    return services.MAY_SERVE.search(value) is not None
 
 
 def _claim(unit: str, content: str) -> Claim | None:

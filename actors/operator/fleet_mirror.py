@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -48,10 +47,10 @@ from ..figures.collector import COLLECTOR
 from ..leader.inventory import orders, placements
 from ..leader.stored_units import StoredUnits, unit_record
 from ..machine import LEASE_S
+from ..record_index import RecordIndex
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ..replica.window import scan
 from ..store_client import Mirror, ReplicaMirror, StoreClient
-from ..unit_keys import UnitKeys
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -78,8 +77,8 @@ RECORDS_MAX = 200_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
-#: Units that are indexed in one turn.
-TURN_UNITS = 2_000
+#: Keys of each kind that are indexed in one turn.
+TURN_KEYS = 500
 #: Seconds that a command waits for the mirrors of a host that has just started.
 MIRRORS_WAIT_S = 2.0
 
@@ -115,8 +114,8 @@ class FleetMirror:
         self._actor = actor
         self._clock = clock
         self._mirrors: dict[bytes, Mirror | ReplicaMirror] = {}
-        self._by_unit = {PLACES: UnitKeys(), STATES: UnitKeys()}
-        self._on_machine = {PLACES: Counter[str](), STATES: Counter[str]()}  # the number of keys
+        self._by_unit = {prefix: RecordIndex(prefix, {}) for prefix in (PLACES, STATES)}
+        self._is_reading = False  # the indexes of units, placements and states are incomplete
         self._stored = StoredUnits({})
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
         self._indexes: dict[object, Index] = {}
@@ -132,24 +131,26 @@ class FleetMirror:
 
     def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
         if prefix in self._by_unit:
-            self._by_unit[prefix], self._on_machine[prefix] = UnitKeys(), Counter()
-            for key in items:
-                self._index(prefix, key, True)
+            self._by_unit[prefix] = RecordIndex(prefix, items)
         if prefix == UNITS:
             self._stored = StoredUnits(items)
-            self._read_units()
         for index in self._indexes.values():
             index.reset()
-        self._plan_check()
+        if not self._is_reading:
+            self._read_more()
 
-    def _read_units(self) -> None:
-        """Index the units in short turns, so that the first command need not."""
-        if not self._stored.read_more(TURN_UNITS):
-            self._actor.after(0, self._read_units)
+    def _read_more(self) -> None:
+        """Index the records in short turns, so that no command has to."""
+        are_read = [index.read_more(TURN_KEYS) for index in self._by_unit.values()]
+        self._is_reading = not self._stored.read_more(TURN_KEYS) or not all(are_read)
+        if self._is_reading:
+            self._actor.after(0, self._read_more)
+        else:
+            self._plan_check()
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
-        if (item is None) != (before is None):
-            self._index(prefix, key, item is not None)
+        if (item is None) != (before is None) and prefix in self._by_unit:
+            self._by_unit[prefix].update(key, item is not None)
         if before is not None:
             self._records.pop(key, None)
         if prefix == UNITS:
@@ -163,15 +164,6 @@ class FleetMirror:
         if kind not in self._indexes:
             self._indexes[kind] = kind(self)
         return cast("X", self._indexes[kind])
-
-    def _index(self, prefix: bytes, key: bytes, exists: bool) -> None:
-        """Keep the machines of a unit together: listings ask about each of thousands of units."""
-        if prefix in self._by_unit:
-            (machine, unit), keys, counts = names_in(prefix, key), self._by_unit[prefix], self._on_machine[prefix]
-            (keys.add if exists else keys.remove)(unit, machine)
-            counts[machine] += 1 if exists else -1
-            if not counts[machine]:
-                del counts[machine]
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -246,7 +238,7 @@ class FleetMirror:
         """Wait until every mirror has been read; an unread one looks like an empty fleet."""
 
         def all_ready() -> bool | None:
-            return all(mirror.ready for mirror in self._mirrors.values()) or None
+            return (not self._is_reading and all(mirror.ready for mirror in self._mirrors.values())) or None
 
         if all_ready():
             return
@@ -328,7 +320,7 @@ class FleetMirror:
 
     def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
         items, found = self.items(prefix), {}
-        for machine in (on,) if on else self._by_unit[prefix].of(unit):
+        for machine in (on,) if on else self._by_unit[prefix].machines(unit):
             key = key_of(prefix, machine, unit)
             item = items.get(key)
             if item is not None:
@@ -341,16 +333,16 @@ class FleetMirror:
 
     def has_state(self, unit: str) -> bool:
         """Whether a unit has a state on any machine."""
-        return bool(self._by_unit[STATES].of(unit))
+        return bool(self._by_unit[STATES].machines(unit))
 
     def machines_of(self, unit: str) -> list[str]:
         """The machines that one unit is placed on."""
-        return list(self._by_unit[PLACES].of(unit))
+        return list(self._by_unit[PLACES].machines(unit))
 
     def machines_by_unit(self) -> dict[str, list[str]]:
         """The machines that each unit is placed on."""
-        machines = self._by_unit[PLACES]
-        return {unit: list(machines.of(unit)) for unit in machines}
+        places = self._by_unit[PLACES]
+        return {unit: list(places.machines(unit)) for unit in places.units()}
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine; ``on``: only on that machine."""
@@ -358,15 +350,15 @@ class FleetMirror:
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""
-        return [machine for machines in self._by_unit.values() for machine in machines.of(unit)]
+        return [machine for index in self._by_unit.values() for machine in index.machines(unit)]
 
     def count_placed(self, machine: str) -> int:
         """The number of units that are placed on a machine."""
-        return self._on_machine[PLACES][machine]
+        return self._by_unit[PLACES].count(machine)
 
     def has_units(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, or still stopping there."""
-        return any(counts[machine] for counts in self._on_machine.values())
+        return any(index.count(machine) for index in self._by_unit.values())
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""

@@ -6,7 +6,7 @@ that the change has replaced: the actor sees exactly what a copy would show.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import ItemsView, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -86,15 +86,42 @@ class Window(Mapping[bytes, Item]):
             yield from keys
             first = after
 
+    def items(self) -> ItemsView[bytes, Item]:
+        """The keys with their items."""
+        return _Pairs(self)
+
+    def pairs(self) -> Iterator[tuple[bytes, Item]]:
+        """The keys with their items, in order.  The store may change meanwhile: see :func:`scan_items`."""
+        first = self._prefix
+        while first != self._end:
+            page = list(islice(self._live.pairs(first, self._end), PAGE_KEYS))
+            after = page[-1][0] + b"\0" if len(page) == PAGE_KEYS else self._end
+            if changed := {key: item for key, item in self._behind.items() if first <= key < after}:
+                page = [(key, item) for key, item in sorted({**dict(page), **changed}.items()) if item is not None]
+            yield from page
+            first = after
+
+
+class _Pairs(ItemsView[bytes, Item]):
+    """The items of a window, read in order: looking up each key of a packed store takes several times as long."""
+
+    _mapping: Window
+
+    def __iter__(self) -> Iterator[tuple[bytes, Item]]:
+        return self._mapping.pairs()
+
 
 def scan(items: Mapping[bytes, Item], prefix: bytes = b"") -> Iterator[bytes]:
     """The keys of a mirror, or those with a longer prefix, for a caller that reads them over several turns.
 
     Every key that exists all the time comes once.  One that is created or deleted meanwhile may come or not.
     """
-    keys: Iterable[bytes]
     if isinstance(items, Window):
-        keys = items.keys_below(prefix) if prefix else items
+        yield from items.keys_below(prefix) if prefix else items
     else:
-        keys = [key for key in items if key.startswith(prefix)]
-    yield from keys
+        yield from [key for key in items if key.startswith(prefix)]
+
+
+def scan_items(items: Mapping[bytes, Item]) -> Iterator[tuple[bytes, Item]]:
+    """As :func:`scan`, with the items; one that changes meanwhile may come in an earlier version."""
+    yield from items.pairs() if isinstance(items, Window) else list(items.items())

@@ -15,7 +15,12 @@ class Backlog:
         self._ranked: dict[int, dict[str, None]] = {}  # by priority
 
     def __bool__(self) -> bool:
-        return bool(self._new or self._ranked or self._idle is not None)
+        return self.has_queued or self._idle is not None
+
+    @property
+    def has_queued(self) -> bool:
+        """Whether any but idle units wait."""
+        return bool(self._new or self._ranked)
 
     def __contains__(self, unit: str) -> bool:
         return unit in self._new or any(unit in units for units in self._ranked.values())

@@ -32,7 +32,7 @@ BRAKE_SHARE = 0.5
 #: A unit may displace others whose Priority= is lower by at least this much.
 PREEMPT_BY = 10
 #: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
-SERIES_FROM, SERIES_MAX = 1_000, 20
+SERIES_FROM, SERIES_MAX = 1_000, 25
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
 #: Why a machine takes no units except those whose data it has.
@@ -486,13 +486,28 @@ def choose(spec: UnitSpec, state: Placements) -> Choice:
 class Series:
     """Chooses one machine for several instances of a template in a row, so that it can start them together.
 
-    If n instances wait for m machines, the one with the fewest units gets at least n // m of them anyway.
+    Single choices would raise the machines with the fewest units to a common level anyway.
     """
 
     def __init__(self, state: Placements) -> None:
         self._state = state
         self._template = self._machine = ""
         self._left = 0
+        self._counts: list[tuple[int, int]] = []  # (units, machines that had so many at the first choice), ascending
+        self._levels: dict[str, int] = {}  # by template
+
+    def _level(self, waiting: int) -> int:
+        """The number of units that every machine has at least, once so many more are placed."""
+        if not self._counts:
+            state = self._state
+            self._counts = sorted(Counter([len(state.on.get(machine, ())) for machine in state.machines]).items())
+        level, below, total = 0, 0, waiting
+        for units, machines in self._counts:
+            if below and units >= level:
+                break
+            below, total = below + machines, total + units * machines
+            level = total // below
+        return level
 
     def choose(self, spec: UnitSpec, waiting: int) -> Choice:
         """Choose the machine for one of ``waiting`` instances."""
@@ -507,7 +522,9 @@ class Series:
         choice = choose(spec, state)
         if choice.machine:
             self._template, self._machine = template, choice.machine
-            self._left = min(waiting // len(state.machines), SERIES_MAX) - 1
+            if template not in self._levels:
+                self._levels[template] = self._level(waiting)
+            self._left = min(self._levels[template] - len(state.on.get(choice.machine, ())), SERIES_MAX) - 1
         return choice
 
 

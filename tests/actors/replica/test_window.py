@@ -16,6 +16,8 @@ from brain.store import Store, prefix_end
 from brain.watch import part_of
 from fleet.records import UNITS
 
+from ...brain.fleets import pack
+
 KEYS = [UNITS + b"%c@%d" % (name, number) for name in b"ab" for number in range(6)]
 OUTSIDE = [UNITS[:-1], prefix_end(UNITS)]
 
@@ -56,20 +58,25 @@ def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(windows, "PAGE_KEYS", 2)
 
 
-def test_a_window_shows_only_the_changes_that_were_taken() -> None:
+@pytest.mark.parametrize("is_packed", [False, True])
+def test_a_window_shows_only_the_changes_that_were_taken(is_packed: bool) -> None:
     owner = Lagging(1)
     window, copy = owner.window, owner.copy
-    for _ in range(600):
+    for _ in range(300):
         if owner.queued and owner.rng.random() < 0.6:
             owner.take()
         else:
             owner.write(KEYS + OUTSIDE)
-        assert list(window.items()) == sorted(copy.items()) and len(window) == len(copy)
+        if is_packed:
+            pack(owner.store)
+        assert (
+            list(window.items()) == sorted(copy.items()) and len(window) == len(copy) and list(window) == sorted(copy)
+        )
         assert all((key in window, window.get(key)) == (key in copy, copy.get(key)) for key in KEYS + OUTSIDE)
         assert list(scan(window, UNITS + b"b@")) == sorted(scan(copy, UNITS + b"b@"))
     while owner.queued:
         owner.take()
-    assert not window._behind
+    assert not window._behind and bool(owner.store.live.sets.count) is is_packed
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -11,6 +11,7 @@ from actors.leader import scheduler
 from actors.leader.scheduler import Scheduler
 from actors.leader.view import View, spec_of
 from fleet.records import STATES
+from kernel.actor import Actor
 from kernel.sim import Faults, World
 
 from ..fleet import FleetFailure, play
@@ -123,6 +124,7 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As a voter of a large fleet reads it after its start, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
+    monkeypatch.setattr(Scheduler, "sleep", lambda self, seconds: Actor.sleep(self, seconds or 0.02))
     original, waits = Scheduler.on_change, []
 
     def on_change(self: Scheduler, *change: Any) -> None:

@@ -13,7 +13,7 @@ from actors.leader.scheduler import Scheduler
 from actors.replica import window
 from actors.replica.messages import TransferLeadership
 from actors.replica.window import Window
-from fleet.records import PLACES, PlaceRecord, key_of
+from fleet.records import MOVES, PLACES, PlaceRecord, key_of
 from kernel.sim import Faults, World
 
 from ..fleet import FleetMachine
@@ -130,3 +130,25 @@ def test_a_leader_that_trusts_its_standby_view_is_detected(monkeypatch: pytest.M
 
     monkeypatch.setattr(LeaderActor, "_catch_up", trusting)
     assert any(early_decisions(monkeypatch))
+
+
+def test_a_placement_is_checked_if_its_machine_changes_while_it_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = Scheduler._write
+
+    async def late(self: Scheduler, turn: Any) -> None:
+        if turn.final:
+            self._writing = True
+            await self.sleep(1.0)
+        await original(self, turn)
+
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.fleet.do("machine.metadata", machine="m2", metadata={"zone": "a"})
+        stage.put(web="[X-Fleet]\nMachineMetadata=zone=a")
+        monkeypatch.setattr(Scheduler, "_write", late)
+        stage.do("unit.start", "web", no_block=True)
+        world.run(0.3)
+        stage.fleet.do("machine.metadata", machine="m2", metadata={"zone": "b"})
+        world.run(3)
+        live = stage.fleet.machines[0].host.raft.view.store.live
+        assert key_of(MOVES, "web.service") in live and key_of(PLACES, "m2", "web.service") not in live
