@@ -20,6 +20,7 @@ from rich.console import Console
 from bench import (
     actors,
     alone,
+    churn,
     containers,
     crowd,
     dicts,
@@ -96,6 +97,7 @@ WORKS: dict[str, Work] = {
     "failover": failover.failover,
     "lost": losses.lost,
     "crowd": crowd.crowd,
+    "churn": churn.churn,
     "hollow": hollow_rows.fleets,
 }
 #: The headline figures of docs/performance.md.
@@ -103,7 +105,7 @@ GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostil
 #: The hollow fleet that ``--goals`` adds to the usual ones, unless it is quick.
 GOALS_FLEET = (5_000, 1_000_000)
 #: Seconds after which the whole command gives up, whatever hangs.
-_LIMIT_S = {True: 1500, False: 10800}
+_LIMIT_S = {True: 1500, False: 18000}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
 

@@ -62,16 +62,19 @@ class Effort:
     hollow: tuple[tuple[int, int], ...]  # machines and units of hollow fleets
     traffic: Traffic
     deployments: int  # interleaved turns of each kind of first deployment
+    churn: int  # units that are started and destroyed
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
-_FLEETS, _FLEET = ((1_000, 10_000), (1_000, 100_000), (5_000, 100_000)), ((100, 1_000),)
+_FLEETS, _FLEET = ((5_000, 1_000_000),), ((100, 1_000),)
 FULL = Effort(
-    5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, _FLEETS, _TRAFFIC, 3
-)
+    5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, _FLEETS, _TRAFFIC, 3,
+    churn=1_000_000,
+)  # fmt: skip
 QUICK = Effort(
-    5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1
-)
+    5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
+    churn=8_000,
+)  # fmt: skip
 
 
 class Lab:
