@@ -102,8 +102,6 @@ WORKS: dict[str, Work] = {
 }
 #: The headline figures of docs/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
-#: The hollow fleet that ``--goals`` adds to the usual ones, unless it is quick.
-GOALS_FLEET = (5_000, 1_000_000)
 #: Seconds after which the whole command gives up, whatever hangs.
 _LIMIT_S = {True: 1500, False: 18000}
 #: Seconds more for each hollow fleet that is asked for.
@@ -173,9 +171,8 @@ def main() -> int:
     signal.signal(signal.SIGALRM, _out_of_time)
     signal.signal(signal.SIGTERM, _ended)
     effort = QUICK if arguments.quick else FULL
-    added = (GOALS_FLEET,) if arguments.goals and not arguments.quick else ()
-    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow + added)
-    signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow or added))
+    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow)
+    signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:
