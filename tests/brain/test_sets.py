@@ -41,6 +41,11 @@ class Twins:
         self.plain, self.packed = Store(), Store()
         self._packing: Iterator[None] = iter(())
         self.apply(commands.put(FORMAT, COMPACT))
+        self.apply(commands.lease_grant(1, 1_000))
+        for directory in self.DIRECTORIES[:4]:
+            keys = [directory + b"u@%d.service" % number for number in range(70)]
+            self.apply(commands.txn([], [commands.put_leased(key, b"text", int(STATES in key)) for key in keys]))
+        pack(self.packed)
 
     def apply(self, command: Command) -> None:
         outcomes = [store.apply(0, command) for store in (self.plain, self.packed)]
@@ -132,17 +137,16 @@ def check_counts(store: Store) -> None:
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 10))])
 def test_a_packed_store_behaves_like_one_that_is_not(seed: int) -> None:
-    twins, most = Twins(seed), 0
+    twins = Twins(seed)
+    assert twins.packed.live.sets.count == 280
     for step in range(1, 151):
         twins.change()
         twins.compare_reads()
-        most = max(most, twins.packed.live.sets.count)
         if step % 50 == 0:
             assert contents(twins.packed) == contents(twins.plain)
             check_counts(twins.packed)
             twins.reload(is_plain=step == 100)
             check_counts(twins.packed)
-    assert most > 50
 
 
 def test_a_command_that_fails_halfway_leaves_packed_keys_as_they_were() -> None:
