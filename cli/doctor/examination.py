@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Collection
+from contextlib import suppress
 
 import msgspec
 from msgspec.structs import replace
@@ -68,19 +69,22 @@ class Examination:
     def _ask_host(self) -> None:
         """Ask a host that knows the verb; during an upgrade, that may be another than the first."""
         first = self._session
-        first.client()
-        for endpoint in ["", *first.endpoints[1:]]:
-            session = ClientSession(first.context, endpoint, first.timeout) if endpoint else first
-            try:
-                report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
-            except _NO_ANSWER as error:
-                if session is first and not _is_too_old(error):
-                    raise
-            else:
-                self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
-                self._findings.add_report(report)
+        try:
+            self._ask(first)
+            return
+        except RemoteError as error:
+            if not _is_too_old(error):
+                raise
+        for endpoint in first.endpoints:
+            with suppress(*_NO_ANSWER):
+                self._ask(ClientSession(first.context, endpoint, first.timeout))
                 return
         self._ask_old_host()
+
+    def _ask(self, session: ClientSession) -> None:
+        report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
+        self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
+        self._findings.add_report(report)
 
     def _ask_old_host(self) -> None:
         """Check what its status tells."""

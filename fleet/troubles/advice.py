@@ -53,7 +53,7 @@ def of_quorum(voters: Voters) -> list[Problem]:
             problem,
             id=id_of(Kind.NO_QUORUM),
             severity=Severity.CRITICAL,
-            summary="the cluster has no quorum",
+            summary="the cluster has no quorum" + " that can write" * bool(unable),
             reason=reason if causes else "no leader is known",
         )
     if unable:

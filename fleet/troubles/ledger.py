@@ -26,10 +26,10 @@ class Ledger:
         self._by_kind: dict[Kind, dict[str, Entry]] = {kind: {} for kind in Kind}
         self._by_key: dict[bytes, tuple[Entry, ...]] = {}
 
-    def set(self, key: bytes, troubles: Sequence[Trouble], now: float | None) -> None:
-        """Replace the troubles that a record shows.  ``now``: the beginning of a new one that does not know its own."""
+    def set(self, key: bytes, troubles: Sequence[Trouble], changed_at: float | None) -> None:
+        """Replace the troubles that a record shows; a new one that does not know its beginning takes ``changed_at``."""
         before = self._by_key.pop(key, ())
-        entries = {trouble.id: self._entry(trouble, now) for trouble in troubles}
+        entries = {trouble.id: self._entry(trouble, changed_at) for trouble in troubles}
         for entry in entries.values():
             entry.keys[key] = None
         for entry in before:
@@ -40,10 +40,10 @@ class Ledger:
         if entries:
             self._by_key[key] = tuple(entries.values())
 
-    def _entry(self, trouble: Trouble, now: float | None) -> Entry:
+    def _entry(self, trouble: Trouble, changed_at: float | None) -> Entry:
         entries = self._by_kind[trouble.kind]
         if trouble.id not in entries:
-            entries[trouble.id] = Entry(trouble.id, trouble.kind, trouble.since or now)
+            entries[trouble.id] = Entry(trouble.id, trouble.kind, trouble.since or changed_at)
         return entries[trouble.id]
 
     def count(self, kind: Kind) -> int:

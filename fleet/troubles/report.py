@@ -140,7 +140,9 @@ class Findings:
         order = {check: rank for rank, check in enumerate(checks)}
         problems = [problem for problem in self._problems.values() if problem.check in order]
         problems.sort(key=lambda problem: (problem.severity is not Severity.CRITICAL, order[problem.check]))
-        gaps = sorted((gap for gap in self._gaps if gap.check in order), key=lambda gap: order[gap.check])
+        known = {*self._made, *(gap.check for gap in self._gaps)}
+        gaps = [*self._gaps, *(Gap(check, "the host that answers lacks it") for check in order if check not in known)]
+        gaps = sorted((gap for gap in gaps if gap.check in order), key=lambda gap: order[gap.check])
         outcomes = {check: self._made.get(check, Outcome.UNCHECKED) for check in order}
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}

@@ -9,6 +9,7 @@ import math
 
 from msgspec.structs import replace
 
+from fleet.figures.values import SAMPLE_S
 from fleet.records import MachineRecord
 from fleet.troubles import advice
 from fleet.troubles.report import Check, Findings, Report, as_problem, some
@@ -24,6 +25,8 @@ from ..verbs.trouble import ProbeArguments, TroublesArguments
 from .cluster import ClusterStatus, show_status
 from .troubles import list_troubles, low_disks
 
+#: Seconds to wait for the first figures of hosts that have just started, and between two looks.
+FIGURES_S, AGAIN_S = SAMPLE_S + 1.0, 0.5
 #: The versions whose hosts do not check themselves.
 _RETICENT = ("0.1.0", "0.2.0")
 #: The checks that rest on the stored records.
@@ -87,7 +90,13 @@ async def _check_machines(
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
         findings.skip(Check.MACHINES, f"{some(older)}: their version reports few of their problems")
-    low, unseen = await low_disks(call, troubles.troubles)
+    deadline = call.actor.now() + FIGURES_S
+    while True:
+        low, unseen = await low_disks(call, troubles.troubles)
+        due = (m for m in unseen if fleet.is_alive(m) and m in machines and machines[m].argosy not in _RETICENT)
+        if fleet.last_seen_s or call.actor.now() > deadline or not any(due):
+            break
+        await call.actor.sleep(AGAIN_S)
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
         findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current figures")

@@ -45,15 +45,16 @@ class TroubleIndex:
         self.ledger, self.examiner = Ledger(), Examiner(self._fleet)
         self._pass: Iterator[bytes] | None = None  # the rest of the first pass; None before it
         self._is_complete = False
-        self._changed: OrderedDict[bytes, None] = OrderedDict()  # keys whose consequences are to be found
-        self._due: OrderedDict[bytes, None] = OrderedDict()  # keys that are to be examined
+        #: keys whose consequences are to be found, and keys that are to be examined; each with the time of the change
+        self._changed: OrderedDict[bytes, float] = OrderedDict()
+        self._due: OrderedDict[bytes, float | None] = OrderedDict()
         self._alarms: list[tuple[float, bytes]] = []  # a heap
         self._alarm_at: dict[bytes, float] = {}
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Note that a mirrored key has changed."""
         if self._pass is not None and prefix in _FOLLOWED:
-            self._changed[key] = None
+            self._changed[key] = self._fleet.wall()
             if len(self._changed) > BACKLOG_MIN + 4 * len(self._fleet.items(UNITS)):
                 self.reset()
 
@@ -62,7 +63,7 @@ class TroubleIndex:
         before, self.examiner.told = self.examiner.told, told
         for machine in sorted(before.keys() | told.keys()):
             if before.get(machine) != told.get(machine):
-                self._due[key_of(MACHINES, machine)] = None
+                self._due.setdefault(key_of(MACHINES, machine), None)
 
     async def catch_up(self, turns: Turns, seconds: float) -> bool:
         """Wait until the ledger is up to date; if that takes longer, return False while the work goes on."""
@@ -89,16 +90,16 @@ class TroubleIndex:
             self._pass = self._all_keys()
         for _ in range(TURN_KEYS):
             if self._changed:
-                self._spread(self._changed.popitem(last=False)[0])
+                self._spread(*self._changed.popitem(last=False))
             elif self._due:
-                self._examine(self._due.popitem(last=False)[0], now)
+                self._examine(*self._due.popitem(last=False), now)
             elif self._alarms and self._alarms[0][0] <= now:
                 at, key = heapq.heappop(self._alarms)
                 if self._alarm_at.get(key) == at:
                     del self._alarm_at[key]
-                    self._examine(key, now)
+                    self._examine(key, at, now)
             elif (following := next(self._pass, None)) is not None:
-                self._examine(following, now)
+                self._examine(following, None, now)
             else:
                 self._is_complete = True
                 return False
@@ -111,32 +112,32 @@ class TroubleIndex:
         for key in list(self._fleet.items(PLACES)):
             yield STATES + key[len(PLACES) :]
 
-    def _spread(self, key: bytes) -> None:
+    def _spread(self, key: bytes, at: float) -> None:
         """Queue the keys whose troubles may depend on one that has changed."""
         if key.startswith((STATES, PLACES)):
             machine, unit = names_in(STATES if key.startswith(STATES) else PLACES, key)
             keep(self.examiner.expected, machine, unit, False)
-            self._due[key_of(STATES, machine, unit)] = self._due[key_of(UNITS, unit)] = None
+            self._due[key_of(STATES, machine, unit)] = self._due[key_of(UNITS, unit)] = at
         elif key.startswith((UNITS, DONE)):
             unit = key.rpartition(b"/")[2].decode()
-            self._queue_copies(unit)
-            self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = None
+            self._queue_copies(unit, at)
+            self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = at
         elif key.startswith((MACHINES, ALIVE, ORDERS)):
             machine = key.rpartition(b"/")[2].decode()
-            self._due[key_of(MACHINES, machine)] = None
-            self._due.update((key_of(UNITS, unit), None) for unit in self.examiner.expected.get(machine, ()))
+            self._due[key_of(MACHINES, machine)] = at
+            self._due.update((key_of(UNITS, unit), at) for unit in self.examiner.expected.get(machine, ()))
         else:
-            self._due[key] = None
+            self._due[key] = at
 
-    def _queue_copies(self, unit: str) -> None:
-        self._due.update((key_of(STATES, machine, unit), None) for machine in self._fleet.machines_of(unit))
+    def _queue_copies(self, unit: str, at: float | None) -> None:
+        self._due.update((key_of(STATES, machine, unit), at) for machine in self._fleet.machines_of(unit))
 
-    def _examine(self, key: bytes, now: float) -> None:
+    def _examine(self, key: bytes, changed_at: float | None, now: float) -> None:
         if key.endswith(b".timer") and key.startswith(UNITS):
             for service in self.examiner.note_timer(name_in(UNITS, key)):
-                self._queue_copies(service)
+                self._queue_copies(service, changed_at)
         troubles, until = self.examiner.examine(key, now)
-        self.ledger.set(key, troubles, now if self._is_complete else None)
+        self.ledger.set(key, troubles, changed_at if self._is_complete else None)
         if until is not None and (key not in self._alarm_at or until < self._alarm_at[key]):
             self._alarm_at[key] = until
             heapq.heappush(self._alarms, (until, key))

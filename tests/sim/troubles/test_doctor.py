@@ -96,7 +96,7 @@ def test_advice_is_for_services_and_volumes_in_use(stage: Stage) -> None:
 
 def test_the_private_network_is_unused_untested_or_broken() -> None:
     def examine() -> Report:
-        session: Any = SimpleNamespace(endpoints=["m1"], client=lambda: None, identity=lambda: None)
+        session: Any = SimpleNamespace(identity=lambda: None)
         session.try_call = lambda command: fleet.do(command.verb, **command.args)
         return Examination(session, [Check.PRIVATE_NETWORK]).run()
 

@@ -150,8 +150,10 @@ def test_lost_machines_full_disks_and_a_lost_quorum(world: World) -> None:
     stage.do("unit.start", "db")
     until(stage)
     stage.machine("a1").host.system.problems.report("disk", "disk full: /data has no space", cannot_write=True)
+    began = stage.machine("a1").wall()
+    world.run(3)  # nobody asks
     (full,) = until(stage, "disk-full/a1")
-    assert full.reason == "/data has no space"
+    assert (full.reason, full.since) == ("/data has no space", pytest.approx(began, abs=1))
     stage.machine("a1").host.system.problems.clear("disk")
     stage.machine("m3").crash()
     lost, waiting = until(stage, "machine-lost/m3", "unit-unplaced/db.service")
