@@ -47,7 +47,7 @@ class Examination:
         try:
             self._ask_host()
         except _NO_ANSWER as error:
-            self._skip_all("no host has answered")
+            self._findings.skip_rest("no host has answered")
             self._findings.add([_unreachable(self._session.endpoints, error)])
             checks = list(Check)  # to leave one out might hide this problem
         else:
@@ -56,6 +56,7 @@ class Examination:
             if Check.NOTIFICATIONS in checks:
                 self._check_notifications()
         self._check_context()
+        self._findings.skip_rest("the host that answers has an earlier version")
         return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
 
     def _check_context(self) -> None:
@@ -97,12 +98,7 @@ class Examination:
         self._findings.made(Check.QUORUM, advice.of_quorum(voters))
         self._findings.add(advice.of_authority(status.get("authority_end", 0.0), status["leader"], time.time()))
         self._findings.add([advice.older_cluster(version["version"], VERSION)])
-        self._skip_all(f"the hosts that answer have Argosy {version['version']}", but=Check.QUORUM)
-
-    def _skip_all(self, reason: str, but: Check | None = None) -> None:
-        for check in Check:
-            if check is not but:
-                self._findings.skip(check, reason)
+        self._findings.skip_rest(f"the hosts that answer have Argosy {version['version']}")
 
     def _check_notifications(self) -> None:
         check, findings = Check.NOTIFICATIONS, self._findings

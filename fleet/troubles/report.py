@@ -121,6 +121,11 @@ class Findings:
         """Note that a check, or a part of it, could not be made."""
         self._gaps[Gap(check, reason[:TEXT_CHARS_MAX])] = None
 
+    def skip_rest(self, reason: str) -> None:
+        """Give a reason to the checks that were neither made nor skipped."""
+        for check in set(Check).difference(self._made, [gap.check for gap in self._gaps]):
+            self.skip(check, reason)
+
     def add_troubles(self, troubles: Troubles) -> None:
         """Add the current troubles."""
         self.add(map(as_problem, troubles.troubles))
@@ -133,16 +138,14 @@ class Findings:
         """Add what a host has found."""
         self.add(report.problems)
         self._gaps |= dict.fromkeys(report.unchecked)
-        self._made |= report.checks
+        self._made |= {check: found for check, found in report.checks.items() if found is not Outcome.UNCHECKED}
 
     def report(self, cluster: str, checks: Iterable[Check] = Check) -> Report:
         """The report of some checks."""
         order = {check: rank for rank, check in enumerate(checks)}
         problems = [problem for problem in self._problems.values() if problem.check in order]
         problems.sort(key=lambda problem: (problem.severity is not Severity.CRITICAL, order[problem.check]))
-        known = {*self._made, *(gap.check for gap in self._gaps)}
-        gaps = [*self._gaps, *(Gap(check, "the host that answers lacks it") for check in order if check not in known)]
-        gaps = sorted((gap for gap in gaps if gap.check in order), key=lambda gap: order[gap.check])
+        gaps = sorted((gap for gap in self._gaps if gap.check in order), key=lambda gap: order[gap.check])
         outcomes = {check: self._made.get(check, Outcome.UNCHECKED) for check in order}
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}

@@ -168,4 +168,5 @@ def test_a_check_is_fine_only_if_all_of_it_was_made() -> None:
     findings.made(Check.QUORUM)
     findings.add_troubles(Troubles([], unchecked={Kind.UNIT_FAILED: "not yet"}))
     assert [check for check, outcome in findings.report("c").checks.items() if outcome is Outcome.OK] == [Check.QUORUM]
+    findings.skip_rest("too old")
     assert {gap.check for gap in findings.report("c").unchecked} == set(Check) - {Check.QUORUM}

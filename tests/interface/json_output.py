@@ -134,6 +134,7 @@ access log
 actor list
 events
 top --once
+! doctor --skip disks
 ingress enable
 unit submit shop.service
 unit start shop
