@@ -51,10 +51,10 @@ class Visit:
     def click(self, name: str, within: Locator | None = None) -> None:
         self._clicks += 1
         assert self._clicks <= CLICKS_MAX
-        (within or self.main).get_by_role("link", name=re.compile(name)).first.click()
+        (within or self.main).get_by_role("link", name=re.compile(name, re.IGNORECASE)).first.click()
 
     def sees(self, text: str) -> None:
-        expect(self.main.get_by_text(re.compile(text)).first).to_be_visible()
+        expect(self.main.get_by_text(re.compile(text, re.IGNORECASE)).first).to_be_visible()
 
     def is_at(self, title: str) -> None:
         expect(self.main.get_by_role("heading", level=1)).to_have_text(title)
