@@ -68,7 +68,8 @@ def troubled_cluster() -> Iterator[Cluster]:
     ]
     assert len(set(namespaces)) == 4, "run it with 'make pictures'"
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/lib"], check=True)
+    for private in ("/var/lib", "/run"):  # a host below /var/lib also listens at /run/argosy.sock
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", private], check=True)
     (folder := Path("/var/lib/argosy")).mkdir()
     with ExitStack() as stack:
         cluster = Cluster(folder, stack.enter_context(port_offset()))

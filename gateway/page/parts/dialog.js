@@ -2,7 +2,6 @@
 
 import { call, session } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { sentence } from "../core/format.js";
 import { refreshAll } from "../core/queries.js";
 import { redraw } from "../core/redraw.js";
 import { refusal } from "../core/rights.js";
@@ -62,7 +61,7 @@ function question(state) {
 function outcome({ result, error }) {
   if (result) return h("div", { class: "notice ok" }, icon("ok"), h("div", null, result));
   const doubt = UNCERTAIN.includes(error.code) && h("p", null, "It may have been done all the same: see the audit log or the events.");
-  return notice("bad", sentence(error.message), doubt);
+  return notice("bad", error.message, doubt);
 }
 
 export function actionDialog() {

@@ -42,6 +42,7 @@ function tile(section, title, query, describe) {
 }
 
 function share(counts, state, word = state) {
+  if (counts.unknown && !counts[state]) return { figure: "Unknown", counts };
   return { figure: count(counts[state] ?? 0), of: `of ${count(sum(Object.values(counts)) - (counts.completed ?? 0))} ${word}`, counts };
 }
 
