@@ -2,11 +2,14 @@
 
 import { h } from "../core/dom.js";
 import { sentence } from "../core/format.js";
+import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { ago, faint, joined, link, machineLink, NOTHING, unitLink } from "./layout.js";
 import { badge, toneOf } from "./states.js";
 
 const INSTANCES_SHOWN = 4;
+/** Listing backups runs restic on the volume's machine. */
+const BACKUPS_MS = 300000;
 
 const problems = (texts) => texts.filter(Boolean).map((text) => h("p", { class: "problem" }, sentence(text)));
 
@@ -31,6 +34,15 @@ export const CERTIFICATE_COLUMNS = [
   ["Renewal", (row) => ago(row.next_attempt_at ?? row.renew_at), "number wide"],
   ["Expires", (row) => ago(row.not_after), "number"],
 ];
+
+export const askBackups = (volume) => ask("volume.backups", { volume }, BACKUPS_MS);
+
+export function lastBackup({ volume }) {
+  const { value, error } = askBackups(volume);
+  if (error) return error.code === "missing" ? faint("not set up") : link(address("volumes", volume), "unknown");
+  if (!value) return faint("…");
+  return value.length ? link(address("volumes", volume), ago(value.at(-1).time)) : faint("none yet");
+}
 
 export const volumeKey = (row) => `${row.volume} ${row.machine}`;
 

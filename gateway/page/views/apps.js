@@ -15,7 +15,7 @@ import { graphs } from "../parts/graphs.js";
 import { faint, heading, link, loaded, panel, tabs, toolbar, unitLink } from "../parts/layout.js";
 import { APP_COLUMNS, byUrgency, serverListing, unitTable } from "../parts/listings.js";
 import { logViewer } from "../parts/logs.js";
-import { CERTIFICATE_COLUMNS, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { CERTIFICATE_COLUMNS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
 import { pastTrouble, troublesOf } from "../parts/troubles.js";
@@ -55,7 +55,7 @@ function resources({ app: name, instances }) {
     part("Certificates", certificates, certificates.value?.filter((row) => routes?.some(({ host }) => row.serves.includes(host))),
       (row) => row.certificate + row.name, CERTIFICATE_COLUMNS),
     part("Volumes", volumes, volumes.value?.filter((row) => row.volume.startsWith(`${name}.`) || row.units.some((unit) => units.has(unit))),
-      volumeKey, VOLUME_COLUMNS),
+      volumeKey, [...VOLUME_COLUMNS, may("volume.backups") && ["Last backup", lastBackup, "number"]]),
   ];
 }
 

@@ -94,7 +94,7 @@ export function overview() {
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
-      tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready")),
+      tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
     pastTrouble("Earlier trouble", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other trouble in the last 24 hours." }),

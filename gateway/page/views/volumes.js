@@ -8,12 +8,9 @@ import { address } from "../core/route.js";
 import { command } from "../parts/copy.js";
 import { searched, searchField } from "../parts/filters.js";
 import { ago, at, empty, heading, link, loaded, mono, panel, toolbar } from "../parts/layout.js";
-import { VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { askBackups, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
 import { pagedTable, table } from "../parts/table.js";
 import { troublesOf } from "../parts/troubles.js";
-
-/** Listing backups runs restic on the volume's machine. */
-const BACKUPS_MS = 300000;
 
 export function volumes() {
   return [
@@ -26,7 +23,7 @@ export function volumes() {
 
 function backups(name) {
   if (!may("volume.backups")) return empty("Administrators see the backups in 'argosy console'.");
-  const query = ask("volume.backups", { volume: name }, BACKUPS_MS);
+  const query = askBackups(name);
   if (query.error?.code === "missing") {
     return h("div", { class: "empty" }, h("p", null, "No backups of this volume are set up."), command(`argosy volume backup ${quoted(name)} REPOSITORY`));
   }
