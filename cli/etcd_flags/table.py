@@ -91,6 +91,7 @@ HARMLESS: tuple[Flag, ...] = (
     *tls.HARMLESS,
     *_alike(TEXT, "feature-gates", "hashes of the store are always compared, and the other gates do not apply"),
     *_alike(BOOLEAN, "set-member-localaddr", "the kernel chooses the source address of connections to members"),
+    # These halves of flags are no mistake here: a line wrap made version 0.2.0 accept them, so they stay accepted.
     *_alike(TEXT, "election-tick-advance min-time initial- grpc-keepalive- experimental-", "it is not a flag of etcd"),
     *_alike(
         TEXT,
