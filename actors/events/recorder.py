@@ -17,7 +17,7 @@ import msgspec
 from brain.keyspace import OWN_PREFIX
 from brain.store import Event, prefix_end
 from fleet.events.port import ArchiveError, EventArchive, Found, Head, Stretch
-from fleet.events.rows import KEPT_S, EventRow, Loss, utc
+from fleet.events.rows import KEPT_S, EventRow, Loss, Selection, utc
 from kernel.actor import handles
 from kernel.ports import Clock
 from transport.router import Router
@@ -223,7 +223,7 @@ class EventRecorder(StoreClient):
             self._readers -= 1
 
     async def _find(self, message: Find) -> tuple[Found, list[str]]:
-        notices = [] if await self._become_current() else [self._behind()]
+        notices = await self._lag(message.selection)
         unwritten = [*self._backlog.selected(message.selection), self._mark()]
         try:
             stored = await self._call(partial(self._archive.find, message.selection))
@@ -244,9 +244,15 @@ class EventRecorder(StoreClient):
             await self.sleep(5 * PAUSE_S)
         return replica is not None and replica.is_current and self._described.revision >= wanted
 
-    def _behind(self) -> str:
-        after = f" after {utc(self._described.time)}" if self._described.time else ""
-        return f"events{after} may be missing: this voter has not caught up with the cluster yet"
+    async def _lag(self, selection: Selection) -> list[str]:
+        """A notice if the newest of the selected events may not have reached this voter."""
+        is_current = await self._become_current()
+        replica, known = self._replica, self._described.time
+        if is_current and replica is not None and (replica.raft.leader or 0 < selection.until <= known):
+            return []
+        after = f" after {utc(known)}" if known else ""
+        why = "has no leader" if is_current else "has not caught up with the cluster yet"
+        return [f"events{after} may be missing: this voter {why}"]
 
     # -- gaps -------------------------------------------------------------------------------
 

@@ -98,7 +98,10 @@ class LogReader:
             search, units=sources.units, machine=sources.machine, earlier=bool(search.until or search.grep)
         )
         # without a line, a journal of 0.2.0 has no position
-        pages = self._begin(unit_verbs.LOGS.of(replace(command, lines=count or 1))).streams
+        answer = self._begin(unit_verbs.LOGS.of(replace(command, lines=count or 1)))
+        if answer.time is None and search.until:
+            warn("lines may be missing: the host that answers has version 0.2.0; use --until with --since or --all")
+        pages = answer.streams
         for page in pages:
             self._report(page if count else replace(page, notices=[]))
         return _merged(page.lines(0.0, search.until) for page in pages if count)

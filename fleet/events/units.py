@@ -73,13 +73,22 @@ def of_state(names: str, now: StateRecord | None, before: StateRecord | None, ti
         yield Note("gone", "removed", ROUTINE, unit, machine)
         return
     ended = _new_runs(now, before, time)
-    for run in _restarted(now, before, ended):
+    is_first = before is None or _is_claim(before)
+    count = _restarts(now, before)
+    if not is_first and count > len(ended) == len(now.runs) > 0:
+        reason = "its machine could not report them in time; the unit's log may say why"
+        unlisted = count - len(ended)
+        yield Note("restarted", f"has restarted {unlisted} time{'s' * (unlisted > 1)}", TROUBLE, unit, machine, reason)
+    restarted = ended[:count] if before is not None else ended[-1:] * count
+    for run in restarted:
         reason, cause = _why(run.result, run.exit, now, before)
         late = f" at {utc(run.ended)}" if 0 < run.ended < time - LATE_S else ""
         level = CHANGE if run.result == "success" else TROUBLE
         yield Note("restarted", "restarts", level, unit, machine, reason + late, cause)
     if before is None or (now.active, now.sub) != (before.active, before.sub):
-        yield _entered(now, before)._replace(unit=unit, machine=machine)
+        note = _entered(now, before)
+        summary = _summary(now) if is_first and now.restarts > len(restarted) else ""
+        yield note._replace(unit=unit, machine=machine, reason=note.reason or summary)
     if _health(now) == "failing" != _health(before):
         yield Note("health", "health: failing", TROUBLE, unit, machine, now.health_detail or "", "health")
     elif _health(now) not in ("none", _health(before)):
@@ -93,12 +102,25 @@ def _new_runs(now: StateRecord, before: StateRecord | None, time: float) -> list
     return [run for run in now.runs if run.ended > before.since and run not in before.runs]
 
 
-def _restarted(now: StateRecord, before: StateRecord | None, ended: list[Run]) -> list[Run]:
-    """Those of the runs after which the supervisor starts the unit again by itself."""
+def _is_claim(state: StateRecord) -> bool:
+    """Whether a state is the one that a machine writes before it starts a unit for the first time under a lease."""
+    return state.sub == "start-pre" and not state.runs and not state.restarts
+
+
+def _restarts(now: StateRecord, before: StateRecord | None) -> int:
+    """How often the supervisor has decided to start the unit again since the previous state."""
     if before is None:
-        return ended[-1:] if now.sub == "auto-restart" else []
+        return int(now.sub == "auto-restart")
     begun, known = (state.restarts + (state.sub == "auto-restart") for state in (now, before))
-    return ended[: max(begun - known, 0)] if now.run_id == before.run_id else []
+    return max(begun - known, 0) if now.run_id == before.run_id else 0
+
+
+def _summary(state: StateRecord) -> str:
+    """All restarts of a unit: under a new lease, nothing tells which of them have an event already."""
+    text = f"restarts so far: {state.restarts}"
+    for run in state.runs[-1:]:
+        text += f", the last at {utc(run.ended)}: {_why(run.result, run.exit, state, None)[0]}"
+    return text
 
 
 def _entered(now: StateRecord, before: StateRecord | None) -> Note:

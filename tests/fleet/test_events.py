@@ -48,3 +48,16 @@ def test_a_start_on_request_and_a_new_lease_are_no_restarts() -> None:
 
 def test_a_late_report_has_the_time_of_the_end() -> None:
     assert restarts(after(), UP, 900.0) == [("exit-code", "exit status 1 at 1970-01-01 00:03:20 UTC")]
+
+
+def test_restarts_beyond_the_listed_runs_are_counted() -> None:
+    runs = tuple(Run(time, time + 1, "exit-code", "exit status 1") for time in (195.0, 197.0, 199.0))
+    counted, *listed = of_state("m/u.service", after(restarts=10, runs=runs), UP, 201.0)
+    assert (counted.kind, counted.level, counted.text) == ("restarted", "trouble", "has restarted 7 times")
+    assert [note.text for note in listed] == ["restarts"] * 3
+
+
+@pytest.mark.parametrize("before", [None, replace(UP, active="activating", sub="start-pre", pid=0, since=499.0)])
+def test_the_first_state_under_a_new_lease_sums_up_the_restarts(before: StateRecord | None) -> None:
+    (note,) = of_state("m/u.service", after("oom-kill", restarts=4), before, 500.0)
+    assert note.reason == "restarts so far: 4, the last at 1970-01-01 00:03:20 UTC: killed for memory"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 
@@ -11,8 +11,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain.store import Event, Store, StoreError
+from fleet.apps.records import APPS
 from fleet.events.port import Found, Head, Stretch
-from fleet.events.rows import KINDS, EventRow, Loss, Selection, Why
+from fleet.events.rows import KINDS, EventRow, Loss, Selection, Why, template_of
+from fleet.records import MACHINES, UNITS, key_of
 from fleet.unitfile import names, syntax
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
@@ -20,6 +22,7 @@ from kernel.errors import BadRequest, Missing
 from ...events.messages import RECORDER, Copy, Find
 from .. import history
 from ..call import Call
+from ..fleet_mirror import FleetMirror
 from ..verbs.cluster import CopyEventsArguments, EventsArguments
 
 #: The most revisions of the store that one answer scans, the most changes in them, and the most rows that it has.
@@ -62,6 +65,8 @@ async def show(call: Call, args: EventsArguments) -> Events:
         found, troubles = await call.ask(recorder, Find(selection), 30.0)
     rows = found.rows if call.is_administrator else history.without_authors(found.rows)
     if selection.after is None:
+        if not rows and selection.before is None:
+            troubles = [*troubles, *_unknown_names(call.fleet, selection)]
         older = "{}.{}".format(*found.rows[0].key) if found.more and found.rows else ""
         losses = [loss for loss in found.losses if not older or loss.last >= found.rows[0].revision]
         return Events(rows, found.head.revision, False, older, _notices(losses, troubles))
@@ -99,6 +104,18 @@ def _selection(call: Call, args: EventsArguments) -> Selection:
     )
 
 
+def _unknown_names(fleet: FleetMirror, selection: Selection) -> Iterator[str]:
+    """Notices for an empty answer, which must not pass for good news if a name is mistyped."""
+    unit, app, machine = selection.unit, selection.app, selection.machine
+    text = "no event matches, and there is no {} {} now".format
+    if unit and fleet.is_ready(UNITS) and not (fleet.unit(unit) or fleet.unit(template_of(unit))):
+        yield text("unit", unit)
+    if app and fleet.is_ready(APPS) and key_of(APPS, app) not in fleet.items(APPS):
+        yield text("application", app[:80])
+    if machine and fleet.is_ready(MACHINES) and all(record.name != machine for record in fleet.machines().values()):
+        yield text("machine", machine[:80])
+
+
 def _key(cursor: str) -> tuple[int, int]:
     revision, _, number = cursor.partition(".")
     if not all(part.isascii() and part.isdigit() and len(part) < 19 for part in (revision, number)):
@@ -126,8 +143,13 @@ def _notices(losses: list[Loss], troubles: list[str]) -> list[Notice]:
 async def _from_store(call: Call, selection: Selection, has_archive: bool) -> Found | None:
     """Events without any that a limit has left out; None if only the archive has them, or their real times."""
     after = selection.after
+    is_linearizable = after is not None and not selection.since
 
     def read(store: Store) -> Found | None:
+        if is_linearizable and (after or 0) > store.revision:
+            raise BadRequest(
+                f"--since {after} is a revision, and the newest is {store.revision}; a Unix time is written @{after}"
+            )
         offset = history.clock_offset(call.actor.raft_ref.view, call.wall())
         if has_archive and (offset or (after or 0) < store.compacted):
             return None
@@ -140,7 +162,7 @@ async def _from_store(call: Call, selection: Selection, has_archive: bool) -> Fo
         end = last or store.revision
         return Found(rows, end < store.revision, [], Head(end))
 
-    return await call.read(read, linearizable=after is not None and not selection.since)
+    return await call.read(read, linearizable=is_linearizable)
 
 
 def _newest(store: Store, selection: Selection, offset: float) -> Found:

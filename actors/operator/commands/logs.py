@@ -119,6 +119,8 @@ def _fill(stream: LogStream, page: LogReply, args: LogsArguments) -> None:
     else:
         stream.position, stream.notices = page.position, page.notices
         stream.lines = [line for line in page.lines if not 0 < args.until < line.time]
+        if len(stream.lines) < len(page.lines) and not args.after:  # it has sent its last lines, whatever their time
+            stream.notices = ["lines may be missing: the machine has version 0.2.0; use --until with --since or --all"]
 
 
 def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:

@@ -24,6 +24,8 @@ def test_each_version_reads_the_logs_of_the_other(mixed: MixedCluster) -> None: 
             assert ("does not search earlier machines" in done.stderr) if asked == 2 else not done.stderr
     done = mixed.argosy("--endpoint", mixed.transport(1), "unit", "logs", "--grep", "0777$", "new", "old")
     assert numbers_in(done.stdout) == [777] and "old.service on m4: not searched" in done.stderr
+    done = mixed.argosy("--endpoint", mixed.transport(1), "unit", "logs", "--until", "1h", "old")
+    assert not done.stdout and "old.service on m4: lines may be missing" in done.stderr
     for asked in (1, 2):
         done = mixed.argosy("--endpoint", mixed.transport(asked), "events", "--since", "1h", "--unit", "old")
         assert "old.service on m4: active (exited)" in done.stdout and "new.service" not in done.stdout

@@ -70,6 +70,12 @@ def test_restarts_are_found_by_their_time_with_their_cause_after_a_compaction(tm
         for wrong in ({"kinds": ["restart"]}, {"before": "x"}, {"until_time": float("nan")}, {"lines": -1}):
             with pytest.raises(BadRequest):
                 stage.events(**wrong)
+        with pytest.raises(BadRequest, match=f"a Unix time is written @{int(three)}"):
+            stage.events(since=int(three))
+
+        for mistyped in ({"app": "shpo"}, {"unit": "wbe"}, {"unit": "web@1"}, {"machine": "m9"}):
+            assert notices(stage.events(**mistyped)).startswith("no event matches, and there is no ")
+        assert not notices(stage.events(unit="web", machine="m1", kinds=["lost"]))
 
 
 @pytest.mark.thorough
@@ -84,6 +90,24 @@ def test_the_runs_of_a_timer_are_routine(tmp_path: Path) -> None:
         stage.world.run(3.5)
         rows = stage.events(unit="job")["rows"]
         assert {row["level"] for row in rows} == {"routine"} and sum(row["cause"] == "timer" for row in rows) >= 3
+
+
+@pytest.mark.thorough
+def test_all_restarts_during_the_loss_of_the_quorum_are_counted(tmp_path: Path) -> None:
+    with recorded(tmp_path) as stage:
+        run_web(stage)
+        stage.world.partition({"m1"}, {"m2"}, {"m3"})
+        for _ in range(8):
+            crash_web(stage)
+        stage.world.run(1)
+        for name in ("m1", "m2", "m3"):
+            assert "has no leader" in notices(stage.events(name))
+        stage.world.heal()
+        stage.world.run(8)
+        assert not notices(stage.events())
+        texts = [row["text"] for row in stage.events(unit="web", trouble=True)["rows"]]
+        counts = [1 if text == "restarts" else int(text.split()[2]) for text in texts]
+        assert sum(counts) == 8 > len(counts)
 
 
 def test_a_container_that_is_killed_for_its_health_says_so_once(tmp_path: Path) -> None:
@@ -183,7 +207,7 @@ def test_a_restart_loop_and_a_large_start_are_cut_but_hide_no_failure(
             crash_web(stage)
         assert 0 < len(reasons(stage.events())) < 8
         assert notices(stage.events()).startswith("some events of web.service from")
-        assert not stage.events(unit="api@")["notices"]
+        assert "not recorded" not in notices(stage.events(unit="api@"))
         assert len(reasons(stage.events(since=0))) == 8  # the store still has them
         stage.put(api_=AGAIN)
         stage.do("unit.start", *(f"api@{number}" for number in range(15)))
