@@ -12,7 +12,7 @@ from ..cluster.voters import FIRST_VOTERS
 from ..records import MachineRecord
 from ..updates import drift
 from ..version import is_older
-from .machines import FREE_SPACE, REGAIN_QUORUM, RESTART_HOST
+from .machines import REGAIN_QUORUM, RESTART_HOST
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, argosy, deploy_again, id_of
 
@@ -57,7 +57,8 @@ def of_quorum(voters: Voters) -> list[Problem]:
             reason=reason if causes else "no leader is known",
         )
     if unable:
-        return [replace(problem, remedy=f"Repair {some(unable)}. {FREE_SPACE}", fix=argosy("image", "prune"))]
+        remedy = f"Repair {some(unable)}; this names the cause, such as a full or faulty disk"
+        return [replace(problem, remedy=remedy, fix=argosy("machine", "show", unable[0]))]
     if voters.margin < 0:
         return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
     if silent:

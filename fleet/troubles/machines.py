@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -14,12 +15,15 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 NEARLY_FULL = 0.9
 _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters; only if most are gone for good, use 'argosy cluster recover'"
-FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses"
+FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses, also newly pushed ones"
 RESTART_HOST = "systemctl restart argosy"
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
     "engine down": ("Start the container engine", "systemctl restart docker"),
-    "store damaged": ("Stop its host, and let it fetch the store from the others", "argosy start --resync"),
+    "store damaged": (
+        "Let it fetch the store from the others; when it votes again, press Ctrl-C and start the service",
+        "systemctl stop argosy && argosy start --config /etc/argosy/host.toml --resync",
+    ),
 }
 #: Problems for which the machine is taken out of service.
 _BEYOND_REPAIR = ("disk fault", "disk stalled", "system damaged")
@@ -55,8 +59,8 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
 
 def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write: bool) -> Trouble:
     if summary == "disk full":
-        kind, fix = Kind.DISK_FULL, argosy("image", "prune")
-        return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, FREE_SPACE, fix)
+        kind, (remedy, fix) = Kind.DISK_FULL, _make_room(set(re.findall(r"\(for ([^)]*)\)", reason)))
+        return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, remedy, fix)
     kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
     remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", RESTART_HOST))
     found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
@@ -69,10 +73,16 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
 def disk_low(machine: str, name: str, disk: Disk) -> Trouble:
     """The fullest disk of a machine is nearly full."""
     kind, reason = Kind.DISK_LOW, f"{disk.path} is {disk.used:.0%} full, with {disk.free_bytes // _MIB} MiB free"
-    summary, fix = f"a disk of {name} is nearly full", argosy("image", "prune")
-    return replace(
-        _trouble(id_of(kind, machine), kind, name, summary, reason, FREE_SPACE, fix), severity=Severity.WARNING
-    )
+    summary, (remedy, fix) = f"a disk of {name} is nearly full", _make_room(set(disk.uses))
+    return replace(_trouble(id_of(kind, machine), kind, name, summary, reason, remedy, fix), severity=Severity.WARNING)
+
+
+def _make_room(uses: set[str]) -> tuple[str, str]:
+    """The remedy and the fix for disks with these uses.  One that has only volumes has no images to remove."""
+    if uses == {"volumes"}:
+        remedy = "Free space on that disk, enlarge it, or move a volume to another machine"
+        return remedy, argosy("volume", "move", "VOLUME", "MACHINE")
+    return FREE_SPACE, argosy("image", "prune")
 
 
 def _trouble(ident: str, kind: Kind, name: str, summary: str, reason: str, remedy: str, fix: str) -> Trouble:

@@ -96,7 +96,8 @@ def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since:
     if result == "oom-kill":
         remedy, fix = "Raise the limit of its memory, and deploy the file", deploy_again(copy.app)
     else:
-        remedy, fix = "Remove the cause, which its log shows, and start it again", _restart([copy.unit])
+        remedy = f"If the cause is in its file, use '{deploy_again(copy.app)}'; otherwise remove it, and start it again"
+        fix = _restart([copy.unit])
     return _trouble(copy, kind, what, reason, remedy, fix, since)
 
 
@@ -112,7 +113,9 @@ def _in_words(result: str, detail: str) -> str:
 
 def exited(copy: Copy, state: StateRecord) -> Trouble:
     """A service that is no job has ended with success."""
-    remedy = "Give it Restart=always, or Type=oneshot if it is meant to end; to run it again"
+    remedy = (
+        f"Give it Restart=always, or Type=oneshot if it is meant to end ({deploy_again(copy.app)}); to run it again"
+    )
     found = _trouble(copy, Kind.UNIT_FAILED, "has exited", state.last_exit or "", remedy, _restart([copy.unit]))
     return replace(found, severity=Severity.WARNING, since=state.since)
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from cli.main import cli
 from fleet.apps.records import AppRecord, Release
 from fleet.apps.release import CANCELED
+from fleet.figures import space
 from fleet.figures.values import Disk
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import CertificateRow, State
@@ -74,6 +75,7 @@ def everything() -> Iterator[Any]:
     yield from machines.of_problems("id", "m1", [f"{summary}: why" for summary in summaries], False)
     yield from (machines.lost("id", "m1", Orders()), machines.disk_low("id", "m1", Disk("/", (), 100, 5, 0.95)))
     yield from (machines.no_quorum("c", "m1", NOW), machines.lock_overdue("db", "--help; ls", "", NOW))
+    yield machines.disk_low("id", "m1", Disk("/srv", ("volumes",), 100, 5, 0.95))
     yield machines.of_store("c", 101, 100, 100)
     found = [releases.of_app("shop", AppRecord((LIVE, BAD), 1), NOW), releases.of_rollout("a.service", ROLLOUT, NOW)]
     yield from (one and one[0] for one in found)
@@ -111,6 +113,7 @@ def parse(words: list[str]) -> None:
 def test_every_command_is_one_of_the_command_line(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     blanks = {"FILE": str(tmp_path / "file"), "PATH": str(tmp_path), "ROLE": "reader"}
+    blanks["/etc/argosy/host.toml"] = blanks["FILE"]
     found = list(everything())
     assert {one.kind for one in found if hasattr(one, "kind")} == set(Kind) == set(CHECK_OF)
     for command in {part for one in found for text in (one.fix, one.details) for part in text.split(" && ") if part}:
@@ -129,6 +132,25 @@ def test_a_loop_is_short_runs_that_fail_or_follow_quickly(
     result: str, lasting: float, pause: float, loops: bool
 ) -> None:
     assert (units.of_state(COPY, restarted(result, lasting, pause), NOW) is not None) == loops
+
+
+def test_images_are_pruned_only_where_that_can_help() -> None:
+    def fixes(*uses: str) -> set[str]:
+        disk = Disk("/srv", uses, 100, 0, 1.0)
+        [full] = machines.of_problems("id", "m1", [space.problem([disk])], False)
+        return {full.fix, machines.disk_low("id", "m1", disk).fix}
+
+    assert fixes("volumes") == {"argosy volume move VOLUME MACHINE"}
+    assert fixes("volumes", "engine") == {"argosy image prune"}
+    [unable] = advice.of_quorum(advice.Voters(0, "abc", "", "c", ""))  # its store may be damaged
+    assert "prune" not in unable.fix
+
+
+def test_a_damaged_store_is_repaired_with_the_settings_of_the_service() -> None:
+    service = (Path(__file__).parents[2] / "deploy/argosy.service").read_text()
+    start = next(line for line in service.splitlines() if line.startswith("ExecStart=")).partition("/bin/")[2]
+    [damaged] = machines.of_problems("id", "m1", ["store damaged: why"], True)
+    assert damaged.fix == f"systemctl stop argosy && {start} --resync"
 
 
 def test_a_backup_has_failed_until_a_run_succeeds() -> None:

@@ -61,6 +61,17 @@ def test_the_fixes_of_units_and_volumes_end_their_problems(cluster: Cluster, tmp
     cluster.destroy("web")
 
 
+@pytest.mark.parametrize("program", ["/bin/false", "/bin/true"])
+def test_a_unit_that_has_ended_runs_with_its_corrected_file(cluster: Cluster, program: str) -> None:
+    text = f"[Service]\nExecStart={program}\n[X-Argosy]\n{STAYS}\nUpdate=monitor 1s\n"
+    cluster.submit("typo.service", text)
+    cluster.argosy("unit", "start", "typo")
+    assert "argosy unit update FILE" in problem(cluster, "unit-failed/typo.service")["remedy"]
+    cluster.ok("unit", "update", str(cluster.write_unit("typo.service", text.replace(program, "/bin/sleep 9999"))))
+    wait_until("it to run", lambda: cluster.row("typo.service")["active"] == "active")
+    cluster.destroy("typo")
+
+
 def test_a_reader_gets_every_check(cluster: Cluster, tmp_path: Path) -> None:
     cluster.ok("access", "grant", "bob", "--out", str(tmp_path / "bob.toml"))
     await_health(cluster, "--context", str(tmp_path / "bob.toml"))
