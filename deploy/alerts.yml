@@ -373,6 +373,16 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests for {{ $labels.route }} fail"
           description: "They get a status of 5xx, from the unit or from the ingress; 'argosy ingress list' names the service."
 
+  - name: argosy-notifications
+    rules:
+      - alert: ArgosyNotificationsFail
+        expr: max by (cluster) (last_over_time(argosy_notification_targets_failing[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications do not reach {{ $value }} of their targets"
+          description: "'argosy notify list' names the cause; 'argosy notify test' tries again."
+
   # Only the leader reports these; the labels leave out its name, so that an election does not restart an alert.
   - name: argosy-certificates
     rules:

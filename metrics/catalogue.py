@@ -157,6 +157,7 @@ CATALOGUE = {
             "1 while a host name lacks the certificate that it should have, or its renewal fails (leader only).",
             ("host",),
         ),
+        Metric("gauge", "argosy_notification_targets_failing", "Targets whose last message failed (leader only)."),
         Metric("gauge", "argosy_network_ready", "1 while this machine's part of the private network is in order."),
         Metric("gauge", "argosy_network_peers", "Other machines of the private network, as this one has set them up."),
         Metric("counter", "argosy_network_repairs", "Parts of the network that were changed and restored.", ("part",)),

@@ -7,6 +7,7 @@ Without a target this actor only mirrors an empty range.
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
 from functools import partial
 from typing import Any, ClassVar
 
@@ -31,10 +32,11 @@ from fleet.notify.records import (
     Target,
     notice_key,
 )
-from fleet.notify.services import SERVICES
+from fleet.notify.services import stored_service
 from fleet.records import key_of, name_in
 from fleet.troubles.trouble import Kind, Troubles
 from kernel.errors import Missing
+from metrics.sample import Sample
 
 from ..notify_urls import read_url
 from ..operator.verbs import trouble as trouble_verbs
@@ -63,6 +65,15 @@ class Notifier(LeaderActor):
         self._is_polling = False
         self._sending: set[str] = set()  # names of targets, also from an earlier term
         self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
+
+    def metrics(self) -> Iterator[Sample]:
+        """The targets that ``notify list`` shows as failing; only on the leader."""
+        if self.may_decide:
+            results = (
+                delivery.last_result(Target.load(item.value), self._test(name_in(TARGETS, key)))
+                for key, item in self._below(TARGETS).items()
+            )
+            yield Sample("argosy_notification_targets_failing", sum(bool(one and one.error) for one in results))
 
     def on_lead(self) -> None:
         """What was seen in an earlier term may have changed unseen."""
@@ -129,7 +140,7 @@ class Notifier(LeaderActor):
         for key, item in self._below(TARGETS).items():
             name, target = name_in(TARGETS, key), Target.load(item.value)
             pending = [stored for at, stored in notices if at > notice_key(target.sent)]
-            if pending and target.service in SERVICES and self._is_due(name, target, item.mod):
+            if pending and self._is_due(name, target, item.mod):
                 self._sending.add(name)
                 self.start_task(self._attempt(name, target, item.mod, [Notice.load(one.value) for one in pending]))
 
@@ -140,12 +151,17 @@ class Notifier(LeaderActor):
             if self._waiting.get(name, (0, 0.0))[0] != revision:
                 self._waiting[name] = revision, self.now() + TAKE_OVER_S
             return self.now() >= self._waiting[name][1]
-        test, now = self.items(NOTIFY).get(key_of(TESTS, name)), self._ports.clock.wall()
-        return delivery.next_attempt_at(target, Result.load(test.value) if test is not None else None, now) <= now
+        now = self._ports.clock.wall()
+        return delivery.next_attempt_at(target, self._test(name), now) <= now
+
+    def _test(self, name: str) -> Result | None:
+        item = self.items(NOTIFY).get(key_of(TESTS, name))
+        return Result.load(item.value) if item is not None else None
 
     async def _attempt(self, name: str, target: Target, revision: int, notices: list[Notice]) -> None:
         target, dropped = delivery.begun(target), notices[0].number - target.sent - 1
-        message, number = messages.compose(notices, SERVICES[target.service], self._cluster, dropped, target.may_repeat)
+        service = stored_service(target.service, target.chars_max)
+        message, number = messages.compose(notices, service, self._cluster, dropped, target.may_repeat)
         try:
             if revision := await self._store(name, target, revision, self.term):
                 outcome = await self._send(name, message)

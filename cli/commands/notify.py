@@ -58,6 +58,8 @@ def notify_add(session: ClientSession, url: str | None, name: str, file: Path | 
       mailtos://USER:PASSWORD@smtp.example.com?from=argosy@example.com&to=ops@example.com
       https://hooks.slack.com/services/T000/B000/TOKEN
       jsons://hooks.example.com/PATH
+      pagerduty://INTEGRATION-KEY@API-KEY
+      matrixs://USER:PASSWORD@matrix.example.com/#ROOM
     """
     if click.get_current_context().args:  # click's own message would show them
         die("give one URL, in quotes; write %20 for a space in it", USAGE)

@@ -21,6 +21,11 @@ def next_attempt_at(target: Target, test: Result | None, now: float) -> float:
     return max(now, last.at + min(RETRY_S * 2.0 ** min(target.failures - 1, 16), RETRY_S_MAX))
 
 
+def last_result(target: Target, test: Result | None) -> Result | None:
+    """How the last message to a target has fared, which may be a test."""
+    return max(filter(None, (target.last, test)), key=lambda result: result.at, default=None)
+
+
 def begun(target: Target) -> Target:
     """A target during an attempt.  If another was under way, nobody knows how that has ended."""
     return replace(target, is_sending=True, may_repeat=target.may_repeat or target.is_sending)
@@ -30,6 +35,6 @@ def finished(target: Target, number: int, outcome: Outcome, now: float) -> Targe
     """A target after an attempt to send the notices up to ``number``."""
     result = Result(now, outcome.error)
     if not outcome.error:
-        return Target(target.service, target.added_at, number, last=result)
+        return replace(target, sent=number, is_sending=False, may_repeat=False, failures=0, last=result)
     may_repeat = target.may_repeat or outcome.may_have_arrived
     return replace(target, is_sending=False, may_repeat=may_repeat, failures=target.failures + 1, last=result)

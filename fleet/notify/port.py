@@ -24,6 +24,8 @@ class Outcome(Struct, frozen=True):
 
     error: str = ""
     may_have_arrived: bool = False
+    service: str = ""  # of a URL that was only checked
+    chars_max: int = 0  # of a message to it
 
 
 class Sender(Protocol):

@@ -37,6 +37,7 @@ class Target(Record, frozen=True, omit_defaults=True):
     may_repeat: bool = False  # an attempt that did not succeed may have arrived
     failures: int = 0  # in a row
     last: Result | None = None
+    chars_max: int = 1000  # of a message, if the service has no row in services.py
 
 
 class Entry(Record, frozen=True, omit_defaults=True):

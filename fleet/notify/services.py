@@ -1,13 +1,13 @@
 """The services that notifications may go to, and the options that their URLs may have.
 
-Apprise knows many more.  Some act on the machine (``dbus://``, ``syslog://``), some options read its files
-(``template=``, ``attach=``), and each release adds others, so only what is listed here is accepted.
+The most common ones have a row here, which says how to write for them.  Apprise's other services are accepted too,
+unless they act on the machine or need its files: any voter may have to send.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 
 #: The longest URL, in characters.
@@ -17,7 +17,10 @@ _COMMON = "verify redirect cto rto user pass password port"
 #: Options that begin with one of these set a header, a query parameter, or a field of the payload.
 _PREFIXES = ("+", "-", ":")
 _SCHEME = re.compile(r"([a-z][a-z0-9]{0,19})://", re.IGNORECASE)
-_WEBHOOK = "for a webhook, write jsons://HOST/PATH (json:// without TLS)"
+#: The modules below ``apprise.plugins`` that write to the machine's desktop, log or devices, or need a file on it.
+LOCAL_PLUGINS = frozenset("blink1 dbus fcm glib gnome macosx syslog vapid windows".split())
+#: Options that no service may have: they name files, hide failures, repeat attempts, or change how text is read.
+_REFUSED = "attach emojis format keyfile optional overflow pgp pgpkey pgppub pgpprv retry subfile wait wkd".split()
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +28,9 @@ class Service:
     """A plugin of apprise, and how text must be written for it."""
 
     name: str
-    plugin: str  # MODULE.CLASS below apprise.plugins
-    schemes: str
-    options: str
+    plugin: str = ""  # MODULE.CLASS below apprise.plugins; empty if apprise has to find it
+    schemes: str = ""
+    options: str = ""  # empty: all that are not refused
     chars_max: int = 30_000  # of a message
     #: The service reads Markdown, and apprise does not escape it.
     needs_fence: bool = False
@@ -35,8 +38,12 @@ class Service:
     #: A pattern of the https:// URLs that the service hands out, where apprise reads those.
     native: str = ""
 
-    def check_options(self, keys: Iterable[str]) -> None:
-        """Raise ``ValueError`` for an option that is not listed; it is not named, as it may be part of a password."""
+    def check_options(self, keys: Collection[str]) -> None:
+        """Raise ``ValueError`` for an option that is not allowed; an unknown one may be part of a password."""
+        if not self.options:
+            if refused := [name for name in _REFUSED if name in map(str.lower, keys)]:
+                raise ValueError(f"the URL has an option that Argosy does not allow for {self.name}: {refused[0]}")
+            return
         accepted = {*self.options.split(), *_COMMON.split()}
         if any(key and (key[0] if key.startswith(_PREFIXES) else key) not in accepted for key in keys):
             names = ", ".join(f"{key}NAME" if key in _PREFIXES else key for key in sorted(accepted))
@@ -60,7 +67,7 @@ SERVICES = {service.name: service for service in _ALL}
 
 
 def service_of(url: str) -> Service:
-    """The service of a URL; raises ``ValueError``, whose text has no part of the URL."""
+    """The service of a URL, without a name if it has no row.  A ``ValueError`` has no part of the URL."""
     if len(url) > URL_CHARS_MAX:
         raise ValueError(f"url_chars_max: the URL has {len(url)} characters, more than {URL_CHARS_MAX}")
     if not url.isprintable() or " " in url:
@@ -72,7 +79,11 @@ def service_of(url: str) -> Service:
             scheme == "https" and service.native and re.match(service.native, rest)
         ):
             return service
-    if scheme in ("http", "https"):
-        raise ValueError(f"a URL with {scheme}:// does not say in which format to send; {_WEBHOOK}")
-    schemes = ", ".join(f"{scheme}://" for service in _ALL for scheme in service.schemes.split())
-    raise ValueError(f"the URL does not begin with a scheme that Argosy allows: {schemes}")
+    if not scheme:
+        raise ValueError("the URL does not begin with a scheme, such as mailtos://, slack:// or jsons://")
+    return Service("")
+
+
+def stored_service(name: str, chars_max: int) -> Service:
+    """The service of a target."""
+    return SERVICES.get(name) or Service(name, chars_max=chars_max)

@@ -8,14 +8,19 @@ from __future__ import annotations
 
 import logging
 import re
+from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
+from fleet.notify.messages import TITLE_CHARS_MAX
 from fleet.notify.port import Message, Outcome
-from fleet.notify.services import Service, service_of
+from fleet.notify.services import LOCAL_PLUGINS, SERVICES, Service, service_of
 
 #: Seconds to wait for a connection, and for each answer, unless the URL says otherwise.
 CONNECT_S, READ_S = 10, 15
+#: Plugins that by default send a test or an end only for an alert which the same process has opened, and else report
+#: success without a request.
+_ONLY_NEW = ("jira", "opsgenie")
 #: Patterns in apprise's log, and what each means; the first that matches counts.
 _CAUSES = (
     (r"CERTIFICATE_VERIFY_FAILED", Outcome("the server's certificate is not trusted, or is for another name")),
@@ -41,7 +46,9 @@ class _Failures(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
-        if record.levelno >= logging.WARNING or text.startswith("Socket Exception"):
+        if (record.levelno >= logging.WARNING and "DEPRECAT" not in record.levelname) or text.startswith(
+            "Socket Exception"
+        ):
             self.text += text + "\n"
 
 
@@ -51,13 +58,14 @@ def attempt(url: str, message: Message | None) -> Outcome:
     logger.setLevel(logging.DEBUG)
     logger.handlers, logger.propagate = [failures], False
     try:
-        plugin = _load(url, service_of(url), failures)
+        kind, service = _find(url)
+        plugin = _load(url, kind, service, failures)
     except ValueError as error:
         return Outcome(str(error))
     except ImportError:
         return Outcome("the Python package apprise is missing on this host: pip install apprise")
     if message is None:
-        return Outcome()
+        return Outcome(service=service.name, chars_max=_chars_max(plugin))
     try:
         if _send(plugin, message):
             return Outcome()
@@ -66,21 +74,63 @@ def attempt(url: str, message: Message | None) -> Outcome:
     return _explain(failures.text, len(plugin) > 1)
 
 
-def _load(url: str, service: Service, failures: _Failures) -> Any:
-    """The plugin for a URL.  Only its module is imported, where apprise itself would import all."""
-    from apprise import AppriseAsset
+def _find(url: str) -> tuple[Any, Service]:
+    """The class of a URL's plugin.  For a service with a row only its module is imported, and else all of them."""
+    if (service := service_of(url)).plugin:
+        module, _, name = service.plugin.partition(".")
+        return getattr(import_module(f"apprise.plugins.{module}"), name), service
+    manager, scheme = import_module("apprise.manager_plugins").NotificationManager(), url.partition(":")[0].lower()
+    if _is_native(url):
+        kind = next((one for one in manager.plugins() if _reads(one, url)), None)
+        if kind is None:
+            hint = "for a webhook, write jsons://HOST/PATH (json:// without TLS)"
+            raise ValueError(f"a URL with {scheme}:// does not say in which format to send; {hint}")
+    elif scheme in manager:
+        kind = manager[scheme]
+    else:
+        raise ValueError("apprise knows no service with the URL's scheme; 'argosy notify add --help' shows examples")
+    module = kind.__module__.split(".")[2]
+    if module in LOCAL_PLUGINS:
+        raise ValueError(f"Argosy does not allow URLs of {module}: it acts on the leader's machine, or needs its files")
+    if not kind.enabled:
+        needed = kind.requirements.get("packages_required") or "more Python packages"
+        raise ValueError(f"URLs of {module} need {needed}; install that with pip on each voter")
+    rows = (one for one in SERVICES.values() if one.plugin == f"{module}.{kind.__name__}")
+    return kind, next(rows, replace(service, name=module))
 
-    module, _, name = service.plugin.partition(".")
-    kind = getattr(import_module(f"apprise.plugins.{module}"), name)
+
+def _is_native(url: str) -> bool:
+    """Whether a URL is as its service hands it out."""
+    return url.lower().startswith(("http:", "https:"))
+
+
+def _reads(kind: Any, url: str) -> bool:
+    try:
+        return bool(kind.parse_native_url(url))
+    except Exception:
+        return False
+
+
+def _chars_max(plugin: Any) -> int:
+    """Leaves room for the title and for escapes.  Of an SMS, apprise keeps the beginning, which is the title."""
+    return min(max((int(plugin.body_maxlen) - TITLE_CHARS_MAX) * 3 // 4, 200), 30_000)
+
+
+def _load(url: str, kind: Any, service: Service, failures: _Failures) -> Any:
+    from apprise import AppriseAsset, AppriseAttachment
+
+    failures.text = ""  # of the plugins that have rejected the URL
     invalid = ValueError(f"the URL is not valid for {service.name}; 'argosy notify add --help' shows examples")
-    parse = kind.parse_native_url if url.lower().startswith("https:") else kind.parse_url
+    parse = kind.parse_native_url if _is_native(url) else kind.parse_url
     try:
         settings = parse(url.replace("/#", "/%23"))  # as apprise does, for the names of channels
     except Exception:
         raise invalid from None
     if not settings:
         raise invalid
-    service.check_options(settings["qsd"])  # before the constructor, which opens the files that options name
+    service.check_options(settings.get("qsd", ()))  # before the constructor, which opens the files that options name
+    if service.name in _ONLY_NEW and settings.setdefault("action", "new") != "new":
+        raise ValueError(f"the URL has an option that Argosy does not allow for {service.name}: action")
     asset = AppriseAsset(
         async_mode=False,
         app_id="Argosy",
@@ -94,6 +144,8 @@ def _load(url: str, service: Service, failures: _Failures) -> Any:
         plugin = kind(**{"cto": CONNECT_S, "rto": READ_S, **settings, "asset": asset, "overflow": "truncate"})
     except Exception:
         raise invalid from None
+    if any(isinstance(value, AppriseAttachment) and len(value) for value in vars(plugin).values()):
+        raise ValueError(f"the URL has an option that Argosy does not allow for {service.name}: it names a file")
     if failures.text or getattr(plugin, "topics", None) == []:  # it has dropped a recipient or an option, or has none
         raise invalid
     return plugin

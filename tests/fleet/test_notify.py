@@ -168,18 +168,14 @@ def test_the_back_off_doubles_up_to_a_limit_and_a_good_test_ends_it() -> None:
 @pytest.mark.parametrize(
     "url",
     [
-        *(f"{scheme}://SECRET" for scheme in "dbus syslog rsyslog gnome macosx windows file cups fcm vapid".split()),
-        "SECRET://x",
         "SECRET",
-        "https://a.test/SECRET",
-        "https://hooks.slack.com.a.test/SECRET",
         "json://a.test/SECRET syslog://",
         "json://a.test/SECRET\nsyslog://",
         "json://a.test/SECRET" + "x" * 5000,
     ],
     ids=lambda url: url[:40],
 )
-def test_other_urls_are_refused_without_being_repeated(url: str) -> None:
+def test_malformed_urls_are_refused_without_being_repeated(url: str) -> None:
     with pytest.raises(ValueError, match="URL") as refusal:
         service_of(url)
     assert "secret" not in str(refusal.value).lower()

@@ -22,7 +22,7 @@ from cryptography import x509
 from fleet.notify.messages import compose, one_line
 from fleet.notify.port import Message, Outcome
 from fleet.notify.records import Entry, Group, Notice
-from fleet.notify.services import SERVICES, service_of
+from fleet.notify.services import SERVICES, stored_service
 from runners.notify.plugins import attempt
 from runners.notify.port import HostSender
 
@@ -34,6 +34,9 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:'imghdr':DeprecationWarning",  # in apprise
 )
 MARKUP = "<!channel> <@U1> @all x@everyone <b>bold</b> [a](http://a.test) ``` &amp; ü\r\nBcc: other@a.test"
+TEAMS = (
+    "https://prod-1.westus.logic.azure.com:443/workflows/abc/triggers/manual/paths/invoke?api-version=2016-06-01&sig=s"
+)
 HELLO = Message("Argosy: test", "hello", "info")
 
 
@@ -58,10 +61,30 @@ def hook() -> Iterator[Webhook]:
         yield made
 
 
+@pytest.fixture
+def bodies(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Of the requests, none of which is sent."""
+    seen = []
+    fields = {"ok": True, "access_token": "t", "user_id": "@ann:a.test", "room_id": "!room:a.test", "requestId": "1"}
+
+    def answer(_: Any, request: requests.PreparedRequest, **more: Any) -> requests.Response:
+        seen.append(request.body.decode() if isinstance(request.body, bytes) else request.body or "")
+        response = requests.Response()
+        response.status_code = 404 if "m.room.encryption" in request.url or ".well-known" in request.url else 200
+        response.raw = io.BytesIO(json.dumps(fields).encode())
+        return response
+
+    monkeypatch.setattr(requests.Session, "send", answer)
+    monkeypatch.setattr("apprise.url.URLBase.throttle", lambda *_, **__: None)
+    return seen
+
+
 def send_markup(url: str) -> None:
     text = one_line(MARKUP)
     notice = Notice(1, 0.0, (Group("restart-loop", False, 1, (Entry("api@1.service loops", text),), (text,)),))
-    assert attempt(url, compose([notice], service_of(url), "c1")[0]) == Outcome()
+    checked = attempt(url, None)
+    assert not checked.error
+    assert attempt(url, compose([notice], stored_service(checked.service, checked.chars_max), "c1")[0]) == Outcome()
 
 
 def test_a_json_webhook_gets_title_text_and_headers(hook: Webhook) -> None:
@@ -115,19 +138,53 @@ def test_push_services_get_plain_text(hook: Webhook, url: str) -> None:
         (f"pover://{'u' * 30}@{'t' * 30}", "%3Cb%3Ebold"),
     ],
 )
-def test_services_with_a_fixed_address_get_text(url: str, text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    bodies = []
-
-    def answer(_: Any, request: requests.PreparedRequest, **more: Any) -> requests.Response:
-        bodies.append(request.body if isinstance(request.body, str) else request.body.decode())
-        response = requests.Response()
-        response.status_code, response.raw = 200, io.BytesIO(json.dumps({"ok": True}).encode())
-        return response
-
-    monkeypatch.setattr(requests.Session, "send", answer)
+def test_services_with_a_fixed_address_get_text(url: str, text: str, bodies: list[str]) -> None:
     send_markup(url)
     [body] = bodies
     assert text in body and "@everyone" not in body and "html=" not in body
+
+
+@pytest.mark.parametrize(
+    ("url", "service", "text"),
+    [
+        (TEAMS, "workflows", r"\\[a\\]"),
+        ("pagerduty://key@token", "pagerduty", "<b>bold</b>"),
+        ("opsgenie://key/@ann", "opsgenie", "<b>bold</b>"),
+        ("jira://key/@ann", "jira", "<b>bold</b>"),
+        ("matrixs://ann:password@a.test/!room:a.test", "matrix", "<b>bold</b>"),
+        ("https://chat.googleapis.com/v1/spaces/S/messages?key=k&token=t", "google_chat", "bold"),
+        ("rockets://hook/token@a.test/#ops", "rocketchat", r"\\[a\\]"),
+        ("sendgrid://key:argosy@a.test/ops@a.test", "sendgrid", "&lt;b&gt;bold"),
+        (f"twilio://AC{'a' * 32}:{'b' * 32}@15550000001/15550000002", "twilio", "restart+loop"),
+    ],
+    ids=lambda value: value[:12],
+)
+def test_other_services_get_troubles_ends_and_tests(url: str, service: str, text: str, bodies: list[str]) -> None:
+    assert attempt(url, None).service == service
+    send_markup(url)
+    assert text in "".join(bodies) and "@everyone" not in "".join(bodies)
+    for level in ("success", "info"):
+        assert attempt(url, Message("Argosy", f"of{level}", level)) == Outcome()
+        assert f"of{level}" in "".join(bodies)
+
+
+@pytest.mark.parametrize(
+    ("url", "cause"),
+    [
+        *(
+            (f"{scheme}://{TOKEN}", "acts on the leader's machine")
+            for scheme in "dbus kde gio syslog gnome macosx windows blink1 fcm vapid".split()
+        ),
+        (f"{TOKEN}://x", "knows no service"),
+        (f"file://{TOKEN}", "knows no service"),
+        (f"https://a.test/{TOKEN}", "jsons://HOST/PATH"),
+        (f"https://hooks.slack.com.a.test/{TOKEN}", "jsons://HOST/PATH"),
+        (f"smpp://{TOKEN}", "need smpplib"),
+    ],
+)
+def test_local_and_unknown_services_are_refused(url: str, cause: str) -> None:
+    error = attempt(url, None).error
+    assert cause in error and TOKEN.lower() not in error.lower()
 
 
 def test_mail_is_plain_text_and_gets_no_header_from_it() -> None:
@@ -168,6 +225,13 @@ def test_failures_are_explained_without_the_url_or_the_answer(hook: Webhook) -> 
         "mailto://127.0.0.1?from=a@a.test&wkd=yes",
         "ntfy://127.0.0.1/topic?attach={file}",
         "json://127.0.0.1/?optional=yes",
+        TEAMS + "&template={file}",
+        f"guilded://{'1' * 18}/{'t' * 64}?template={{file}}",
+        "deltachat://127.0.0.1?from=a@a.test&pgpprv={file}",
+        "https://ntfy.sh/topic?attach={file}",
+        "pagerduty://key@token?OPTIONAL=yes",
+        "matrix://ann:password@127.0.0.1/#ops?format=html",
+        "opsgenie://key/@ann?action=map",
     ],
 )
 def test_options_that_read_files_or_change_the_format_are_refused(url: str, tmp_path: Path) -> None:

@@ -94,15 +94,17 @@ class Added(Struct):
 async def add(call: Call, args: AddArguments) -> Added:
     """Store a target after its URL has been checked; nothing is sent."""
     try:
-        service = service_of(args.url).name
+        service_of(args.url)
     except ValueError as error:
         raise BadRequest(str(error)) from None
     if args.name:
         _checked(args.name)
     if old := await call.read(_older_voters):
         raise Failed(f"machine {', '.join(old)} runs a version that sends no notifications; upgrade it first")
-    if problem := (await _send(call, args.url, None)).error:
-        raise BadRequest(problem)
+    checked = await _send(call, args.url, None)
+    if checked.error:
+        raise BadRequest(checked.error)
+    service = checked.service
     for _ in range(ATTEMPTS):
         stored = await call.read(_Stored)
         if same := await _find_url(call, stored, args.url):
@@ -111,7 +113,8 @@ async def add(call: Call, args: AddArguments) -> Added:
         before = stored.targets.get(name)
         if before is None and len(stored.targets) >= TARGETS_MAX:
             raise Failed(f"targets_max: a cluster has at most {TARGETS_MAX} targets; remove one first")
-        target = Target(service, call.wall(), before.sent if before is not None else stored.reported.number)
+        sent = before.sent if before is not None else stored.reported.number
+        target = Target(service, call.wall(), sent, chars_max=checked.chars_max)
         if await call.transaction(stored.unchanged(name), await _writes(call, stored, name, target, args.url)):
             return Added(name, service, "added" if before is None else "replaced")
     raise Failed(_CONFLICT)
@@ -182,7 +185,7 @@ async def list_targets(call: Call, _: Arguments) -> list[TargetRow]:
 
 def _row(stored: _Stored, name: str, now: float) -> TargetRow:
     target, test = stored.targets[name], stored.test(name)
-    last = max(filter(None, (target.last, test)), key=lambda result: result.at, default=None)
+    last = delivery.last_result(target, test)
     at, error = (last.at, last.error) if last is not None else (None, "")
     state = "untried" if last is None else "failing" if error else "ok"
     pending = stored.reported.number - target.sent

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from fleet.notify.port import Message, Outcome
+from fleet.notify.services import service_of
 from kernel.sim import SimMachine
 
 from ..fleet import Fleet
@@ -33,7 +34,8 @@ class SimSender:
 
     def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
         world, machine, life = self._world, self._machine, self._machine.life
-        server = self._servers[url] if message is not None else Server()
+        checked = Outcome(service=service_of(url).name or url.partition(":")[0], chars_max=200)
+        server = self._servers[url] if message is not None else Server(checked)
         server.attempts.append(world.now)
         if not (outcome := server.outcome).error:
             server.messages.append(message)

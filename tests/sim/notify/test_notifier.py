@@ -46,6 +46,10 @@ class Scene(Stage):
         voters = [one for one in self.fleet.machines if one.alive and one.name in self.fleet.members]
         return next(one for one in voters if one.host.raft.view.leads)
 
+    def failing(self) -> list[float]:
+        samples = self.leader().host.system.metrics()
+        return [one.value for one in samples if one.name == "argosy_notification_targets_failing"]
+
     def live(self) -> dict[bytes, Any]:
         return self.leader().host.raft.view.store.live
 
@@ -135,10 +139,24 @@ def test_dead_and_hanging_targets_delay_no_other_and_catch_up() -> None:
         assert good.titles == [LOST, BACK]
         row = s.rows()["dead"]
         assert (row["state"], row["error"], row["pending"]) == ("failing", "refused", 2)
+        assert s.failing() == [2]
         dead.outcome = Outcome()
         assert [row["error"] for row in s.fleet.do("notify.test", name="dead")] == [""]
         s.world.run(5)
         assert dead.titles == ["Argosy: test", "Argosy: lost machine a1; resolved: lost machine a1"]
+        assert s.failing() == [1]
+
+
+def test_a_service_without_a_row_gets_messages_that_fit() -> None:
+    with scene(size=1) as s:
+        assert s.failing() == [0]
+        assert s.fleet.do("notify.add", url="twilio://SECRET")["name"] == "twilio"
+        server = s.servers["twilio://SECRET"]
+        s.machine("a1").crash(power=True)
+        s.wait(lambda: server.titles)
+        s.machine("a1").start()
+        s.wait(lambda: server.titles == [LOST, BACK])
+        assert len(server.messages[0].body) == 200
 
 
 @pytest.mark.thorough
