@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fleet.records import PlaceRecord
 from fleet.scheduling import placement
-from fleet.scheduling.placement import matching
+from fleet.scheduling.placement import Placements, matching
 from fleet.unitfile.spec import UnitSpec
 
 from .decisions import Pass
@@ -69,7 +69,7 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
         missing = len(view.missing.get(spec.name.template, ()))  # includes jobs that are done
         target, refusals = series.choose(spec, 0 if spec.is_job else missing - stuck)
         if not target:
-            turn.unplaced[unit] = next(iter(refusals.values()), "no machine is alive")
+            turn.unplaced[unit] = _why_refused(spec, refusals, view.placements)
             if refusals:
                 turn.refused.append(unit)
             _make_room(turn, unit, spec)
@@ -80,6 +80,15 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             turn.recovering[unit] = turn.losses.age(places[0])
         view.keep_data(unit, target)
         _replace(turn, unit, spec, target)
+
+
+def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) -> str:
+    """The reason of the best machine; a drain is none if that machine would refuse the unit after it, too."""
+    if not refusals:
+        return "no machine is alive"
+    machine, why = next(iter(refusals.items()))
+    best = state.machines[machine]
+    return (placement.lasting_refusal(spec, best, state.volumes) if best.draining else "") or why
 
 
 def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:

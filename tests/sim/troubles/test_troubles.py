@@ -119,6 +119,15 @@ def test_a_drained_machine_and_an_overdue_lock(world: World) -> None:
     until(stage)
 
 
+def test_a_drain_is_not_blamed_for_a_unit_that_the_machine_would_refuse_anyway(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.fleet.do("machine.drain", machine="m1", no_block=True)
+    stage.put(gpu="[X-Fleet]\nMachineMetadata=gpu=yes\n")
+    stage.do("unit.start", "gpu", no_block=True)
+    (unplaced,) = until(stage, "unit-unplaced/gpu.service")
+    assert unplaced.fix == "argosy machine metadata MACHINE gpu=yes"
+
+
 @pytest.mark.thorough
 def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
     stage = Stage(world, 1)
