@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.page_files import FOLDER
+
 from .test_tidy import PACKAGES
 from .wheels import build_wheel
 
@@ -31,7 +33,8 @@ def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> Non
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(tmp_path)
     assert (tmp_path / "runners" / "shim" / "__main__.py").exists()
-    assert (tmp_path / "gateway" / "page" / "index.html").exists()
+    page = [path.relative_to(FOLDER) for path in FOLDER.rglob("*.*")]
+    assert Path("index.html") in page and all((tmp_path / "gateway" / "page" / name).exists() for name in page)
     code = (
         f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import cli.main as m, importlib\n"
         "for module, _ in m.COMMANDS.values(): importlib.import_module(f'cli.{module}')\n"
