@@ -8,8 +8,10 @@ import msgspec
 
 from actors.operator.access import Forbidden
 from actors.operator.command import Command
-from actors.operator.verbs import app, cluster, deploy, figures, lock, machine, trouble, unit
+from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, unit
+from fleet.events.rows import EventRow
 from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
+from fleet.troubles.units import RESULTS
 from kernel.address import Address
 from kernel.errors import CodedError
 
@@ -24,7 +26,6 @@ VERBS = frozenset(
         cluster.EVENTS,
         cluster.STATUS,
         deploy.ROLLOUTS,
-        figures.SERIES,
         lock.STATUS,
         machine.PAGE,
         machine.SHOW,
@@ -38,6 +39,8 @@ VERBS = frozenset(
 SHARED_S = 0.5
 #: Different calls that are executed at once, and answers that are kept.
 CALLS_MAX, ANSWERS_MAX = 16, 32
+#: What a visitor learns of the reason of an event, by its cause.
+_REASONS = {**RESULTS, "exit-code": "", "health": "its health check failed", "machine-lost": "its machine was lost"}
 
 
 class PublicViews:
@@ -71,6 +74,9 @@ class PublicViews:
         waiting = self._waiting.pop(key)
         if verb == trouble.LIST.name and error is None:
             value = without_sites(msgspec.convert(value, Troubles))
+        elif verb == cluster.EVENTS.name and error is None:
+            found = msgspec.convert(value, dict[str, object])
+            value = {**found, "rows": without_quotes(msgspec.convert(found["rows"], list[EventRow]))}
         reply = page_calls.result(value) if error is None else page_calls.failure(error)
         self._answers.pop(key, None)
         self._answers[key] = self._now(), reply
@@ -78,6 +84,11 @@ class PublicViews:
             del self._answers[next(iter(self._answers))]
         for then in waiting:
             then(reply)
+
+
+def without_quotes(rows: list[EventRow]) -> list[EventRow]:
+    """A reason may quote a unit's file, a health check's output or restic, so it is replaced with fixed words."""
+    return [msgspec.structs.replace(row, reason=_REASONS.get(row.cause, "")) for row in rows]
 
 
 def without_sites(found: Troubles) -> Troubles:

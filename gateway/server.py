@@ -61,7 +61,7 @@ class Gateway(ListeningActor):
             refusal = self.backend.policy.administrators_only
             self._fleet_api = fleet_api.FleetApi(fleet.control, fleet_api.Stops(loop.time), refusal)
             overview, views = web.OverviewCache(fleet.control, loop.time), PublicViews(fleet.control, loop.time)
-            self._page = web.Page(self.backend, fleet.control, overview, views)
+            self._page = web.Page(self.backend, overview, views)
 
     def on_start(self) -> None:
         """Open the sockets, and follow restarts of the Raft peer."""

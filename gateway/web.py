@@ -24,7 +24,7 @@ from actors.operator.verbs import unit as unit_verbs
 from fleet.severity import severity, up_and_wanted
 from fleet.version import VERSION
 from kernel.address import Address
-from kernel.errors import BadRequest, code_of, outcome_of
+from kernel.errors import BadRequest
 
 from . import page_calls, page_files, public_views
 from .backend import Backend
@@ -148,7 +148,6 @@ class Page:
     """What all requests of the web page share."""
 
     backend: Backend
-    control: Address
     overview: OverviewCache
     views: PublicViews
 
@@ -215,41 +214,38 @@ class PageRequest:
     def _events(self) -> None:
         """``?since=REVISION``: what happened after it; without it the latest events."""
         since = self._argument("since")
-        if since and not (since.isdigit() and len(since) < 20):
+        if since and not (since.isascii() and since.isdigit() and len(since) < 20):
             self._text(400, f"since: {since[:40]!r} is not a revision")
             return
-        self._ask(cluster_verbs.EVENTS(since=int(since)) if since else cluster_verbs.EVENTS(lines=EVENTS_MAX))
+        command = cluster_verbs.EVENTS(since=int(since)) if since else cluster_verbs.EVENTS(lines=EVENTS_MAX)
+        self._ask(command, self._json)
 
     def _unit(self) -> None:
         """``?name=UNIT``: why it is where it is, its runs and its moves."""
         name = self._argument("name")
 
-        def why(value: Any, error: BaseException | None) -> None:
-            if error is not None:
-                self._failed(error)
-                return
+        def explained(why: dict[str, object]) -> None:
+            def past(history: Reply) -> None:
+                self._json({**why, "history": json.loads(history.body) if history.status == 200 else None})
 
-            def history(past: Any, trouble: BaseException | None) -> None:
-                self._json({**value, "history": past if trouble is None else None})
+            self._page.views.get(unit_verbs.HISTORY(name), past)
 
-            self._page.control.ask_back(unit_verbs.HISTORY(name), history)
-
-        self._page.control.ask_back(unit_verbs.WHY(name), why)
+        self._ask(unit_verbs.WHY(name), explained)
 
     def _argument(self, name: str) -> str:
         return parse_qs(self.request.query).get(name, [""])[0]
 
-    def _ask(self, command: Command) -> None:
-        def done(value: Any, error: BaseException | None) -> None:
-            if error is not None:
-                self._failed(error)
+    def _ask(self, command: Command, then: Callable[[dict[str, object]], None]) -> None:
+        """``then`` gets the answer; an error is sent as text."""
+
+        def done(reply: Reply) -> None:
+            answer = json.loads(reply.body)
+            if reply.status == 200:
+                then(answer)
             else:
-                self._json(value)
+                self._text(reply.status, answer["error"]["message"])
 
-        self._page.control.ask_back(command, done)
-
-    def _failed(self, error: BaseException) -> None:
-        self._text(outcome_of(error).http, str(error) or code_of(error))
+        self._page.views.get(command, done)
 
     def _json(self, value: object) -> None:
         self.request.answer(200, json.dumps(value, separators=(",", ":")).encode(), headers=HEADERS)

@@ -5,13 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
+import pytest
 
 from actors.operator.command import Command
+from fleet.events.rows import EventRow
 from fleet.troubles.trouble import Kind, Severity, Subject, Trouble, Troubles
 from gateway.page_calls import Reply
 from gateway.public_views import CALLS_MAX, SHARED_S, PublicViews
+from gateway.web import Page, PageRequest
 
 
 class Visitors:
@@ -21,13 +25,13 @@ class Visitors:
         self.now = 0.0
         self.asked: list[Callable[[Any, BaseException | None], None]] = []
         self.replies: list[Reply] = []
-        self._views = PublicViews(self, lambda: self.now)
+        self.views = PublicViews(self, lambda: self.now)
 
     def ask_back(self, _: Command, then: Callable[[Any, BaseException | None], None]) -> None:
         self.asked.append(then)
 
     def call(self, verb: str, **args: Any) -> None:
-        self._views.get(Command(verb, args), self.replies.append)
+        self.views.get(Command(verb, args), self.replies.append)
 
 
 def test_visitors_share_an_answer_for_a_moment() -> None:
@@ -64,3 +68,31 @@ def test_troubles_are_shown_without_the_names_of_sites() -> None:
     (reply,) = visitors.replies
     assert b"payroll" not in reply.body
     assert [one["severity"] for one in json.loads(reply.body)["troubles"]] == ["critical"] * 2
+
+
+def test_events_are_shown_without_what_programs_have_said() -> None:
+    said = "curl: (22) https://monitor:hunter2@db/health"
+    causes = [("health", "health"), ("restarted", "oom-kill"), ("activating", ""), ("volume", "failed")]
+    rows = [EventRow(1, 1.0, kind, "db.service", "m1", kind, reason=said, cause=cause) for kind, cause in causes]
+    visitors = Visitors()
+    visitors.call("events")
+    visitors.asked.pop()({"rows": msgspec.to_builtins(rows), "revision": 1, "more": False}, None)
+    answer = json.loads(visitors.replies[0].body)
+    assert [row["reason"] for row in answer["rows"]] == ["its health check failed", "it ran out of memory", "", ""]
+    assert answer["revision"] == 1
+
+
+def test_a_visitor_cannot_make_a_voter_collect_figures() -> None:
+    visitors = Visitors()
+    visitors.call("figures.series", app="shop", points=1440)
+    assert not visitors.asked and visitors.replies[0].status == 403
+
+
+@pytest.mark.parametrize("path", ["/ui/v1/events", "/ui/v1/unit"])
+def test_the_routes_of_the_last_release_have_the_same_limit(path: str) -> None:
+    visitors, statuses = Visitors(), []
+    for number in range(CALLS_MAX + 1):
+        query = f"since={number}&name=web@{number}"
+        request = Mock(path=path, query=query, answer=lambda status, *_, **__: statuses.append(status))
+        PageRequest(Page(Mock(), Mock(), visitors.views), request)._identified(True, None)
+    assert len(visitors.asked) == CALLS_MAX and statuses == [429]

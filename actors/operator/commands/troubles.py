@@ -47,7 +47,7 @@ async def list_troubles(call: Call, args: TroublesArguments) -> Troubles:
 
 async def list_here(call: Call, args: TroublesArguments) -> Troubles:
     """The troubles as this host sees them."""
-    survey = _Survey(call, args.kinds or tuple(Kind), min(args.limit, LIMIT_MAX))
+    survey = _Survey(call, tuple(dict.fromkeys(args.kinds or Kind)), min(args.limit, LIMIT_MAX))
     await survey.run(await call.status())
     return survey.answer()
 

@@ -86,6 +86,7 @@ def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
     assert why["reason"] == "no machine qualifies" and "planet" in why["machines"]["m1"]
     past = get(shown, "/ui/v1/events").json()
     assert any(row["unit"] == "broken.service" for row in past["rows"])
+    assert not any("exit status" in row["reason"] for row in past["rows"])
     assert get(shown, f"/ui/v1/events?since={past['revision']}").json()["rows"] == []
 
 
@@ -95,6 +96,7 @@ def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
         ("/ui/v1/unit?name=none.service", 404, "none.service"),
         ("/ui/v1/unit", 400, "name"),
         ("/ui/v1/events?since=x", 400, "revision"),
+        ("/ui/v1/events?since=%C2%B2", 400, "revision"),
         ("/ui/other", 404, "no such page"),
         ("/ui/../etc/passwd", 404, "no such page"),
     ],
@@ -102,6 +104,15 @@ def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
 def test_bad_queries_get_an_error_message(cluster: Cluster, path: str, status: int, told: str) -> None:
     answer = get(cluster, path)
     assert answer.status == status and told in answer.text
+
+
+def test_a_kind_that_is_repeated_is_examined_once(shown: Cluster) -> None:
+    """Otherwise a visitor could multiply the leader's work."""
+    arguments = '{"kinds":["unit-failed","unit-failed","unit-failed"]}'
+    found = wait_until(
+        "the trouble", lambda: get(shown, f"/ui/v1/call?verb=troubles&arguments={arguments}").json().get("troubles")
+    )
+    assert [trouble["name"] for trouble in found] == ["broken.service"]
 
 
 def test_the_page_changes_nothing(cluster: Cluster) -> None:
