@@ -95,15 +95,14 @@ def test_explanations_parse_little_in_one_turn(stage: Stage, parsed: list[tuple[
     stage.fleet.do("unit.submit", files=[file(f"u{number}.service", text) for number in range(40)])
     stage.do("unit.start", "u0")
     stage.until("u0")
-    for verb, args in (
-        ("unit.why", {"unit": "u0"}),
-        ("unit.status", {"unit": "u0"}),
-        ("machine.show", {"machine": "m1"}),
-    ):
+    for verb in ("unit.why", "unit.status"):
         parsed.clear()
-        stage.fleet.do(verb, **args)
+        stage.fleet.do(verb, unit="u0")
         assert len(parsed) >= 40
         assert max(Counter(turn for turn, _ in parsed).values()) * len(text) < 2 * pace.TURN_CHARS, verb
+    parsed.clear()
+    stage.fleet.do("machine.show", machine="m1")
+    assert len(parsed) <= 1  # only the units of that machine
 
 
 @pytest.mark.parametrize(
