@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import click
@@ -29,7 +28,7 @@ def up(
     machines: int, folder: str, offset: int, detach: bool, no_default: bool, slots: bool, store: str, insecure: bool
 ) -> None:
     """Start a cluster on this machine."""
-    cluster_dir = Path(folder).absolute()
+    cluster_dir = local_cluster.locate(folder)
     try:
         if store and not insecure:
             raise local_cluster.LocalError(
@@ -61,7 +60,7 @@ def up(
 @directory
 def down(folder: str) -> None:
     """Stop the cluster on this machine, and all that it runs."""
-    _locally(lambda: local_cluster.down(Path(folder).absolute()))
+    _locally(lambda: local_cluster.down(local_cluster.locate(folder)))
 
 
 def _locally(action: Any) -> None:
@@ -80,7 +79,7 @@ def local() -> None:
 @directory
 def local_watch(folder: str) -> None:
     """Keep the hosts of a local cluster running."""
-    local_cluster.HostSupervisor(Path(folder).absolute()).run()
+    local_cluster.HostSupervisor(local_cluster.locate(folder)).run()
 
 
 @local.command("kill")
@@ -88,7 +87,7 @@ def local_watch(folder: str) -> None:
 @directory
 def local_kill(machine: str, folder: str) -> None:
     """Cut a machine's power: its host and all that it runs end."""
-    _locally(lambda: local_cluster.kill(Path(folder).absolute(), machine))
+    _locally(lambda: local_cluster.kill(local_cluster.locate(folder), machine))
 
 
 @local.command("boot")
@@ -96,7 +95,7 @@ def local_kill(machine: str, folder: str) -> None:
 @directory
 def local_boot(machine: str, folder: str) -> None:
     """Switch a machine on again."""
-    _locally(lambda: local_cluster.boot(Path(folder).absolute(), machine))
+    _locally(lambda: local_cluster.boot(local_cluster.locate(folder), machine))
 
 
 @local.command("pause")
@@ -104,7 +103,7 @@ def local_boot(machine: str, folder: str) -> None:
 @directory
 def local_pause(machine: str, folder: str) -> None:
     """Freeze a machine's host process (SIGSTOP)."""
-    _locally(lambda: local_cluster.pause(Path(folder).absolute(), machine, True))
+    _locally(lambda: local_cluster.pause(local_cluster.locate(folder), machine, True))
 
 
 @local.command("resume")
@@ -112,4 +111,4 @@ def local_pause(machine: str, folder: str) -> None:
 @directory
 def local_resume(machine: str, folder: str) -> None:
     """Let a frozen host process go on (SIGCONT)."""
-    _locally(lambda: local_cluster.pause(Path(folder).absolute(), machine, False))
+    _locally(lambda: local_cluster.pause(local_cluster.locate(folder), machine, False))

@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import time
+import tomllib
 from pathlib import Path
 
 from actors.operator.verbs import machine as machine_verbs
@@ -135,6 +136,16 @@ def homes(folder: Path) -> list[Path]:
         raise LocalError(f"{folder} holds no local cluster; 'argosy up --dir {folder}' makes one")
     count = json.loads(marker.read_text())["machines"]
     return [folder / f"m{n}" for n in range(1, count + 1)]
+
+
+def locate(given: str) -> Path:
+    """A cluster's directory under the path that it was created with, by which its processes are recognized."""
+    folder = Path(given).absolute()
+    try:
+        created = Path(tomllib.loads((folder / "m1" / "host.toml").read_text())["data-dir"]).parent
+        return created if created.samefile(folder) else folder
+    except (OSError, ValueError, KeyError, TypeError):  # there is no cluster yet, or its host will name the error
+        return folder
 
 
 def cluster_of(folder: Path) -> str:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from cli.main import cli
 from cli.provision import local_cluster
 from host.config import load
 from host.membership import Membership
@@ -32,6 +36,19 @@ def test_layout(tmp_path: Path) -> None:
             if path.suffix == ".key":
                 assert path.stat().st_mode & 0o077 == 0, path
     assert len(machines) == 3
+
+
+@pytest.mark.parametrize("other", ["link", "c/m1/.."])
+def test_a_machine_is_killed_through_another_path_to_its_cluster(tmp_path: Path, other: str) -> None:
+    local_cluster.create(tmp_path / "c", 1, 100)
+    (tmp_path / "link").symlink_to("c")
+    home = tmp_path / "c" / "m1"
+    words = [sys.executable, "-c", "print(flush=True); input()", "start", "--config", str(home / "host.toml")]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
+        host.stdout.readline()
+        (home / "lock").write_text(str(host.pid))
+        assert CliRunner().invoke(cli, ["local", "kill", "m1", "--dir", str(tmp_path / other)]).exit_code == 0
+    assert host.returncode == -signal.SIGKILL
 
 
 def test_made_once(tmp_path: Path) -> None:
