@@ -108,6 +108,8 @@ def _why_failed(state: StateRecord) -> str:
 def _in_words(result: str, detail: str) -> str:
     if detail and result in ("exit-code", "success"):
         return detail
+    if result == "exit-code":  # the main process would have left its status
+        return "one of its commands, such as ExecStartPre=, has failed"
     return RESULTS.get(result, result) + (f" ({detail})" if detail else "")
 
 

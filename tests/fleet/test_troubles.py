@@ -192,3 +192,8 @@ def test_a_check_is_fine_only_if_all_of_it_was_made() -> None:
     assert [check for check, outcome in findings.report("c").checks.items() if outcome is Outcome.OK] == [Check.QUORUM]
     findings.skip_rest("too old")
     assert {gap.check for gap in findings.report("c").unchecked} == set(Check) - {Check.QUORUM}
+
+
+def test_a_failure_before_the_main_process_has_a_reason() -> None:
+    trouble = units.of_state(COPY, FAILED, NOW)
+    assert trouble is not None and "ExecStartPre=" in trouble.reason
