@@ -38,7 +38,7 @@ async function load(subject, range, search, before) {
     ...(range.until && { until }),
     ...(search && { grep: search.replace(/[^\w\s\u0080-\uffff]/g, "\\$&"), ignore_case: true }),
   };
-  const log = { lines: [], positions: {}, notices: [], searchedAt: -Infinity, isCut: false, ...before };
+  const log = { lines: [], positions: {}, notices: [], unsearched: [], searchedAt: -Infinity, isCut: false, ...before };
   const streams = [];
   if (Object.keys(log.positions).length) streams.push(...(await call("unit.logs", { ...args, after: log.positions })).streams);
   if (performance.now() - log.searchedAt > SOURCES_MS) {
@@ -47,7 +47,7 @@ async function load(subject, range, search, before) {
     streams.push(...added);
     log.isCut ||= added.some(({ lines }) => lines.length >= FIRST_LINES);
     log.searchedAt = performance.now();
-    log.notices = [...log.notices, ...found.notices, ...problemsOf(found.streams.filter(({ position }) => !position))];
+    log.unsearched = [...found.notices, ...problemsOf(found.streams.filter(({ position }) => !position))]; // until the next search
   }
   const positions = streams.filter(({ position }) => position).map(({ source, position }) => [source, position]);
   const lines = [...log.lines, ...linesOf(streams)].sort((a, b) => a.time - b.time);
@@ -56,8 +56,8 @@ async function load(subject, range, search, before) {
     lines: lines.slice(-LINES_MAX),
     isCut: log.isCut || lines.length > LINES_MAX,
     positions: { ...log.positions, ...Object.fromEntries(positions) },
-    notices: [...new Set([...log.notices, ...problemsOf(streams.filter(({ error }) => !error))])].slice(-10),
-    errors: problemsOf(streams.filter(({ error }) => error)),
+    notices: [...new Set([...log.notices, ...problemsOf(streams.filter(({ error, position }) => position && !error))])].slice(-10),
+    errors: [...problemsOf(streams.filter(({ error }) => error)), ...log.unsearched].slice(0, 20),
   };
 }
 

@@ -123,6 +123,28 @@ def test_the_log_follows_until_it_is_read_and_can_be_searched(browser: Browser, 
         expect(lines.first.locator("mark")).to_have_text("(a+b")
 
 
+def test_the_log_stops_missing_a_machine_that_is_back(browser: Browser, url: str) -> None:
+    notices = ["Not searched for earlier lines: m9"]
+
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "unit.logs":
+            route.fulfill(json={"streams": [], "notices": notices})
+        else:
+            route.fallback()
+
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/apps/shop?tab=logs")
+        notice = page.get_by_text(notices[0])
+        expect(notice).to_be_visible()
+        notices[0] = "Another notice"
+        expect(page.get_by_text(notices[0])).to_be_visible()
+        assert notice.count() == 0
+        page.unroute_all(behavior="ignoreErrors")
+
+
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
     with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
         page, plot = tab.page, tab.page.locator(".plot").first
