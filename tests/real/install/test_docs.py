@@ -51,7 +51,7 @@ ELSEWHERE = {
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
 }
 #: Pages that assume a local cluster.
-WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "scheduling.md"}
+WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "monitoring.md", "scheduling.md"}
 #: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
