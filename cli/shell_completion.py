@@ -17,7 +17,11 @@ from click.shell_completion import BashComplete, add_completion_class, split_arg
 _LINE, _TAIL = "ARGOSY_COMPLETE_LINE", "ARGOSY_COMPLETE_TAIL"
 _SCRIPT = f"""\
 %(complete_func)s() {{
-    local type value
+    local type value line="${{COMP_LINE:0:COMP_POINT}}" tail="$2"
+    if [[ -z $COMP_LINE ]]; then  # another function has called this one, with words only
+        tail="${{COMP_WORDS[COMP_CWORD]}}"
+        line="${{COMP_WORDS[*]:0:COMP_CWORD}} $tail"
+    fi
     COMPREPLY=()
     while IFS=, read -r type value; do
         case $type in
@@ -25,7 +29,7 @@ _SCRIPT = f"""\
             dir) compopt -o dirnames ;;
             file) compopt -o default ;;
         esac
-    done < <({_LINE}="${{COMP_LINE:0:COMP_POINT}}" {_TAIL}="$2" \\
+    done < <({_LINE}="$line" {_TAIL}="$tail" \\
         %(complete_var)s=bash_complete "${{1/#\\~\\//$HOME/}}" 2>/dev/null)
 }}
 
