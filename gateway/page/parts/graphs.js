@@ -64,7 +64,7 @@ async function load(subject, range) {
     call("figures.series", { ...subject, since, until, points: POINTS }),
     call("events", { ...subject, since_time: since, until_time: until, kinds, lines: MARKS_MAX }).catch((error) => ({ error })),
   ]);
-  const notices = [...figures.notices];
+  const notices = [...figures.notices, ...(events.notices ?? []).map(({ text }) => text)];
   if (events.error) notices.push(`deployments and restarts are not marked: ${events.error.message}`);
   else if (events.older) notices.push(`only the last ${MARKS_MAX} deployments and restarts are marked`);
   const marks = (events.rows ?? []).filter(isMarked).map((row) => ({ ...row, kind: MARKS[row.kind] }));

@@ -76,11 +76,12 @@ export function pastTrouble(title, subject, range, { isShown = () => true, whenE
   const rows = grouped(query.value?.rows.filter((row) => row.level === "trouble" && isShown(row)) ?? []);
   if (!rows.length && !whenEmpty) return null;
   const more = rows.length > RECENT_ROWS ? `${count(rows.length - RECENT_ROWS)} more` : "All events";
-  return panel(title, loaded(query, ({ older }) => table(rows.slice(0, RECENT_ROWS), (row) => row.key, [
+  return panel(title, loaded(query, ({ older, notices = [] }) => [table(rows.slice(0, RECENT_ROWS), (row) => row.key, [
     ["When", (row) => [h("span", { class: "dot warn" }), whenEmpty ? ago(row.time) : at(row.time)], "tight"],
     ["Subject", subjectLink, "tight"],
     ["What happened", (row) => [eventText(row), row.times > 1 && faint(` · ${row.times} times`)], "text"],
     ["Machine", (row) => machineLink(row.machine), "tight wide"],
-  ], older ? `None among the last ${RECENT_EVENTS} events of trouble.` : whenEmpty)),
+  ], older ? `None among the last ${RECENT_EVENTS} events of trouble.` : whenEmpty),
+  notices.map(({ text }) => h("p", { class: "footnote" }, sentence(text)))]),
   link(address("events", "", { ...subject, ...range, level: "trouble" }), more));
 }

@@ -145,17 +145,39 @@ def test_the_log_stops_missing_a_machine_that_is_back(browser: Browser, url: str
         page.unroute_all(behavior="ignoreErrors")
 
 
+def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser, url: str) -> None:
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "events":
+            route.fulfill(json={"rows": [], "older": "", "notices": [{"text": "Events may be missing"}]})
+        else:
+            route.fallback()
+
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        for view, title in (("", "Earlier trouble"), ("machines/m1", "Usage")):
+            page.goto(f"{url}#/{view}")
+            expect(page.locator("section").filter(has_text=title)).to_contain_text("Events may be missing")
+        page.unroute_all(behavior="ignoreErrors")
+
+
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
     with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
         page, plot = tab.page, tab.page.locator(".plot").first
         expect(plot.locator(".shapelayer path").first).to_be_attached()  # the release
-        box = plot.bounding_box()
-        assert box is not None
-        page.mouse.move(box["x"] + 150, box["y"] + 60)
-        page.mouse.down()
-        page.mouse.move(box["x"] + 300, box["y"] + 60, steps=4)
-        page.mouse.up()
-        expect(page).to_have_url(re.compile(r"since=\d{10}&until=\d{10}"))
+
+        def drag() -> object:
+            """On a slow machine, a refresh may move or redraw the graph during a drag."""
+            box = plot.bounding_box()
+            if box is not None:
+                page.mouse.move(box["x"] + 150, box["y"] + 60)
+                page.mouse.down()
+                page.mouse.move(box["x"] + 300, box["y"] + 60, steps=4)
+                page.mouse.up()
+            return re.search(r"since=\d{10}&until=\d{10}", page.evaluate("location.hash"))
+
+        wait_until("the range in the link", drag)
 
 
 def test_an_action_needs_confirmation_and_shows_its_result_or_refusal(
