@@ -145,4 +145,4 @@ def _records(keys: _Keys, leases: dict[int, int], now_ms: int) -> Iterator[list[
     for revision, changes in groupby(reversed(keys.changes), lambda change: change.revision):
         if revision > keys.compacted:
             rows = [[one.key, one.is_put, astuple(one.before) if one.before else None] for one in changes]
-            yield ["events", [[revision, (), keys.hash, now_ms, rows]]]
+            yield ["events", [[revision, [], keys.hash, now_ms, rows]]]
