@@ -42,6 +42,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield made
 
 
+def await_sessions(cluster: Cluster) -> None:
+    """Wait until a command can run in the unit."""
+    words = [argosy_command(), "--context", str(cluster.context), "unit", "exec", "u", "--", "/bin/true"]
+    options = {"env": environment(cluster.home), "stdin": subprocess.DEVNULL, "capture_output": True}
+    wait_until("a session", lambda: subprocess.run(words, check=False, **options).returncode == 0)
+
+
 class Screen:
     """A terminal on which ``argosy unit exec`` runs."""
 
@@ -184,6 +191,7 @@ def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -
         "echo up; read x; echo $x; read y; exit 7",
     ]
     file = cluster.dir / "m3" / "units" / "u.service" / "state.json"
+    main = cluster.row("u.service")["pid_or_container"]
     for both in (False, True):
         with subprocess.Popen(
             words,
@@ -210,7 +218,11 @@ def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -
             operator.stdin.flush()
             operator.communicate(timeout=40)
             assert operator.returncode == 7
-    wait_until("the unit is back", lambda: cluster.row("u.service")["active"] == "active")
+    # the state of the old process is active, too, until its machine reports the end
+    wait_until(
+        "a new process", lambda: (row := cluster.row("u"))["active"] == "active" and row["pid_or_container"] != main
+    )
+    await_sessions(cluster)
 
 
 def test_a_session_of_a_host_that_was_killed_is_ended_by_the_next(cluster: Cluster) -> None:
@@ -240,7 +252,7 @@ def test_a_session_of_a_host_that_was_killed_is_ended_by_the_next(cluster: Clust
         cluster.await_new_host("m3", old)
         wait_until("it is ended", lambda: not alive(inside))
         operator.kill()
-    wait_until("the unit to be active", lambda: cluster.row("u.service")["active"] == "active")
+    await_sessions(cluster)
 
 
 def test_invalid_session_requests_are_refused_with_a_message(cluster: Cluster) -> None:
