@@ -362,7 +362,7 @@ def test_logs_of_instances_are_merged_and_outlive_their_unit(cluster: Cluster) -
     submit(cluster, "teller@a", "ExecStart=/bin/true")
     assert cluster.ok("unit", "logs", "--lines", "1", "teller@a").endswith("I-am-a\n")
     bad = cluster.argosy("unit", "logs", "--since", "yesterday-ish", "teller@a")
-    assert bad.returncode == 2 and "a time span like 10min" in bad.stderr
+    assert bad.returncode == 2 and "a time like 1h" in bad.stderr
 
 
 def test_reload(cluster: Cluster, tmp_path: Path) -> None:
