@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+
+from cli.demo.lab.network import in_network
 
 from .cluster import Cluster, running
 from .members import Machines, running_machines
@@ -53,6 +56,22 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Made]:
             return stack.enter_context(running(folder, machines, metadata))
 
         yield make
+
+
+@pytest.fixture(scope="module")
+def own_network() -> Iterator[None]:
+    """A network namespace with only loopback, for the tests of a module and all that they start.
+
+    Chromium aborts its requests when an interface changes, and the engines of other tests add interfaces.
+    """
+    if missing():  # those tests cannot run either
+        yield
+        return
+    words = ["unshare", "--net", "sh", "-c", "ip link set lo up && echo up && exec cat"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"up\n"
+        with in_network(Path(f"/proc/{holder.pid}")):
+            yield
 
 
 @pytest.fixture(scope="module")

@@ -17,6 +17,8 @@ from ...browser import chromium, open_tab
 from ...waiting import wait_until
 from ..cluster import Cluster, request
 
+pytestmark = pytest.mark.usefixtures("own_network")
+
 TIMERS = ("running", "stopped")
 SLEEP = "[Service]\nExecStart=/bin/sleep 1000\n"
 

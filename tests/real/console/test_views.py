@@ -15,7 +15,7 @@ from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
 from .running import console
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("own_network")]
 
 MARKUP = "<img src=x onerror=alert(1)><a href=//example.invalid>x</a>"
 TALKER = f"""[Unit]
