@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Collection
+from contextlib import suppress
 
 import msgspec
 from msgspec.structs import replace
@@ -46,7 +47,7 @@ class Examination:
         try:
             self._ask_host()
         except _NO_ANSWER as error:
-            self._skip_all("no host has answered")
+            self._findings.skip_rest("no host has answered")
             self._findings.add([_unreachable(self._session.endpoints, error)])
             checks = list(Check)  # to leave one out might hide this problem
         else:
@@ -55,6 +56,7 @@ class Examination:
             if Check.NOTIFICATIONS in checks:
                 self._check_notifications()
         self._check_context()
+        self._findings.skip_rest("the host that answers has an earlier version")
         return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
 
     def _check_context(self) -> None:
@@ -68,19 +70,22 @@ class Examination:
     def _ask_host(self) -> None:
         """Ask a host that knows the verb; during an upgrade, that may be another than the first."""
         first = self._session
-        first.client()
-        for endpoint in ["", *first.endpoints[1:]]:
-            session = ClientSession(first.context, endpoint, first.timeout) if endpoint else first
-            try:
-                report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
-            except _NO_ANSWER as error:
-                if session is first and not _is_too_old(error):
-                    raise
-            else:
-                self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
-                self._findings.add_report(report)
+        try:
+            self._ask(first)
+            return
+        except RemoteError as error:
+            if not _is_too_old(error):
+                raise
+        for endpoint in first.endpoints:
+            with suppress(*_NO_ANSWER):
+                self._ask(ClientSession(first.context, endpoint, first.timeout))
                 return
         self._ask_old_host()
+
+    def _ask(self, session: ClientSession) -> None:
+        report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
+        self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
+        self._findings.add_report(report)
 
     def _ask_old_host(self) -> None:
         """Check what its status tells."""
@@ -93,12 +98,7 @@ class Examination:
         self._findings.made(Check.QUORUM, advice.of_quorum(voters))
         self._findings.add(advice.of_authority(status.get("authority_end", 0.0), status["leader"], time.time()))
         self._findings.add([advice.older_cluster(version["version"], VERSION)])
-        self._skip_all(f"the hosts that answer have Argosy {version['version']}", but=Check.QUORUM)
-
-    def _skip_all(self, reason: str, but: Check | None = None) -> None:
-        for check in Check:
-            if check is not but:
-                self._findings.skip(check, reason)
+        self._findings.skip_rest(f"the hosts that answer have Argosy {version['version']}")
 
     def _check_notifications(self) -> None:
         check, findings = Check.NOTIFICATIONS, self._findings

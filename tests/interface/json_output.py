@@ -135,6 +135,7 @@ access log
 actor list
 events
 top --once
+! doctor --skip disks
 ingress enable
 unit submit shop.service
 unit start shop

@@ -119,6 +119,15 @@ def test_a_drained_machine_and_an_overdue_lock(world: World) -> None:
     until(stage)
 
 
+def test_a_drain_is_not_blamed_for_a_unit_that_the_machine_would_refuse_anyway(world: World) -> None:
+    stage = Stage(world, 1, 1)
+    stage.fleet.do("machine.drain", machine="m1", no_block=True)
+    stage.put(gpu="[X-Fleet]\nMachineMetadata=gpu=yes\n")
+    stage.do("unit.start", "gpu", no_block=True)
+    (unplaced,) = until(stage, "unit-unplaced/gpu.service")
+    assert unplaced.fix == "argosy machine metadata MACHINE gpu=yes"
+
+
 @pytest.mark.thorough
 def test_unplaced_and_unhealthy_units_have_reasons_on_every_voter_and_after_an_election(world: World) -> None:
     stage = Stage(world, 1)
@@ -150,8 +159,10 @@ def test_lost_machines_full_disks_and_a_lost_quorum(world: World) -> None:
     stage.do("unit.start", "db")
     until(stage)
     stage.machine("a1").host.system.problems.report("disk", "disk full: /data has no space", cannot_write=True)
+    began = stage.machine("a1").wall()
+    world.run(3)  # nobody asks
     (full,) = until(stage, "disk-full/a1")
-    assert full.reason == "/data has no space"
+    assert (full.reason, full.since) == ("/data has no space", pytest.approx(began, abs=1))
     stage.machine("a1").host.system.problems.clear("disk")
     stage.machine("m3").crash()
     lost, waiting = until(stage, "machine-lost/m3", "unit-unplaced/db.service")
