@@ -75,6 +75,8 @@ def test_a_host_of_the_previous_version_starts_and_damages_nothing(cluster: Clus
     previous = unpack_previous(cluster.home / "previous")
     watcher = int((cluster.dir / "up.pid").read_text())  # only the test restarts the host
     signal_process(watcher, signal.SIGKILL)
+    # `local boot` of the previous version takes a zombie for the watcher
+    wait_until("the watcher to be gone", lambda: not Path(f"/proc/{watcher}").exists())
 
     def restart(version: str, **variables: str) -> None:
         pid = cluster.host_pid("m1")
