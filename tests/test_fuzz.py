@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 
 import pytest
@@ -30,3 +31,12 @@ def test_a_valid_call_of_the_grpc_target_reaches_the_store() -> None:
     """Otherwise its garbage would test nothing but the refusal of its headers."""
     apis.grpc(bytes([apis.GRPC_METHODS.index("/etcdserverpb.KV/Put")]) + b"\x0a\x01a")
     assert b"a" in apis._gateway().brain.store.live
+
+
+def test_only_errors_logged_while_a_client_is_served_are_faults() -> None:
+    logger = logging.getLogger("argosy.gateway")
+    apis.serve(lambda _: None)
+    logger.error("of another test")
+    apis.serve(lambda _: None)
+    with pytest.raises(AssertionError, match="of this client"):
+        apis.serve(lambda _: logger.error("of this client"))

@@ -200,9 +200,6 @@ class FuzzedGateway(Gateway):
         )
         self.system = SimpleNamespace(problems=Problems(lambda message: None))
         self.faults = Faults()
-        logger = logging.getLogger("argosy")
-        logger.addHandler(self.faults)
-        logger.propagate = False
 
     def ask(self, message: Any, then: Callable[[Any, BaseException | None], None]) -> None:
         self.turns_of_loop.call_soon(super().ask, message, then)  # a peer answers in a turn of its own
@@ -216,11 +213,16 @@ class FuzzedGateway(Gateway):
             self.brain.store = Store()
         outer = asyncio._get_running_loop()
         asyncio._set_running_loop(self.turns_of_loop)  # type: ignore[arg-type]
+        logger = logging.getLogger("argosy")  # other tests of this process log errors on purpose
+        propagates, logger.propagate = logger.propagate, False
+        logger.addHandler(self.faults)
         try:
             client(self)
             self.turns_of_loop.turn()
             self.turns_of_loop.elapse()
         finally:
+            logger.removeHandler(self.faults)
+            logger.propagate = propagates
             asyncio._set_running_loop(outer)
         server = self.server
         left = [server.heads, server.bodies, server.unfinished, server.idle, server.paused, server.leaving]
@@ -239,7 +241,6 @@ def serve(client: Callable[[FuzzedGateway], None]) -> None:
     try:
         _gateway().serve(client)
     except BaseException:
-        logging.getLogger("argosy").removeHandler(_gateway().faults)
         _gateway.cache_clear()
         raise
 
