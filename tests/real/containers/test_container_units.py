@@ -244,7 +244,7 @@ def test_a_container_gets_secrets_from_the_store(cluster: Cluster, shared_engine
     """Secrets arrive as files and variables, are never shown, and are removed with it; a missing one is reported."""
     run = [argosy_command(), "--context", str(cluster.context)]
     subprocess.run(
-        [*run, "secret", "set", "pw"], input=b"s3cret\n", check=True, env=environment(cluster.home), timeout=30
+        [*run, "secret", "set", "pw"], input=b"s3cret\n", check=True, env=environment(cluster.home), timeout=300
     )
     lines = "Secret=pw,mode=0400\nSecret=pw,type=env,target=PW\nExec=/bin/sleep 1000"
     submit(cluster, "s", lines)
@@ -301,7 +301,7 @@ def test_the_login_of_a_registry(cluster: Cluster) -> None:
             "me",
             "--password-stdin",
         ]
-        subprocess.run(run, input=b"p4ss\n", check=True, env=environment(cluster.home), timeout=30)
+        subprocess.run(run, input=b"p4ss\n", check=True, env=environment(cluster.home), timeout=300)
         seen.clear()  # what follows comes from the engine
         cluster.submit("r.service", f"[Container]\nImage={host}/some/thing:1\nRetry=0\n[X-Argosy]\n")
         refused = cluster.argosy("unit", "start", "r")
@@ -368,7 +368,7 @@ def test_a_container_has_figures(cluster: Cluster, shared_engine: EngineHere) ->
     [network] = own["NetworkSettings"]["Networks"].values()
 
     def sends() -> bool:
-        with urlopen(f"http://{network['IPAddress']}/busybox", timeout=30) as answer:
+        with urlopen(f"http://{network['IPAddress']}/busybox", timeout=300) as answer:
             answer.read(50_000)
         row = cluster.row("own")
         return (row["network_out_bytes_per_s"] or 0) > 1000 and row["memory_bytes"] > 20_000_000

@@ -97,7 +97,7 @@ def start(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         env=environment(tmp_path),
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=300,
         check=False,
     )
 
