@@ -20,7 +20,11 @@ from ...waiting import wait_until
 from ..cluster import Cluster, alive, port_offset
 
 #: A link that is reset in the middle of its TLS handshake is left unclosed by the standard library.
-pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")]
+pytestmark = [
+    pytest.mark.thorough,
+    pytest.mark.timeout(3600),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
 KILLS, CLUSTERS = 200, 3
 #: The delay of a kill, in seconds after a host process has come back.
 LATEST_S = 1.2
