@@ -6,6 +6,8 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from threading import Thread
 
 from tests.attacks import ATTACKS, Attacker
@@ -26,6 +28,8 @@ def _repeat(attack: Callable[[Attacker], None], http: int, transport: int) -> No
 def main() -> None:
     """Attack until killed; says so when the attacks begin."""
     os.nice(19)  # elsewhere they would not take the processor from the host
+    with suppress(OSError):  # where Linux divides the processors among sessions, only this has an effect
+        Path("/proc/self/autogroup").write_text("19")
     http, transport = map(int, sys.argv[1:])
     threads = [Thread(target=_repeat, args=(attack, http, transport)) for attack in ATTACKS]
     for thread in threads:

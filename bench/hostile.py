@@ -17,7 +17,7 @@ from .lab import Lab
 from .programs import ROOT, bound
 from .table import Row
 
-CONNECTIONS, TAIL_GOAL = 8, 3.0
+CONNECTIONS, TAIL_GOAL = 8, 2.0
 
 
 @contextmanager

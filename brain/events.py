@@ -78,6 +78,11 @@ class EventLog:
         return self.since(0)
 
     @property
+    def changes(self) -> int:
+        """The number of changes in all events, or up to a block more."""
+        return sum([block.changes for block in self._blocks])
+
+    @property
     def oldest(self) -> Event:
         """The first event; there must be one."""
         return self._blocks[0].events[self._skipped]

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from . import commands
 from .commands import Command
 from .events import REVISION_BYTES, superseded_bytes
-from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, UNLIMITED, Keyspace
+from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, OWN_PREFIX, UNLIMITED, Keyspace
 from .kv import HISTORY_REVISIONS_MAX
 
 #: A host keeps at least this much history (ms), unless that takes more than so many bytes.
@@ -20,6 +20,10 @@ KEPT_MS = 600_000
 KEPT_BYTES_MAX = 256 * 1024 * 1024
 #: Beyond that age it keeps as many revisions as a new store does.
 KEPT_REVISIONS = HISTORY_REVISIONS
+#: Revisions that no client can see are kept only for so long (ms), once history has more than so many changes.
+OWN_KEPT_MS, OWN_KEPT_CHANGES = 60_000, 50_000
+#: Changes that one compaction of those drops: at least, and about at most.
+OWN_DROPPED_MIN, OWN_DROPPED_MAX = 5_000, 20_000
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
@@ -103,6 +107,24 @@ def allows_long_txns(store: Keyspace) -> bool:
 def target_by_age(store: Keyspace, now_ms: int) -> int:
     """The revision at which hosts compact what is too old, and beyond the limit of a new store; 0 for none."""
     return _if_new(store, min(store.events.revision_at(now_ms - KEPT_MS), store.revision - KEPT_REVISIONS))
+
+
+def target_of_own(store: Keyspace, now_ms: int) -> int:
+    """The revision at which hosts compact the history of a large fleet; 0 for none.
+
+    Events keep every key and version that they have written, so these could not be packed into sets.  The compaction
+    ends before the first change that a client may watch.
+    """
+    most = min(store.events.changes - OWN_KEPT_CHANGES, OWN_DROPPED_MAX)
+    dropped, revision = 0, 0
+    for event in store.events:
+        revision = event.revision
+        if dropped >= most or event.at_ms > now_ms - OWN_KEPT_MS or event.note is not None:
+            break
+        if not all(change.key.startswith(OWN_PREFIX) for change in event.changes):
+            break
+        dropped += len(event.changes)
+    return _if_new(store, revision) if dropped >= OWN_DROPPED_MIN else 0
 
 
 def within_quota(store: Keyspace, quota: int) -> Command | None:

@@ -103,6 +103,23 @@ class Reader(Protocol):
         """The subscription has ended; with code ``compacted`` if history does not reach back far enough."""
 
 
+class _Nobody:
+    """The reader of a subscription that has ended."""
+
+    def watching(self, revision: int) -> None:
+        """Ignored."""
+
+    def take(self, batch: Batch) -> bool:
+        """Ignored."""
+        return False
+
+    def lost(self, error: BaseException) -> None:
+        """Ignored."""
+
+
+_NOBODY = _Nobody()
+
+
 class EventSource(Protocol):
     """What subscriptions need from the gateway."""
 
@@ -350,8 +367,9 @@ class WatchSubscription:
             self._source.subscriptions.wait(self)
 
     def _end_with(self, error: BaseException) -> None:
+        reader = self._reader
         self.close()
-        self._reader.lost(error)
+        reader.lost(error)
 
     def resume(self) -> None:
         """The reader has room again."""
@@ -362,6 +380,7 @@ class WatchSubscription:
     def close(self) -> None:
         """End the subscription."""
         self.closed = True
+        self._reader = _NOBODY  # readers refer to their subscriptions, and old cycles are never collected
         self._source.subscriptions.remove(self)
         self._leave()
 

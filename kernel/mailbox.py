@@ -25,6 +25,8 @@ logger = logging.getLogger("argosy.actor")
 
 #: Seconds between checks whether the children of a failed actor have ended.
 CHILDREN_S: Final = 0.005
+#: Seconds after which a run soon ends, although its budget of messages is not used up.
+RUN_S_MAX: Final = 0.005
 
 #: Whether a type is one of coroutines; asking the abstract class each time costs more than many handlers.
 _coroutine_types: dict[type, bool] = {}
@@ -125,7 +127,7 @@ class Mailbox(Inbox):
         try:
             if not self.started:
                 self._start()
-            count = self._handle(budget)
+            count = self._handle(budget, begun + RUN_S_MAX)
         finally:
             turn.mailbox = previous
         now = turn.now = self.dispatcher.clock()
@@ -143,11 +145,13 @@ class Mailbox(Inbox):
             if self.actions or (self.user and not self._suspended):
                 self.wake()
 
-    def _handle(self, budget: int) -> int:
+    def _handle(self, budget: int, until: float) -> int:
         """Handle messages until there are no more of them, or something else comes first; how many."""
         queue, take = self.user, self.take
         actor, handlers = self.actor, self.actor_class._handlers
         for count in range(budget):
+            if count & 7 == 2 and self.dispatcher.clock() >= until:  # the clock costs as much as a short handler
+                return count
             try:
                 if self.urgent:
                     if not self._act():

@@ -210,10 +210,13 @@ class World:
             return
         machine = self.machines.get(target)
         if machine is not None and machine.net is not None and machine.alive:
+            sender = self.machines[source].sender if source in self.machines else source
+            if machine.tap is not None:
+                machine.tap(sender, frame)
             if machine.paused:
                 machine.held.append(lambda: self._arrive(source, target, frame))
             else:
-                machine.net.on_frame(self.machines[source].sender if source in self.machines else source, frame)
+                machine.net.on_frame(sender, frame)
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -228,6 +231,8 @@ class SimMachine:
         self.alive = False
         self.paused = False
         self.held: list[Callable[[], None]] = []
+        #: sees each frame as it arrives, also while the machine is paused
+        self.tap: Callable[[str, bytes], None] | None = None
         self.life = 0
         self.disk = SimDisk(self)
         self.net: SimNet | None = None
@@ -261,6 +266,7 @@ class SimMachine:
         self.alive = False
         self.paused = False
         self.held.clear()
+        self.tap = None
         self.host.system.crash()
         if power:
             self.disk.crash()

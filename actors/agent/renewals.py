@@ -5,6 +5,7 @@ Thousands of machines renew a lease twice a second; unbatched, each renewal woul
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from brain.store import Store
@@ -14,8 +15,9 @@ from ..replica.messages import KeepAlive, Query
 from ..store_client import StoreClient
 from . import rights
 
-#: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.
-COLLECT_S = 0.02
+#: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
+#: longer leases of a large fleet allow this share of their TTL.
+COLLECT_S, COLLECT_SHARE = 0.02, 0.005
 
 
 class _Renewal(NamedTuple):
@@ -30,8 +32,10 @@ class _Renewal(NamedTuple):
 class Renewals:
     """Collects renewals for a moment, then sends them to the leader in one request."""
 
-    def __init__(self, owner: StoreClient) -> None:
+    def __init__(self, owner: StoreClient, lease_ms: Callable[[], int]) -> None:
+        """``lease_ms``: how long the lease of an agent lasts at least."""
         self._owner = owner
+        self._lease_ms = lease_ms
         self._waiting: list[_Renewal] = []
 
     async def renew(self, agent: str, lease: int, granted: int) -> int | None:
@@ -39,7 +43,7 @@ class Renewals:
         renewal = _Renewal(agent, lease, granted, Promise())
         self._waiting.append(renewal)
         if len(self._waiting) == 1:
-            self._owner.after(COLLECT_S, self._send)
+            self._owner.after(max(COLLECT_S, COLLECT_SHARE * self._lease_ms() / 1000), self._send)
         milliseconds: int | None = await renewal.answer
         return milliseconds
 

@@ -70,7 +70,7 @@ class AgentServer(StoreClient):
         self._known: Any = None
         self._follows = Follows(self)
         self._shared = SharedWrites(self)
-        self._renewals = Renewals(self)
+        self._renewals = Renewals(self, self._lease_ms)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}
 

@@ -106,7 +106,7 @@ class StoredImages:
 
 def image_users(store: Store) -> set[tuple[bytes, bytes]]:
     """The prefixes and values of the records that may name images, for :func:`usage_of`."""
-    found = ((prefix, item.value) for prefix in _USERS for _, item in store.range(prefix, prefix_end(prefix)))
+    found = ((prefix, item.value) for prefix in _USERS for item in store.live.versions(prefix, prefix_end(prefix)))
     return {(prefix, value) for prefix, value in found if b"Image" in value}
 
 

@@ -72,7 +72,7 @@ class FileCollector(LeaderActor):
 
 
 def _records_with_versions(store: Store) -> list[bytes]:
-    values = (item.value for prefix in _WITH_TEXTS for _, item in store.range(prefix, prefix_end(prefix)))
+    values = (item.value for prefix in _WITH_TEXTS for item in store.live.versions(prefix, prefix_end(prefix)))
     return [value for value in values if _FILE_MARK in value or _SECRET_MARK in value]
 
 

@@ -59,7 +59,7 @@ def drain(turn: Pass) -> None:
 
 def must_stay(view: View, unit: str, machine: str) -> str:
     """Why a unit cannot leave a machine yet; empty if it can."""
-    spec = view.specs[unit]
+    spec = view.specs.get(unit)
     assert spec is not None
     if view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
         down = [other for other in view.kin(unit) if other != unit and not view.is_well(other)]

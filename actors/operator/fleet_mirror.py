@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, TypeVar, cast
@@ -48,9 +47,10 @@ from ..figures.collector import COLLECTOR
 from ..leader.inventory import orders, placements
 from ..leader.stored_units import StoredUnits, unit_record
 from ..machine import LEASE_S
+from ..record_index import RecordIndex
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
-from ..store_client import Mirror, StoreClient
-from ..unit_keys import UnitKeys
+from ..replica.window import scan
+from ..store_client import Mirror, ReplicaMirror, StoreClient
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -77,6 +77,8 @@ RECORDS_MAX = 200_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
+#: Keys of each kind that are indexed in one turn.
+TURN_KEYS = 500
 #: Seconds that a command waits for the mirrors of a host that has just started.
 MIRRORS_WAIT_S = 2.0
 
@@ -111,10 +113,10 @@ class FleetMirror:
         self.here = machine  # the id of this host's machine
         self._actor = actor
         self._clock = clock
-        self._mirrors: dict[bytes, Mirror] = {}
-        self._by_unit = {PLACES: UnitKeys(), STATES: UnitKeys()}
-        self._on_machine = {PLACES: Counter[str](), STATES: Counter[str]()}  # the number of keys
-        self._stored: StoredUnits | None = None  # made when first asked for, and again when aliases change
+        self._mirrors: dict[bytes, Mirror | ReplicaMirror] = {}
+        self._by_unit = {prefix: RecordIndex(prefix, {}) for prefix in (PLACES, STATES)}
+        self._is_reading = False  # the indexes of units, placements and states are incomplete
+        self._stored = StoredUnits({})
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
         self._indexes: dict[object, Index] = {}
         self._waits: list[_Wait] = []
@@ -125,24 +127,34 @@ class FleetMirror:
     def follow(self, prefix: bytes, keys: bytes = b"") -> None:
         """Mirror the keys with a prefix, or only those of them that begin with ``keys``."""
         reset, changed = partial(self._on_reset, prefix), partial(self._on_change, prefix)
-        self._mirrors[prefix] = self._actor.mirror(keys or prefix, reset, changed)
+        self._mirrors[prefix] = self._actor.mirror_fleet(keys or prefix, reset, changed)
 
-    def _on_reset(self, prefix: bytes, items: dict[bytes, Item]) -> None:
+    def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
         if prefix in self._by_unit:
-            self._by_unit[prefix], self._on_machine[prefix] = UnitKeys(), Counter()
-            for key in items:
-                self._index(prefix, key, True)
+            self._by_unit[prefix] = RecordIndex(prefix, items)
         if prefix == UNITS:
-            self._stored = None
+            self._stored = StoredUnits(items)
         for index in self._indexes.values():
             index.reset()
-        self._plan_check()
+        if not self._is_reading:
+            self._read_more()
+
+    def _read_more(self) -> None:
+        """Index the records in short turns, so that no command has to."""
+        are_read = [index.read_more(TURN_KEYS) for index in self._by_unit.values()]
+        self._is_reading = not self._stored.read_more(TURN_KEYS) or not all(are_read)
+        if self._is_reading:
+            self._actor.after(0, self._read_more)
+        else:
+            self._plan_check()
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
-        if (item is None) != (before is None):
-            self._index(prefix, key, item is not None)
-        if prefix == UNITS and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
-            self._stored = None
+        if (item is None) != (before is None) and prefix in self._by_unit:
+            self._by_unit[prefix].update(key, item is not None)
+        if before is not None:
+            self._records.pop(key, None)
+        if prefix == UNITS:
+            self._stored.update(name_in(UNITS, key), item)
         for index in self._indexes.values():
             index.changed(prefix, key)
         self._plan_check()
@@ -152,13 +164,6 @@ class FleetMirror:
         if kind not in self._indexes:
             self._indexes[kind] = kind(self)
         return cast("X", self._indexes[kind])
-
-    def _index(self, prefix: bytes, key: bytes, exists: bool) -> None:
-        """Keep the keys of a unit together: listings ask about each of thousands of units."""
-        if prefix in self._by_unit:
-            keys, (machine, unit) = self._by_unit[prefix], names_in(prefix, key)
-            (keys.add if exists else keys.remove)(unit, key)
-            self._on_machine[prefix][machine] += 1 if exists else -1
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -233,7 +238,7 @@ class FleetMirror:
         """Wait until every mirror has been read; an unread one looks like an empty fleet."""
 
         def all_ready() -> bool | None:
-            return all(mirror.ready for mirror in self._mirrors.values()) or None
+            return (not self._is_reading and all(mirror.ready for mirror in self._mirrors.values())) or None
 
         if all_ready():
             return
@@ -261,7 +266,7 @@ class FleetMirror:
         """Whether the mirror of a prefix gets all events; it does not while it is read again."""
         return prefix in self._mirrors and self._mirrors[prefix].follows
 
-    def items(self, prefix: bytes) -> dict[bytes, Item]:
+    def items(self, prefix: bytes) -> Mapping[bytes, Item]:
         """The mirror of a prefix; empty if this host does not follow it."""
         return self._mirrors[prefix].items if prefix in self._mirrors else {}
 
@@ -292,8 +297,6 @@ class FleetMirror:
 
     def stored_units(self) -> StoredUnits:
         """All units with their revisions and aliases; use the result at once, because it follows the store."""
-        if self._stored is None:
-            self._stored = StoredUnits(self.items(UNITS))
         return self._stored
 
     def unit_name(self, text: str) -> str:
@@ -315,51 +318,54 @@ class FleetMirror:
             out[unit, machine] = self._record(StateRecord, key, item)
         return out
 
-    def _keys_of(self, prefix: bytes, unit: str, on: str) -> tuple[bytes, ...]:
-        if not on:
-            return self._by_unit[prefix].of(unit)
-        key = key_of(prefix, on, unit)
-        return (key,) if key in self.items(prefix) else ()
+    def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
+        items, found = self.items(prefix), {}
+        for machine in (on,) if on else self._by_unit[prefix].machines(unit):
+            key = key_of(prefix, machine, unit)
+            item = items.get(key)
+            if item is not None:
+                found[machine] = self._record(kind, key, item)
+        return found
 
     def states_of(self, unit: str, on: str = "") -> dict[str, StateRecord]:
         """The state of one unit, by machine; ``on``: only on that machine."""
-        items, keys = self.items(STATES), self._keys_of(STATES, unit, on)
-        return {names_in(STATES, key)[0]: self._record(StateRecord, key, items[key]) for key in keys}
+        return self._records_of(StateRecord, STATES, unit, on)
 
     def has_state(self, unit: str) -> bool:
         """Whether a unit has a state on any machine."""
-        return bool(self._by_unit[STATES].of(unit))
+        return bool(self._by_unit[STATES].machines(unit))
 
     def machines_of(self, unit: str) -> list[str]:
         """The machines that one unit is placed on."""
-        return [names_in(PLACES, key)[0] for key in self._by_unit[PLACES].of(unit)]
+        return list(self._by_unit[PLACES].machines(unit))
 
     def machines_by_unit(self) -> dict[str, list[str]]:
         """The machines that each unit is placed on."""
-        keys = self._by_unit[PLACES]
-        return {unit: [names_in(PLACES, key)[0] for key in keys.of(unit)] for unit in keys}
+        places = self._by_unit[PLACES]
+        return {unit: list(places.machines(unit)) for unit in places.units()}
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine; ``on``: only on that machine."""
-        items, keys = self.items(PLACES), self._keys_of(PLACES, unit, on)
-        return {names_in(PLACES, key)[0]: self._record(PlaceRecord, key, items[key]) for key in keys}
+        return self._records_of(PlaceRecord, PLACES, unit, on)
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""
-        return [names_in(prefix, key)[0] for prefix, keys in self._by_unit.items() for key in keys.of(unit)]
+        return [machine for index in self._by_unit.values() for machine in index.machines(unit)]
 
     def count_placed(self, machine: str) -> int:
         """The number of units that are placed on a machine."""
-        return self._on_machine[PLACES][machine]
+        return self._by_unit[PLACES].count(machine)
 
     def has_units(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, or still stopping there."""
-        return any(counts[machine] for counts in self._on_machine.values())
+        return any(index.count(machine) for index in self._by_unit.values())
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""
-        keys = [names_in(prefix, key) for prefix in (PLACES, STATES) for key in self.items(prefix)]
-        return {unit for where, unit in keys if where == machine}
+        units: set[str] = set()
+        for prefix in (PLACES, STATES):
+            units.update([names_in(prefix, key)[1] for key in scan(self.items(prefix), key_of(prefix, machine, ""))])
+        return units
 
     def placements(self) -> Placements:
         """The live machines and their units, as the scheduler's rules take them."""

@@ -15,6 +15,7 @@ from brain import snapshot
 from brain.image import Image
 from brain.journal import part_name
 from brain.keyspace import HISTORY_REVISIONS
+from brain.protocol import EXTERNAL
 from brain.raft import Config, Kind, Message
 from brain.snapshot import Meta
 from brain.store import Store
@@ -25,6 +26,7 @@ from kernel.task import Wait
 from transport.errors import RemoteError
 from transport.router import BULK
 
+from . import formats
 from .messages import NO_SPACE, OVERLOADED, ReplicaError, SnapshotChunk
 from .state import Replica, Runtime
 
@@ -46,6 +48,8 @@ HELD_BYTES_MAX = 256 * 1024 * 1024
 SHARE_OF_STORE = 4
 #: The answer to a chunk when everything up to the snapshot's index is in use.
 IN_USE = -1
+#: The code with which hosts of every version refuse a snapshot that they cannot read.
+UNREADABLE = "damaged"
 
 
 class _Incoming:
@@ -85,10 +89,22 @@ class Snapshots:
         self._backups = 0
         self._sending: dict[tuple[str, int], int] = {}  # index of the snapshot, by follower and our term
         self._refused_until: dict[str, float] = {}  # followers whose disk was full
+        self._needs_plain: set[str] = set()  # followers that have refused the compact format
         self._incoming: _Incoming | None = None
         #: from the last chunk until its store is in use, this peer takes no part in Raft
         self.installing = False
         self._log_idle: Promise | None = None
+
+    def note_stored(self, index: int, revision: int, is_compact: bool) -> None:
+        """Note that a snapshot is on the disk."""
+        if index >= self.index:
+            self.index = index
+            self._replica.snapshot_revision, self._replica.snapshot_is_compact = revision, is_compact
+
+    def _must_stay_plain(self) -> bool:
+        """Whether this machine may yet return to a version that reads only the plain format."""
+        replica = self._replica
+        return not replica.snapshot_is_compact and formats.may_roll_back(replica.store, replica.machine)
 
     def _meta(self) -> Meta:
         raft = self._replica.raft
@@ -117,21 +133,22 @@ class Snapshots:
         replica, settings = self._replica, self._replica.settings
         entries = replica.raft.log.applied - self.index
         written = replica.journal.bytes_written - self._written
-        bytes_due = max(settings.snapshot_bytes, replica.store.size // SHARE_OF_STORE)
+        is_long = written >= settings.snapshot_bytes and written >= replica.store.size // SHARE_OF_STORE
         # a snapshot contains the history: at fixed intervals, the cost of a write would grow with it
         entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
-        due = entries and (entries >= entries_due or written >= bytes_due)
+        due = entries and (entries >= entries_due or is_long or formats.is_rewriting(replica))
         if due and not self._saving and not self.installing and self._runtime.now() >= self._no_room_until:
-            self._runtime.start_task(self._save())
+            if not (replica.store.is_compact and self._must_stay_plain()):  # the log grows until the trial has ended
+                self._runtime.start_task(self._save())
 
     async def _save(self) -> None:
         replica, meta = self._replica, self._meta()
         self._saving = meta.index
         written_before, self._written = self._written, replica.journal.bytes_written
-        part = part_name(meta.index)
+        part, image = part_name(meta.index), Image(replica.store)
         is_saved = False
         try:
-            is_saved = await self._write(meta, part)
+            is_saved = await self._write(meta, image, part)
         except DiskError as error:
             if not error.full:
                 self._runtime.system.fatal(error)
@@ -144,13 +161,13 @@ class Snapshots:
         if self._saving == meta.index:
             self._saving = 0
         if is_saved:
-            self.index = max(self.index, meta.index)
+            self.note_stored(meta.index, image.revision, image.is_compact)
             self._compact_log(meta.index)
 
-    async def _write(self, meta: Meta, part: str) -> bool:
+    async def _write(self, meta: Meta, image: Image, part: str) -> bool:
         """Write a snapshot of this moment; false if one of the leader's was installed meanwhile."""
         log, offset = self._replica.raft.log, 0
-        with closing(snapshot.chunks(meta, Image(self._replica.store))) as chunks:
+        with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             for chunk, last in chunks:
                 await self._write_part(part, offset, chunk, last)
                 offset += len(chunk)
@@ -193,8 +210,11 @@ class Snapshots:
         term = raft.term
         self._sending[follower, term] = meta.index
         self._refused_until.pop(follower, None)
-        with closing(snapshot.chunks(meta, Image(self._replica.store))) as chunks:
+        image = Image(self._replica.store, is_plain=follower == EXTERNAL or follower in self._needs_plain)
+        with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             is_in_use = await self._send_chunks(follower, term, meta.index, chunks)
+        if is_in_use:
+            self._needs_plain.discard(follower)
         del self._sending[follower, term]
         if self._replica.leads and raft.term == term:
             raft.snapshot_sent(follower, meta.index, is_in_use)
@@ -211,6 +231,8 @@ class Snapshots:
             except Exception as error:  # refused, or the follower or the link to it is down
                 if isinstance(error, RemoteError) and error.code == NO_SPACE:
                     self._refused_until[follower] = self._runtime.now() + ROOM_S
+                elif isinstance(error, RemoteError) and error.code == UNREADABLE and not offset:
+                    self._needs_plain.add(follower)
                 return False
             offset += len(chunk)
             if not self._replica.leads or answer != offset:
@@ -230,6 +252,8 @@ class Snapshots:
             raise ReplicaError("stale", f"term {message.term} is over")
         if message.index <= raft.log.commit:
             return IN_USE  # nothing in it that is not here
+        if not message.offset and message.data.startswith(snapshot.COMPACT_MAGIC) and self._must_stay_plain():
+            raise ReplicaError(UNREADABLE, "this machine may return to a version that cannot read the compact format")
         incoming = self._expected(message)
         incoming.heard = self._runtime.now()
         promise = Promise()
@@ -239,7 +263,7 @@ class Snapshots:
         try:
             incoming.reader.feed(message.data)
         except DamagedLogError as error:
-            self._abandon(incoming, ReplicaError("damaged", str(error)))
+            self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
             return promise
         incoming.size += len(message.data)
         self._runtime.start_task(self._write_chunk(incoming, message))
@@ -290,7 +314,7 @@ class Snapshots:
         try:
             meta, store = incoming.reader.finish()
         except DamagedLogError as error:
-            self._abandon(incoming, ReplicaError("damaged", str(error)))
+            self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
             return
         self._incoming = None
         self.installing = True
@@ -308,7 +332,7 @@ class Snapshots:
             return
         self.installing = False
         self._saving = 0
-        self.index = meta.index
+        self.note_stored(meta.index, store.revision, store.was_compact)
         logger.info("installed the leader's snapshot at index %d", meta.index)
         self._installed(meta, store, leader)
         incoming.settle(IN_USE)

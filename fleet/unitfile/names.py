@@ -68,6 +68,11 @@ def parse(name: str) -> UnitName:
     return _parse(name.rpartition("/")[2])  # the directory has no limit, so it must stay out of the cache
 
 
+def sibling(name: UnitName, unit: str) -> UnitName:
+    """The parsed name of another instance of the same template; ``unit`` is not checked."""
+    return UnitName(unit, name.prefix, unit[len(name.prefix) + 1 : -len(name.suffix)], name.suffix, name.template)
+
+
 def parse_name(text: str) -> UnitName:
     """As :func:`parse`, but a slash is an error: ``n@/srv/web`` does not name ``web.service``."""
     if "/" in text:

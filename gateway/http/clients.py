@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 
 from kernel._aliases import keep_old_names
 
+from .backlog import Backlog
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
 from .frames import Code
@@ -56,11 +57,15 @@ class AwaitedClient(Client, Protocol):
         """The time is over."""
 
 
-class Http1Client(AwaitedClient, Protocol):
-    """A connection of HTTP/1.1."""
+class Buffered(Protocol):
+    """A connection whose answers wait for the end of the turn."""
 
     def flush(self) -> None:
         """Send the answers of this turn of the loop."""
+
+
+class Http1Client(AwaitedClient, Protocol):
+    """A connection of HTTP/1.1."""
 
     def poll(self) -> None:
         """Reading has been paused for a while: find out whether the client has disconnected."""
@@ -81,8 +86,9 @@ class Clients:
         self.connections: set[Client] = set()
         #: Connections of each address.
         self.clients = Shares()
-        self._unflushed: list[Http1Client] = []
+        self._unflushed: list[Buffered] = []
         self.bytes = Bytes()
+        self.backlog = Backlog()
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)
         self.bodies: Deadlines[AwaitedClient] = Deadlines(BODY_S_MAX)
@@ -121,7 +127,7 @@ class Clients:
             500, b"the request could not be answered; the host's log says why\n", "text/plain; charset=utf-8"
         )
 
-    def flush_soon(self, connection: Http1Client, loop: asyncio.AbstractEventLoop) -> None:
+    def flush_soon(self, connection: Buffered, loop: asyncio.AbstractEventLoop) -> None:
         """Send all answers of a turn together: each write wakes a client, which may take the processor."""
         if not self._unflushed:
             loop.call_soon(self._flush)

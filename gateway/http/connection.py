@@ -29,6 +29,9 @@ HEAD_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
 READ_BYTES_PER_TURN: Final = 16 * 1024
+#: Events of all connections in one turn, after which further requests go to the backlog, and further hang-ups.
+CROWD_OF_READS: Final = 512
+CROWD_OF_ENDS: Final = 32
 #: Requests that may wait on one connection.
 PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
@@ -106,11 +109,20 @@ class Connection(asyncio.Protocol):
                     self._become_http2(data)
                 return
         self._unread += data
-        if not self._will_read:
+        if self._will_read:
+            return
+        if self._clients.backlog.is_crowded(CROWD_OF_READS):
+            self._settle()
+        else:
             self._read()
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool:
+        """True keeps the socket open: closing it costs more than a request."""
         self.flush()
+        if self._active is not None or not self._clients.backlog.is_crowded(CROWD_OF_ENDS):
+            return False
+        self._clients.backlog.add(self.close)
+        return True
 
     def _read(self) -> None:
         """Parse some of the received bytes; pipelined requests wait for the answer before them."""
@@ -165,7 +177,7 @@ class Connection(asyncio.Protocol):
         should_pause = self._should_pause
         if self._unread and not (should_pause or self._will_read):
             self._will_read = True
-            self._loop.call_soon(self._read)
+            self._clients.backlog.add(self._read)
         pause = not self._refused and (should_pause or self._will_read)
         if pause != self._is_paused:
             self._is_paused = pause
@@ -195,7 +207,7 @@ class Connection(asyncio.Protocol):
         since = (request, self._body_bytes // BODY_BYTES_LEAST)
         if due is self._due and since == self._due_since:
             return
-        if self._due is not None:
+        if self._due is not None and self._due is not due:
             self._due.end(self)
         if due is not None:
             due.begin(self, self._loop.time())
@@ -260,15 +272,7 @@ class Connection(asyncio.Protocol):
         assert clients.streams_of_http2 is not None
         if self._due is not None:
             self._due.end(self)
-        successor = Http2(
-            self._transport,
-            self.caller,
-            clients.streams_of_http2,
-            clients.left,
-            clients.bytes,
-            clients.unfinished,
-            clients.idle,
-        )
+        successor = Http2(self._transport, self.caller, clients.streams_of_http2, clients)
         clients.connections.remove(self)
         clients.connections.add(successor)
         self._transport.set_protocol(successor)

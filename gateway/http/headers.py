@@ -26,7 +26,7 @@ NO_TABLE: Final = b"\x20"
 _FIELD_BYTES: Final = 32
 #: Blocks that are remembered of one connection, and the bytes of each.
 _KNOWN_MAX: Final = 8
-_KNOWN_BYTES_MAX: Final = 32
+_KNOWN_BYTES_MAX: Final = 64
 _TABLE_BYTES_MAX: Final = HeaderTable.DEFAULT_SIZE
 #: The name of a field, with a colon before it if it is a pseudo-header, and its value.
 _NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
@@ -167,6 +167,14 @@ def _checked(headers: Headers) -> dict[bytes, bytes]:
     if fields.get(b"te", b"trailers").lower() != b"trailers":
         raise Http2Error(Code.PROTOCOL_ERROR, "te can only be trailers")
     return fields
+
+
+class FixedHeaders:
+    """Headers that many answers have, encoded once."""
+
+    def __init__(self, fields: Headers) -> None:
+        self.fields = fields
+        self.block = encode(fields)
 
 
 def encode(headers: Headers) -> bytes:

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from .budget import Bytes
 from .caller import Caller
 from .frames import Code
-from .headers import Headers
+from .headers import FixedHeaders, Headers
 
 #: Memory that is counted for each stream, and the bytes of a request that this includes.
 STREAM_BYTES, SMALL_BYTES = 8 * 1024, 2 * 1024
@@ -57,7 +57,7 @@ class Link(ABC):
         """Headers or trailers."""
 
     @abstractmethod
-    def send_at_once(self, stream: Stream, headers: Headers, data: bytes, trailers: Headers) -> bool:
+    def send_at_once(self, stream: Stream, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> bool:
         """Send a whole answer if it is short and the client takes it now."""
 
     @abstractmethod
@@ -97,7 +97,7 @@ class Stream:
     def __init__(self, connection: Link, number: int, headers: dict[bytes, bytes], size: int, window: int) -> None:
         """``size``: of the headers; ``window``: bytes that the client takes."""
         self._connection = connection
-        self._out: deque[memoryview] = deque()
+        self._out: deque[memoryview] | None = None  # most answers are sent at once
         self._ending: Headers | None = None
         self.number = number
         self.headers = headers  # read only: requests share them
@@ -145,17 +145,19 @@ class Stream:
             connection.bytes.cut_off(connection.client, too_slow() if is_slow else "")
             self.cancel(Code.ENHANCE_YOUR_CALM)
         if not self.closed:
+            if self._out is None:
+                self._out = deque()
             self._out.append(memoryview(data))
             self.waiting += len(data)
             connection.bytes.add(connection.client, len(data))
             connection.pump(self)
 
-    def answer(self, headers: Headers, data: bytes, trailers: Headers) -> None:
+    def answer(self, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> None:
         """Send a whole answer."""
         if not self.closed and not self._connection.send_at_once(self, headers, data, trailers):
-            self.begin(headers)
+            self.begin(headers.fields)
             self.write(data)
-            self.end(trailers)
+            self.end(trailers.fields)
 
     def end(self, trailers: Headers) -> None:
         """Send the trailers when all of the body is sent."""

@@ -109,8 +109,8 @@ def test_a_watch_gets_its_part_of_a_revision() -> None:
     assert part_of(both, b"x", None) is None
 
 
-keys = st.sampled_from([b"/a", b"/a/b", b"/a/b/c", b"/ab", b"/b", b"x"])
-ends = st.none() | st.sampled_from([b"", b"/a0", b"/b", b"/a/c", b"z"])
+keys = st.sampled_from([b"/a", b"/a/b", b"/a/b/c", b"/a/c", b"/ab", b"/b", b"x", b"\xff" * 4])
+ends = st.none() | st.sampled_from([b"", b"/a0", b"/b", b"/a/b0", b"/a/c", b"/a/c\0", b"z"])
 
 
 @given(
@@ -139,6 +139,19 @@ def test_matching_agrees_with_the_plain_definition(
         if seen:
             wanted[number] = seen
     assert hub.match(events) == wanted
+
+
+def test_every_key_reaches_its_watch_whatever_its_head() -> None:
+    """Also after another watch with the same head has ended."""
+    points = [b"", b"/a", b"/a/", b"/a/b", b"/a/b/c", b"/a/b0", b"/a/c", b"/a/c\0", b"/a0", b"\xff" * 4, b"\xff" * 5]
+    events = events_of(*(["put", key, b""] for key in points[1:]))
+    for key in points:
+        for end in (None, *points):
+            hub = WatchHub()
+            hub.add(1, key, end)
+            hub.add(2, key, end)
+            hub.remove(2)
+            assert hub.match(events).get(1, []) == [event for event in events if part_of(event, key, end)]
 
 
 def test_the_deletion_of_a_directory_reaches_watches_on_above_and_below_it() -> None:

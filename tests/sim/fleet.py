@@ -19,6 +19,7 @@ from actors.operator.commands.listings import rows
 from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings, Replica
+from actors.stand_in.stand_in import TICK_S, StandIn
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
@@ -28,7 +29,7 @@ from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimNetwork
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
-from transport.router import agent_sender
+from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
 from .folders import Disk, SimFolders
@@ -92,7 +93,37 @@ class FleetMachine(SimMachine):
         self.sender = agent_sender(name) if is_agent else name
         self.place = Workloads(self, books)
         self.on_power_off = self.place.power_off
+        self._stand_in: tuple[int, Any] = (0, None)  # and its life
+        self._watched_life, self._watched_until = 0, 0.0
         self.keyring = None if is_agent else MemoryFile()
+
+    def stall(self, seconds: float) -> None:
+        """The event loop computes for a while: actors, timers and frames wait, and the stand-in runs."""
+        if self.alive and not self.paused:
+            self.pause(seconds)
+            self.watch(seconds + 1.0)
+
+    def watch(self, seconds: float) -> None:
+        """Run the stand-in for a while, as the watchdog always does."""
+        world, life, net = self.world, self.life, self.net
+        self._watched_until = world.now + seconds
+        if self._watched_life == life:
+            return
+        self._watched_life = life
+        if self._stand_in[0] != life:
+            self._stand_in = life, StandIn(self.host, lambda to, frame: net.send(to, CONTROL, frame), self.monotonic)
+        stand_in = self._stand_in[1]
+
+        def tick() -> None:
+            if self.life != life or not self.alive:
+                return
+            if world.now >= self._watched_until:
+                self.tap, self._watched_life = None, 0
+                return
+            self.tap = stand_in.see if stand_in.tick() else None
+            world.call_later(TICK_S, tick)
+
+        tick()
 
 
 class Fleet:
@@ -378,7 +409,8 @@ def _disturb(fleet: Fleet) -> None:
         fleet.stop_host(machine)
         world.call_later(draw.random() * 8, lambda: machine.alive or machine.start())
     elif kind == "pause":
-        machine.pause(draw.random() * 8)
+        seconds = draw.random() * 8
+        (machine.stall if int(seconds * 1000) % 2 else machine.pause)(seconds)
     elif kind == "cut":
         world.partition({machine.name})
     elif kind == "one-way":

@@ -61,6 +61,8 @@ class Echo(Actor):
             return self.promise
         if message == "object":
             return object()
+        if message == "rows":
+            return [bytes(1000)] * 30_000
         if message == "huge":
             return bytes(17 * 1024 * 1024)
         return message
@@ -215,6 +217,11 @@ def test_an_answer_that_cannot_be_sent_is_an_error_for_the_asker(two: Two, messa
     with pytest.raises(RemoteError):
         two.ref.ask(message, block=True, timeout=5)
     assert two.ref.ask("still here", block=True, timeout=5) == "still here"
+
+
+def test_too_many_rows_are_refused_before_all_are_encoded(two: Two) -> None:
+    with pytest.raises(RemoteError, match="these 30000 rows have more"):
+        two.ref.ask("rows", block=True, timeout=5)
 
 
 def test_a_request_that_cannot_be_sent_is_an_error_at_the_sender(two: Two) -> None:

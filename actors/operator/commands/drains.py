@@ -16,7 +16,6 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from .machines import change_orders
-from .snapshots import units_on
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
@@ -58,7 +57,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             return None
 
         await fleet.until(is_empty, args.within, lambda: _still_draining(fleet, machine))
-    return Drained(fleet.machine_name(machine), sorted(await units_on(call, machine)))
+    return Drained(fleet.machine_name(machine), sorted(call.fleet.units_on(machine)))
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:

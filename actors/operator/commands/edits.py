@@ -34,6 +34,8 @@ UNITS_MAX, EDIT_BATCH = 10_000, 100
 EDIT_BATCH_BYTES = 256 * 1024
 #: The bytes of the files of all instances that one command creates.
 INSTANCE_BYTES_MAX = 64 * 1024 * 1024
+#: The units of a cluster.  In sets they take far less of the store's quota than of the voters' memory.
+CLUSTER_UNITS_MAX = 2_000_000
 #: The names in After=, Wants= and the like, of all units of a cluster.
 DEPENDENCIES_MAX = 500_000
 #: The most problems, and the most warnings of a kind, that one command reports.
@@ -231,6 +233,7 @@ async def change_units(
         for part in list(batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES)) if is_divisible else [left]:
             edits += [(unit, known.guard(unit), step) for unit, step in change(known, part).items()]
             await call.actor.sleep(0)
+        _refuse_full_cluster(known, [unit for unit, _, step in edits if commands.name_of(step) == commands.PUT])
         reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
         for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
             guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]
@@ -245,6 +248,12 @@ async def change_units(
         else:
             return newest
     raise Failed("too many concurrent changes to the same units; nothing more was changed")
+
+
+def _refuse_full_cluster(known: StoredUnits, written: list[str]) -> None:
+    created = sum(unit not in known for unit in written)
+    if created and len(known) + created > CLUSTER_UNITS_MAX:
+        raise BadRequest(f"cluster_units_max: a cluster has at most {CLUSTER_UNITS_MAX} units; destroy some first")
 
 
 async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
@@ -274,7 +283,7 @@ def refuse_many_dependencies(known: StoredUnits, more: int) -> None:
 
 
 def refuse_large_instances(size: int) -> None:
-    """Refuse to create instances of this size in all: each is stored with a copy of its template's file."""
+    """Refuse to create instances of this size in all: each is sent to the leader with a copy of its template's file."""
     if size > INSTANCE_BYTES_MAX:
         raise BadRequest(
             f"instance_bytes_max: the files of the instances that a command creates have at most {INSTANCE_BYTES_MAX} "

@@ -25,7 +25,7 @@ from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
-from .snapshots import take_part, units_on
+from .snapshots import take_part
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -163,7 +163,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     record = fleet.machines()[machine]
-    units = sorted(await units_on(call, machine))
+    units = sorted(call.fleet.units_on(machine))
     snapshot = await take_part(call, [machine], units)
     found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
     if machine not in found:

@@ -22,7 +22,6 @@ from ..verbs.unit import UnitPageArguments
 from . import listings, machines
 from .listings import UnitRow
 from .machines import MachineRow
-from .snapshots import units_on
 
 #: The most rows of one unit on a page: a global unit has one for each machine.
 COPIES_MAX = 10
@@ -66,7 +65,7 @@ async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
         units = fleet.stored_units().all_instances(unit) if names.parse(unit).is_template else [unit]
         groups = await _read_groups(_Reader(call, machine), units, args.app)
     elif machine:
-        groups = await _read_groups(_Reader(call, machine), sorted(await units_on(call, machine)), args.app)
+        groups = await _read_groups(_Reader(call, machine), sorted(call.fleet.units_on(machine)), args.app)
     else:
         index = await _updated_index(call)
         groups, pending = _groups_of(index, args.app) if args.app else index.by_state, index.pending

@@ -52,8 +52,7 @@ class _Snapshot(NamedTuple):
 
 
 def _with(store: Store, prefix: bytes, text: str) -> dict[bytes, Item]:
-    mark = text.encode()
-    return {key: item for key, item in store.range(prefix, prefix_end(prefix)) if mark in item.value}
+    return dict(store.live.containing(prefix, prefix_end(prefix), text.encode()))
 
 
 def _snapshot(store: Store) -> _Snapshot:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Generic, TypeVar
@@ -68,8 +68,8 @@ class StoredVersions:
     """Units with their versions and rollouts, at one revision of the store."""
 
     units: StoredUnits
-    rollouts: dict[bytes, Item]
-    versions: dict[bytes, Item]
+    rollouts: Mapping[bytes, Item]
+    versions: Mapping[bytes, Item]
 
     def rollout(self, unit: str) -> RolloutRecord | None:
         """The last rollout of a unit."""

@@ -21,6 +21,7 @@ from fleet.troubles.ledger import Entry, Ledger
 from fleet.troubles.trouble import Trouble
 from kernel.turns import Turns
 
+from ...replica.window import scan
 from ..conditions import MachineCondition
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
@@ -108,8 +109,8 @@ class TroubleIndex:
     def _all_keys(self) -> Iterator[bytes]:
         """A copy that has a state has a placement, or no trouble."""
         for prefix in (MACHINES, APPS, ROLLOUTS, UNITS):
-            yield from list(self._fleet.items(prefix))
-        for key in list(self._fleet.items(PLACES)):
+            yield from scan(self._fleet.items(prefix))
+        for key in scan(self._fleet.items(PLACES)):
             yield STATES + key[len(PLACES) :]
 
     def _spread(self, key: bytes, at: float) -> None:

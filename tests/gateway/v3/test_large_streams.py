@@ -1,0 +1,121 @@
+"""Requests with thousands of messages or streams: no turn of the loop handles all of them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from functools import partial
+
+import pytest
+
+from gateway.http.connection import Connection
+from gateway.http.frames import PREFACE
+from gateway.v3 import watch
+from gateway.v3.stream import DOCUMENTS_PER_TURN
+
+from ...attacks import watch_request
+from ...fuzz import apis
+
+
+@pytest.fixture
+def gateway() -> Iterator[apis.FuzzedGateway]:
+    logger = logging.getLogger("argosy")
+    propagates, made = logger.propagate, apis.FuzzedGateway()
+    made.backend.subscriptions.renew()
+    yield made
+    logger.removeHandler(made.faults)
+    logger.propagate = propagates
+
+
+class Wire(apis.Wire):
+    """Keeps the answer."""
+
+    def __init__(self, gateway: apis.FuzzedGateway) -> None:
+        super().__init__()
+        self.answer = b""
+        self.set_protocol(Connection(gateway.server))
+        self.protocol.connection_made(self)
+
+    def write(self, data: bytes) -> None:
+        self.answer += data
+
+    def hang_up(self) -> None:
+        self.close()
+        self.protocol.connection_lost(None)
+
+
+def _changes(gateway: apis.FuzzedGateway, begin: Callable[[], None], measure: Callable[[], int]) -> list[int]:
+    """By how much each callback changes a number, until none is left."""
+    loop, changes, action = gateway.turns_of_loop, [], begin
+    while True:
+        before = measure()
+        action()
+        changes.append(abs(measure() - before))
+        if loop._soon:
+            callback, arguments = loop._soon.popleft()
+            action = partial(callback, *arguments)
+        elif loop._later:
+            alarm = loop._later.pop(0)
+            action = (lambda: None) if alarm.is_cancelled else partial(alarm.action, *alarm.args)
+        else:
+            return changes
+
+
+def test_the_watches_of_one_request_begin_and_end_in_many_turns(gateway: apis.FuzzedGateway) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire, watches = Wire(gateway), partial(len, gateway.backend.subscriptions)
+        begun = _changes(gateway, partial(wire.protocol.data_received, watch_request(450)), watches)
+        assert wire.answer.count(b'"created":true') == sum(begun) == 450
+        assert max(begun) <= DOCUMENTS_PER_TURN + 1
+        assert max(_changes(gateway, wire.hang_up, watches)) == watch.CLOSES_PER_TURN
+
+    gateway.serve(client)
+
+
+def test_a_long_body_is_read_in_the_backlog_and_refused_as_a_whole(gateway: apis.FuzzedGateway) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire = Wire(gateway)
+        wire.protocol.data_received(watch_request(1, b'{"create_request":{}}' * 100 + b"{"))
+        assert not wire.answer and gateway.server.backlog._steps
+        gateway.turns_of_loop.turn()
+        assert b"the body is not JSON" in wire.answer and b"created" not in wire.answer
+        wire.hang_up()
+
+    gateway.serve(client)
+
+
+def test_a_client_that_leaves_while_its_body_is_read_gets_no_watch(gateway: apis.FuzzedGateway) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire = Wire(gateway)
+        wire.protocol.data_received(watch_request(100))
+        assert not any(_changes(gateway, wire.hang_up, partial(len, gateway.backend.subscriptions)))
+
+    gateway.serve(client)
+
+
+def test_all_streams_of_a_lost_connection_end(gateway: apis.FuzzedGateway) -> None:
+    """However many turns that takes; the gateway checks that nothing is left of them."""
+
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire, head = Wire(gateway), apis.request_head("/etcdserverpb.Watch/Watch")
+        opened = b"".join(apis.http2_frame(1, 4, 2 * number + 1, head) for number in range(500))
+        wire.protocol.data_received(PREFACE + apis.http2_frame(4, 0, 0, b"") + opened)
+        gateway.turns_of_loop.turn()
+        assert len(wire.protocol._streams) == 500
+        wire.hang_up()
+        gateway.turns_of_loop.turn()
+        assert not wire.protocol._streams
+
+    gateway.serve(client)
+
+
+@pytest.mark.parametrize("count", [DOCUMENTS_PER_TURN, 2 * DOCUMENTS_PER_TURN + 1])
+def test_every_keepalive_of_a_long_body_is_answered(gateway: apis.FuzzedGateway, count: int) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire, asked = Wire(gateway), watch_request(count, b'{"ID":7}').replace(b"/watch", b"/lease/keepalive")
+        answered = _changes(gateway, partial(wire.protocol.data_received, asked), lambda: wire.answer.count(b'"ID"'))
+        assert sum(answered) == max(answered) == count  # with one request to the leader
+        assert wire.answer.endswith(b"0\r\n\r\n")
+        wire.hang_up()
+
+    gateway.serve(client)
