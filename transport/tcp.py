@@ -601,7 +601,7 @@ class TcpNet:
             logger.warning("link refused: %s", why)
         link.close()
 
-    def lost(self, link: _Link) -> None:
+    def lost(self, link: _Link, error: Exception | None = None) -> None:
         """A connection ended."""
         if link.deadline is not None:
             link.deadline.cancel()

@@ -170,7 +170,7 @@ class View:
         return {} if prefix in _GRADUAL else self._items(prefix)
 
     def _parse(self, unit: str, wanted: UnitRecord) -> UnitSpec | None:
-        spec = self._spec_of(unit, wanted)
+        spec: UnitSpec | None = self._spec_of(unit, wanted)
         return spec if spec is None else self.stored.by_own_names(spec)
 
     def read_more(self, keys: int) -> bool:
