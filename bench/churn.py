@@ -5,15 +5,15 @@ from __future__ import annotations
 import shutil
 from contextlib import ExitStack
 
-from .hollow_fleet import PATIENCE_S, UNIT, HollowFleet
+from .hollow_fleet import PATIENCE_S, START_S, UNIT, HollowFleet
 from .lab import Lab
 from .table import Row
 from .waiting import until
 
 MACHINES = 100
-#: Units that run at a time, at most; and the least number of such waves.
+#: Units that are started together, at most; and the least number of such waves.
 WAVE_UNITS, WAVES_MIN = 5_000, 8
-#: The clocks of the hosts run so many times slower, because the supervisors of a wave share few processors.
+#: The clocks of the hosts run so many times slower, because all of them share few processors.
 SLOWER = 2.0
 #: Bytes by which a voter may grow for each unit: less than one small object.
 GROWTH_BYTES = 32
@@ -24,34 +24,40 @@ def churn(lab: Lab) -> list[Row]:
     units, folder = lab.effort.churn, lab.folder / "churn"
     wave = min(WAVE_UNITS, units // WAVES_MIN)
     folder.mkdir()
-    fleet = HollowFleet(folder, MACHINES, SLOWER)
+    fleet = HollowFleet(folder, MACHINES, SLOWER, lab.say)
+    resident: list[list[int]] = []
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, folder, ignore_errors=True)
         stack.callback(fleet.stop)
         fleet.start()
-        fleet.start_machines(lab.say, PATIENCE_S, False)
+        fleet.start_machines(PATIENCE_S, True)
         fleet.submit("u@.service", UNIT)
-        resident = [_wave(fleet, range(first, first + wave)) for first in range(0, units, wave)]
+        leader, waves = fleet.leader(), [range(first, first + wave) for first in range(0, units, wave)]
+        try:
+            for numbers in waves:
+                resident.append(_wave(fleet, numbers, leader))
+        except (Exception, KeyboardInterrupt) as error:
+            if len(resident) < WAVES_MIN:
+                raise
+            failure = f"{type(error).__name__}: {error}"
+            return [row(resident, wave), Row(f"the other waves of {units:,} units", "failed", note=failure)]
     return [row(resident, wave)]
 
 
-def _wave(fleet: HollowFleet, numbers: range) -> list[int]:
-    """The resident bytes of each voter afterwards."""
-    journals, leader = fleet.journals, fleet.leader()
+def _wave(fleet: HollowFleet, numbers: range, leader: int) -> list[int]:
+    """Start units, and destroy them; the resident bytes of each voter.  They end while the next wave starts."""
+    journals = fleet.journals
 
-    def have_started() -> bool:
+    def has_replaced_the_last() -> bool:
         journals.read()
-        return len(journals.first_runs) >= numbers.stop
-
-    def have_ended() -> bool:
-        journals.read()
-        return journals.ends >= numbers.stop
+        fleet.progress(f"{len(journals.first_runs):,} units have started, {journals.ends:,} have ended")
+        return len(journals.first_runs) >= numbers.stop and journals.ends >= numbers.start
 
     fleet.change_all("start", numbers, leader)
-    until("the start of a wave", have_started, PATIENCE_S, 0.1)
+    until("the start of a wave, and the end of the one before", has_replaced_the_last, START_S, 0.05)
+    resident = fleet.use().voters_bytes
     fleet.change_all("destroy", numbers, leader)
-    until("the end of a wave", have_ended, PATIENCE_S, 0.1)
-    return fleet.use().voters_bytes
+    return resident
 
 
 def row(resident: list[list[int]], wave: int) -> Row:
@@ -66,7 +72,8 @@ def row(resident: list[list[int]], wave: int) -> Row:
         goal=f"<= {GROWTH_BYTES} bytes",
         met=each <= GROWTH_BYTES,
         note=(
-            f"the voter that grew most; waves of {wave:,} units on {MACHINES} simulated machines with supervisors; "
+            f"the voter that grew most; waves of {wave:,} units on {MACHINES} simulated machines; "
+            "only the voters ran supervisors; "
             f"the hosts' clocks ran {SLOWER:g} times slower"
         ),
         data={"resident_bytes": resident},

@@ -12,8 +12,10 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
@@ -31,8 +33,10 @@ SUPERVISED_MAX = 100_000
 IDLE_S, LOOK_S = 10.0, 0.1
 #: Seconds of the hosts' clocks during which a fleet at rest is watched: a whole period of everything that they repeat.
 REST_S = 60.0
-#: Units from which the store has enough history to compact, and seconds of the hosts' clocks until it has begun to.
-COMPACTED_FROM, COMPACTION_S = 10_000, 70.0
+#: Seconds of the hosts' clocks between two looks at the size of the store.
+SIZE_S = 10.0
+#: Units from which the store has enough history to compact, which it does a minute after the units have started.
+COMPACTED_FROM = 10_000
 #: Of the machines, one in so many is lost.
 LOST_SHARE = 10
 
@@ -80,47 +84,87 @@ class Result:
     new_unit_s: float | None = None  # from the first election on
     doubled: int = 0
     long_turns: int = 0  # of the voters' event loops, from the start of the units until the leader is paused
+    peak_bytes: int = 0  # the highest resident sizes of all processes, added up
     is_bare: bool = False  # the machines ran no supervisors
     notes: list[str] = field(default_factory=list)
 
 
 def measure(
-    machines: int, units: int, folder: Path, say: Callable[[str], None], patience_s: float, slower: float = 1.0
+    machines: int,
+    units: int,
+    folder: Path,
+    say: Callable[[str], None],
+    patience_s: float,
+    slower: float = 1.0,
+    is_bare: bool = False,
 ) -> Result:
-    """Start ``units`` on ``machines`` hollow machines, watch the idle fleet, lose a tenth of it."""
-    result = Result(machines, units, slower=slower, is_bare=units > SUPERVISED_MAX)
-    fleet = HollowFleet(folder, machines, slower)
-    with ExitStack() as stack:
-        stack.callback(fleet.stop)
-        fleet.start()
-        begun = time.monotonic()
-        say(f"{machines:,} machines are starting")
-        fleet.start_machines(say, patience_s, result.is_bare)
-        result.joined_s = time.monotonic() - begun
-        say(f"all are ready after {result.joined_s:.1f} s")
-        fleet.settle()
-        leader = fleet.leader()
-        with fleet.profile():
-            idle = _idle(fleet, IDLE_S)
-        empty = fleet.use()
-        fleet.take_long_turns()
-        with fleet.profile():
-            _start_units(fleet, result, leader, idle, patience_s)
-        each = f"{result.leader_us:.0f} us and {result.early_leader_bytes:,.0f} bytes of the leader"
-        say(f"{result.running:,} of {units:,} units run: {result.per_s:.0f}/s, {each}")
-        if result.running == units:
-            _rest(fleet, result, leader, empty, patience_s)
-            say(f"at rest after {result.rest_s:.0f} s: the leader uses {result.idle_leader_percent:.1f} % of a core")
-            _lose(fleet, result, patience_s)
-            say(f"{result.lost_units:,} units of {result.lost_machines:,} lost machines: {result.again_s} s")
+    """Start ``units`` on ``machines`` hollow machines, watch the idle fleet, lose a tenth of it, pause its leader.
+
+    A step that fails or is interrupted leaves a note, and the figures of the steps before it.
+    """
+    result = Result(machines, units, slower=slower, is_bare=is_bare or units > SUPERVISED_MAX)
+    fleet = HollowFleet(folder, machines, slower, say)
+    try:
+        with _step("the start", fleet, result):
+            _run(fleet, result, patience_s)
+    except KeyboardInterrupt:
+        result.notes.append("interrupted")
+    finally:
+        fleet.stop()
+    result.doubled = fleet.journals.doubled()
+    return result
+
+
+@contextmanager
+def _step(name: str, fleet: HollowFleet, result: Result) -> Iterator[None]:
+    """Turn a failure into a note."""
+    try:
+        yield
+        result.peak_bytes = fleet.peak_bytes()
+    except Exception as error:
+        result.notes.append(f"{name} failed: {type(error).__name__}: {error}")
+        fleet.say(result.notes[-1])
+
+
+def _run(fleet: HollowFleet, result: Result, patience_s: float) -> None:
+    say = fleet.say
+    fleet.start()
+    begun = time.monotonic()
+    say(f"{result.machines:,} machines are starting")
+    fleet.start_machines(patience_s, result.is_bare)
+    result.joined_s = time.monotonic() - begun
+    say(f"all are ready after {result.joined_s:.1f} s")
+    fleet.settle()
+    leader = fleet.leader()
+    with fleet.profile():
+        idle = _idle(fleet, IDLE_S)
+    say(f"without units: {_percents(idle)}")
+    empty = fleet.use()
+    fleet.take_long_turns()
+    with fleet.profile():
+        _start_units(fleet, result, leader, idle, patience_s)
+    each = f"leader {result.leader_us:.0f}, follower {result.follower_us:.0f}, machines {result.machines_us:.0f}"
+    say(f"microseconds for each unit: {each}; {result.early_leader_bytes:,.0f} bytes of the leader")
+    if result.running < result.units:
+        return
+    with _step("the rest", fleet, result):
+        _rest(fleet, result, leader, empty, patience_s)
+        say(f"the store has {result.store_bytes:,.0f} bytes, the leader {result.leader_bytes:,.0f} for each unit")
+    with _step("the loss of machines", fleet, result):
+        _lose(fleet, result, patience_s)
+        say(f"{result.lost_units:,} units of {result.lost_machines:,} lost machines run after {result.again_s:.1f} s")
+    with _step("the change of leaders", fleet, result):
         result.long_turns = sum(fleet.take_long_turns().values())
         if fleet.leader() != leader:
             result.notes.append("the leader changed")
-        if result.running == units:
-            fleet.settle()
-            _pause_leader(fleet, result, fleet.leader())
-        result.doubled = fleet.journals.doubled()
-    return result
+        fleet.settle()
+        _pause_leader(fleet, result, fleet.leader())
+        say(f"a new leader has run a new unit after {result.new_unit_s:.2f} s")
+
+
+def _percents(shares: tuple[list[float], list[float]]) -> str:
+    voters = ", ".join(f"{100 * share:.1f}" for share in shares[0])
+    return f"the voters use {voters} % of a core, the machines {100 * sum(shares[1]):.0f} %"
 
 
 def _idle(fleet: HollowFleet, seconds: float) -> tuple[list[float], list[float]]:
@@ -142,20 +186,28 @@ def _start_units(
 ) -> None:
     units, journals = result.units, fleet.journals
     entries = fleet.metric(leader, "argosy_raft_commit_index")
-    before = fleet.use()
     fleet.submit("u@.service", UNIT)
+    before = fleet.use()
 
     def all_run() -> bool:
         journals.read()
-        return len(journals.first_runs) >= units
+        if commands.done():
+            commands.result()  # raises if one has failed
+        running = len(journals.first_runs)
+        fleet.progress(f"{running:,} units run, {running / (time.monotonic() - before.at):,.0f}/s")
+        return running >= units
 
-    try:
-        fleet.change_all("start", range(units), leader)
-        until("all units", all_run, patience_s, LOOK_S)
-    except OverdueError as error:
-        journals.read()
-        result.notes.append(str(error))
-    during = fleet.use()
+    with ThreadPoolExecutor(1) as operator:
+        commands = operator.submit(fleet.change_all, "start", range(units), leader)
+        try:
+            until("all units", all_run, patience_s, LOOK_S)
+        except OverdueError as error:
+            result.notes.append(str(error))
+        finally:
+            fleet.is_interrupted = not commands.done() and len(journals.first_runs) < units
+            _note_rate(result, [moment - before.at for moment in journals.first_runs])
+        during = fleet.use()
+    fleet.say(f"{result.running:,} of {units:,} units run: {result.per_s:,.0f}/s")
     result.early_store_bytes = fleet.metric(leader, "argosy_store_bytes")
     fleet.settle()
     after, result.early_snapshots = fleet.use(), len(fleet.saving())
@@ -175,7 +227,9 @@ def _start_units(
     result.leader_waited = _shares(before.voters_waited_s, during.voters_waited_s, during.at - before.at)[leader]
     _name_bottleneck(result, before, during)
     result.entries_per_unit = (fleet.metric(leader, "argosy_raft_commit_index") - entries) / units
-    took = [moment - before.at for moment in journals.first_runs]
+
+
+def _note_rate(result: Result, took: list[float]) -> None:
     result.running = len(took)
     if took:
         result.p50_s, result.p99_s, result.last_s = percentile(took, 0.5), percentile(took, 0.99), max(took)
@@ -193,28 +247,33 @@ def _name_bottleneck(result: Result, before: Use, during: Use) -> None:
 
 
 def _rest(fleet: HollowFleet, result: Result, leader: int, empty: Use, patience_s: float) -> None:
-    """What the units cost once the work of their start is over: snapshots are written, and history is compacted."""
+    """What the units cost once the work of their start is over: snapshots are written, and history is compacted.
+
+    The figures are those of the first period in which no snapshot was written, and the store did not shrink.
+    """
     begun, is_large = time.monotonic(), result.units >= COMPACTED_FROM
-    least, fell_at = fleet.metric(leader, "argosy_store_bytes"), begun
-
-    def rests() -> bool:
-        nonlocal least, fell_at
-        size = fleet.metric(leader, "argosy_store_bytes")
-        if size < least:
-            least, fell_at = size, time.monotonic()
-        return not fleet.saving() and time.monotonic() - fell_at >= COMPACTION_S * fleet.slower * is_large
-
-    try:
-        until("the voters to rest", rests, patience_s, 5.0)
-    except OverdueError as error:
-        result.notes.append(str(error))
-    result.rest_s, result.store_bytes = time.monotonic() - begun, fleet.metric(leader, "argosy_store_bytes")
+    pause_s = SIZE_S * fleet.slower if is_large else IDLE_S
+    calm = deque([fleet.use()], maxlen=round(REST_S / SIZE_S) + 1 if is_large else 2)
+    size = fleet.metric(leader, "argosy_store_bytes")
     with fleet.profile():
-        voters, machines = _idle(fleet, REST_S * fleet.slower if is_large else IDLE_S)
+        while len(calm) != calm.maxlen:
+            if time.monotonic() - begun > patience_s:
+                raise OverdueError(f"the voters were not at rest within {patience_s:g} s")
+            time.sleep(pause_s)  # the measurement itself
+            before, size = size, fleet.metric(leader, "argosy_store_bytes")
+            if size < before or fleet.saving():
+                calm.clear()
+            calm.append(fleet.use())
+            fleet.progress(f"waiting for rest: the store has {size / 1e6:,.0f} MB")
+    first, last = calm[0], calm[-1]
+    voters = _shares(first.voters_s, last.voters_s, last.at - first.at)
+    machines = _shares(first.machines_s, last.machines_s, last.at - first.at)
+    result.rest_s, result.store_bytes = first.at - begun, size
+    fleet.say(f"at rest after {result.rest_s:.0f} s: {_percents((voters, machines))}")
     result.idle_leader_percent = 100 * voters.pop(leader)
     result.idle_follower_percent = 100 * max(voters)
     result.idle_machines_percent = 100 * sum(machines)
-    grown = [(b - a) / result.units for a, b in zip(empty.voters_bytes, fleet.use().voters_bytes, strict=True)]
+    grown = [(b - a) / result.units for a, b in zip(empty.voters_bytes, last.voters_bytes, strict=True)]
     result.leader_bytes = grown.pop(leader)
     result.follower_bytes = max(grown)
 
@@ -223,25 +282,24 @@ def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     """A tenth of the machines lose power at once; the time from the end of the first lease until all units run."""
     victims = range(0, result.machines, LOST_SHARE)
     names, journals = {f"hollow{number}" for number in victims}, fleet.journals
+    journals.read()
     lost = [unit for unit, machine in journals.home.items() if machine in names]
     result.lost_machines, result.lost_units = len(victims), len(lost)
-    begun = time.monotonic()
+    begun, starts = time.monotonic(), journals.starts
+    if starts > result.units:
+        result.notes.append(f"{starts - result.units:,} units had been started again before machines were lost")
     fleet.lose(victims)
 
     def again() -> bool:
         journals.read()
         while lost and journals.home[lost[-1]] not in names:
             lost.pop()
+        fleet.progress(f"{journals.starts - starts:,} of {result.lost_units:,} lost units run again")
         return not lost
 
-    try:
-        until("all units again", again, patience_s, LOOK_S)
-    except OverdueError as error:
-        result.notes.append(f"{sum(journals.home[unit] in names for unit in lost)} units: {error}")
-        return
-    ends = [at for number in victims if (at := journals.expired.get(machine_id(number), 0.0)) > begun]
-    if ends:
-        result.lease_s, result.again_s = min(ends) - begun, journals.last_run - min(ends)
+    until("all units again", again, patience_s, LOOK_S)
+    ended = min(at for number in victims if (at := journals.expired.get(machine_id(number), 0.0)) > begun)
+    result.lease_s, result.again_s = ended - begun, journals.last_run - ended
 
 
 def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
@@ -258,15 +316,11 @@ def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
 
     fleet.voters[leader].send_signal(signal.SIGSTOP)
     try:
-        try:
-            elected_at, name = until("an election", elections, look_s=0.01)[0]
-        finally:
-            fleet.voters[leader].send_signal(signal.SIGCONT)
-        until("a new unit's start", partial(fleet.ask, "unit.start", int(name[1:]) - 1, units=["u@new"], no_block=True))
-        until("a new unit", runs, START_S, LOOK_S)
-    except OverdueError as error:
-        result.notes.append(f"after a change of leaders, {error}")
-        return
+        elected_at, name = until("an election", elections, look_s=0.01)[0]
+    finally:
+        fleet.voters[leader].send_signal(signal.SIGCONT)
+    until("a new unit's start", partial(fleet.ask, "unit.start", int(name[1:]) - 1, units=["u@new"], no_block=True))
+    until("a new unit", runs, START_S, LOOK_S)
     result.election_s, result.elections = elected_at - begun, len(elections())
     result.new_unit_s = journals.first_runs[-1] - elected_at
 
@@ -306,6 +360,7 @@ COLUMNS = (
     ("election_s", "election s", "{:.1f}"),
     ("new_unit_s", "new unit s", "{:.2f}"),
     ("long_turns", "long turns", "{}"),
+    ("peak_bytes", "peak B of all processes", "{:,}"),
     ("is_bare", "no supervisors", "{}"),
     ("doubled", "doubled", "{}"),
 )
@@ -334,6 +389,7 @@ def main() -> int:
         type=float,
         help="let the clocks of all hosts run so many times slower; default: as this machine's processors need it",
     )
+    parser.add_argument("--bare", action="store_true", help="machines have no supervisors, as in the largest fleets")
     parser.add_argument("--keep", action="store_true", help="keep the folder with logs and journals")
     options = parser.parse_args()
     status = 0
@@ -346,14 +402,14 @@ def main() -> int:
 
         try:
             slower = options.slower or slower_for(machines)
-            result = measure(machines, units, folder, say, options.patience, slower)
+            result = measure(machines, units, folder, say, options.patience, slower, options.bare)
         finally:
             if options.keep:
                 say(f"logs are in {folder}")
             else:
                 shutil.rmtree(folder, ignore_errors=True)
         print(text(result), flush=True)
-        status |= result.running != units
+        status |= result.new_unit_s is None or result.again_s is None or result.doubled > 0
     return status
 
 

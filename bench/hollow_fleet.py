@@ -5,6 +5,7 @@ A hollow machine is an agent with the real code, links and certificate, whose un
 
 from __future__ import annotations
 
+import heapq
 import math
 import os
 import signal
@@ -44,7 +45,7 @@ MACHINES_PER_PROCESS = 1_250
 RENEWALS_PER_PROCESSOR = 500
 #: Seconds after which a size is given up, with what it reached.
 PATIENCE_S = 1800.0
-#: Seconds between two lines that say how many machines are ready.
+#: Seconds between two lines that say how far a step is.
 PROGRESS_S = 15.0
 
 
@@ -61,6 +62,12 @@ class Use:
     machines_waited_s: list[float]
 
 
+def _whole_lines(path: Path) -> Iterator[str]:
+    """A process that is killed may leave half a line."""
+    with path.open(encoding="ascii") as file:
+        yield from (line for line in file if line.endswith("\n"))
+
+
 class Journals:
     """What runs where, by the journals of all processes."""
 
@@ -68,6 +75,7 @@ class Journals:
         self._offsets: dict[Path, int] = {}
         self.first_runs: list[float] = []  # when each unit ran for the first time
         self.last_run = 0.0  # when any unit was started last
+        self.starts = 0  # how often units have started
         self.ends = 0  # how often units have ended
         self.elections: list[tuple[float, str]] = []  # when which voter was elected
         self.expired: dict[str, float] = {}  # when a voter first saw that a machine's lease had ended, by its id
@@ -92,7 +100,8 @@ class Journals:
                 if sign == "+":
                     if unit not in self.home:
                         self.first_runs.append(float(at))
-                    self.home[unit] = machine
+                    self.home[unit] = sys.intern(machine)
+                    self.starts += 1
                     self.last_run = max(self.last_run, float(at))
                 elif sign == "-":
                     self.ends += 1
@@ -103,8 +112,8 @@ class Journals:
 
     def doubled(self) -> int:
         """How often a unit was started while it ran on another machine."""
-        events = [line.split() for path in self._offsets for line in path.read_text("ascii").splitlines()]
-        events.sort(key=lambda event: float(event[0]))
+        journals = [map(str.split, _whole_lines(path)) for path in self._offsets]
+        events = heapq.merge(*journals, key=lambda event: float(event[0]))
         running: dict[str, set[str]] = {}
         count = 0
         for _, sign, unit, machine in events:
@@ -123,11 +132,15 @@ class HollowFleet(ArgosyCluster):
     #: the module that runs a share of the machines
     child = "bench.hollow_child"
 
-    def __init__(self, folder: Path, hollow: int, slower: float) -> None:
+    def __init__(self, folder: Path, hollow: int, slower: float, say: Callable[[str], None]) -> None:
         """``slower``: how many times slower than real the clocks of all hosts run."""
         super().__init__(folder, VOTERS)
         self.slower = slower
         self.hollow = hollow
+        self.say = say
+        self._said = time.monotonic()
+        #: operators send no further commands
+        self.is_interrupted = False
         self.journals = Journals()
         self.voters: list[subprocess.Popen[bytes]] = []
         self.shares: list[tuple[range, subprocess.Popen[bytes]]] = []
@@ -154,7 +167,7 @@ class HollowFleet(ArgosyCluster):
             store.apply(0, commands.put(AGENTS + machine_id(number).encode(), record.dump()))
         path.write_bytes(snapshot.dump(meta, store))
 
-    def start_machines(self, say: Callable[[str], None], patience_s: float, is_bare: bool) -> None:
+    def start_machines(self, patience_s: float, is_bare: bool) -> None:
         """Start the hollow machines, and wait until each has its lease."""
         processes = max(2, -(-self.hollow // MACHINES_PER_PROCESS))
         for part in range(processes):
@@ -173,17 +186,31 @@ class HollowFleet(ArgosyCluster):
                     start_new_session=True,
                 )
             self.shares.append((share, process))
-        said = time.monotonic()
 
         def all_ready() -> bool:
-            nonlocal said
             ready = int(self.leases()) - VOTERS
-            if time.monotonic() - said > PROGRESS_S:
-                said = time.monotonic()
-                say(f"{ready:,} are ready")
+            self.progress(f"{ready:,} are ready")
             return ready >= self.hollow
 
         until("all machines", all_ready, patience_s, 1.0)
+
+    def progress(self, line: str) -> None:
+        """Say how far a step is, unless that was said a moment ago.  Raises if a process has ended."""
+        for process in self._processes():
+            if process.poll() is not None:
+                raise RuntimeError(f"{process.args!r} has ended with {process.returncode}; is there enough memory?")
+        if time.monotonic() - self._said > PROGRESS_S:
+            self._said = time.monotonic()
+            resident = sum(_resident(process.pid) for process in self._processes())
+            self.say(f"{line}; {resident / 2**30:.1f} GiB in use")
+
+    def _processes(self) -> list[subprocess.Popen[bytes]]:
+        return [*self.voters, *(process for _, process in self.shares)]
+
+    def peak_bytes(self) -> int:
+        """The sum of the highest resident sizes that the processes have had."""
+        states = [Path(f"/proc/{process.pid}/status").read_text() for process in self._processes()]
+        return sum(int(state.partition("VmHWM:")[2].split()[0]) * 1024 for state in states)
 
     def pids(self) -> list[int]:
         """The voters' processes."""
@@ -199,7 +226,8 @@ class HollowFleet(ArgosyCluster):
         def change(first: int) -> None:
             names = [f"u@{{{first}..{min(first + BATCH, numbers.stop) - 1}}}"]
             command = partial(self.ask, f"unit.{verb}", voter, 120.0, units=names, no_block=True)
-            until(f"{verb} {names[0]}", command, START_S, 1.0)  # repeated after a timeout, as an operator would
+            # repeated after a timeout, as an operator would
+            until(f"{verb} {names[0]}", lambda: self.is_interrupted or command(), START_S, 1.0)
 
         with ThreadPoolExecutor(OPERATORS) as operators:
             list(operators.map(change, numbers[::BATCH]))
@@ -250,16 +278,10 @@ class HollowFleet(ArgosyCluster):
 
     def stop(self) -> None:
         """End the processes."""
-        for _, process in self.shares:
+        for process in self._processes():
             process.kill()
-        for process in self.voters:
-            process.terminate()
-        for process in [*self.voters, *(process for _, process in self.shares)]:
-            try:
-                process.wait(30)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        for process in self._processes():
+            process.wait()
 
 
 def _resident(pid: int) -> int:

@@ -38,6 +38,8 @@ def rows(result: Result) -> list[Row]:
     for row in found:
         row.work = f"{result.units:,} units on {result.machines:,} machines: {row.work}"
         row.note = "; ".join(filter(None, [row.note, simulated, *clocks]))
+    if any(" failed: " in note for note in result.notes):
+        found.append(Row(f"{result.units:,} units on {result.machines:,} machines: a step", "failed"))
     found[0].data = asdict(result)
     found[0].note = "; ".join([found[0].note, *result.notes])
     return found
@@ -111,6 +113,7 @@ def _idle(result: Result) -> Row:
         f"the busiest one, at rest {result.rest_s:.0f} s after the start; right after the start "
         f"{result.early_percent:.1f} %, while {result.early_snapshots} voters wrote snapshots"
     )
+    figure = f"{percent:.1f} % of a core"
     if result.slower > 1:
-        note += f"; with real clocks up to {percent * result.slower:.0f} %"
-    return Row(work, f"{percent:.1f} % of a core", goal=goal, met=percent <= IDLE_PERCENT, note=note)
+        figure += f"; {percent * result.slower:.0f} % for each second of its clock"
+    return Row(work, figure, goal=goal, met=percent * result.slower <= IDLE_PERCENT, note=note)

@@ -45,13 +45,14 @@ def reach(lab: Lab) -> list[Row]:
     """Each machine uses one service; ten use the one that gets a second instance, and three run an ingress."""
     lab.unshare()
     sizes = lab.effort.traffic
-    fleet = _Fleet(Path(tempfile.mkdtemp(dir=lab.folder)), sizes.machines, hollow_fleet.slower_for(sizes.machines))
+    slower = hollow_fleet.slower_for(sizes.machines)
+    fleet = _Fleet(Path(tempfile.mkdtemp(dir=lab.folder)), sizes.machines, slower, lab.say)
     concerned = {*USERS, *INGRESSES}
     with ExitStack() as stack:
         stack.callback(fleet.stop)
         fleet.start()
         notes_of(fleet.folder).touch()
-        fleet.start_machines(lab.say, hollow_fleet.PATIENCE_S, False)
+        fleet.start_machines(hollow_fleet.PATIENCE_S, False)
         with suppress(RemoteError):  # it waits in vain for a simulated process to notify; the notes show the outcome
             fleet.ask("ingress.enable", None, 120.0, machine_metadata=[f"{LABEL}=yes"], within=1.0)
         fleet.submit("s@.service", _OTHER)
