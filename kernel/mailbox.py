@@ -293,11 +293,14 @@ class Mailbox(Inbox):
         assert self.supervision is not None
         self.suspended = False
         self.broken = False
+        previous = self.actor
         try:
             self.actor = self.supervision.create(self)
         except Exception:
             self._fail(sys.exc_info(), during="constructor")
             return
+        if self.actor_class.is_dismantled:
+            previous.dismantle()
         self._start()
 
     def _discard_life(self) -> None:
@@ -345,6 +348,9 @@ class Mailbox(Inbox):
         watchers, self.watchers = self.watchers, None
         for watcher in watchers or ():
             watcher.push(Terminated(self.path, self.incarnation, reason))
+        if self.actor_class.is_dismantled:
+            self.actor.dismantle()
+            self.actor = self.ref = None  # both refer to this mailbox
         if not was_awake:  # closed outside of :meth:`run`, which would do this otherwise
             self.bury_all()
 

@@ -49,6 +49,10 @@ class Faults:
     clock_offset_s_max: float = 0.0
 
 
+def _nothing() -> None:
+    """What a timer that is over would do."""
+
+
 class SimTimer:
     """A pending callback; cancelling is lazy."""
 
@@ -59,8 +63,13 @@ class SimTimer:
         self.cancelled = False
 
     def cancel(self) -> None:
-        """Do not call."""
+        """Do not call, and free what would have been called."""
         self.cancelled = True
+        self.action = _nothing
+
+    def fire(self) -> None:
+        """Call now, unless it was cancelled."""
+        self.action()
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -318,16 +327,13 @@ class SimMachine:
         incarnation = self.life
 
         def due() -> None:
-            if self.life != incarnation or not self.alive:
+            is_current = self.life == incarnation and self.alive
+            if is_current and self.paused:
+                self.held.append(timer.fire)
                 return
-            if self.paused:
-                self.held.append(fire)
-            else:
+            timer.cancel()  # it forms a cycle with this function
+            if is_current:
                 action()
-
-        def fire() -> None:
-            if not timer.cancelled:
-                due()
 
         timer = self.world.call_later(delay_s / self.rate, due)
         return timer

@@ -39,6 +39,7 @@ class LeaderActor(StoreClient):
     PREFIXES: ClassVar[tuple[bytes, ...]] = ()
     #: whether they are also mirrored while it does not, so that a new leader need not read them
     STANDS_BY: ClassVar[bool] = False
+    is_dismantled = True
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(raft_ref)
