@@ -58,18 +58,19 @@ class HeaderDecoder:
         if head is None:
             fields = self.fields(block)
             head = Head(_checked(fields), len(fields), self._size)
-            if self._has_changed:
-                self._known.clear()
-            elif len(self._known) < _KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
+            if not self._has_changed and len(self._known) < _KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
                 self._known[block] = head
         return head
 
     def fields(self, block: bytes) -> Headers:
         """The headers of a block; raises :class:`Http2Error`."""
         try:
-            return self._fields(block)
+            fields = self._fields(block)
         except (HPACKError, IndexError) as error:
             raise Http2Error(Code.COMPRESSION_ERROR, f"the headers cannot be read: {error}") from None
+        if self._has_changed:  # trailers may change the table, too
+            self._known.clear()
+        return fields
 
     def _fields(self, block: bytes) -> Headers:
         out: Headers = []
