@@ -75,7 +75,7 @@ class Backend:
         self.access = Access(self.store, self._run_password_check, time.time, settings.token_s)
         self.unit_tokens = UnitTokens(self.store)
         self.policy = Policy(fleet, self.access, self.unit_tokens)
-        self.turns = Turns(self.after, loop.time)
+        self.turns = Turns(self.after, time.monotonic)  # the loop's clock counts whole milliseconds
         self.subscriptions: WatchSubscriptions = WatchSubscriptions(self)
         self.large_reads = LargeReads(Gateway(self.turns, self.store, loop.time, self.after, held.cut_off))
         self.queues = Queues(self)

@@ -157,10 +157,14 @@ class GrpcCall(Exchange):
             self._on_drain()
 
     def gone(self) -> None:
+        closed = self._on_close
+        self._on_close = None  # the handler refers to this call, and old cycles are never collected
+        self._on_drain = None
+        self._on_message = None
         if not self._done:
             self._conclude(Grpc.CANCELED)
-            if self._on_close is not None:
-                self._on_close()
+            if closed is not None:
+                closed()
 
     # -- the request ---------------------------------------------------------------------------
 
@@ -297,9 +301,10 @@ class GrpcCall(Exchange):
 
     def cancel(self, code: int, text: str) -> None:
         if not self._done:
+            closed = self._on_close
             self._finish(code, text)
-            if self._on_close is not None:
-                self._on_close()
+            if closed is not None:
+                closed()
 
     def _finish(self, code: int, text: str) -> None:
         if self._done:
@@ -314,6 +319,7 @@ class GrpcCall(Exchange):
         self._done = True
         if self._deadline is not None:
             self._deadline.cancel()
+            self._deadline = None
         self._handled[self._service, self._name, CODE_NAMES[code] if code < len(CODE_NAMES) else "Unknown"] += 1
 
     def on_close(self, action: Callable[[], None] | None) -> None:

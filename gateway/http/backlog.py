@@ -1,7 +1,8 @@
 """Work of clients that ask for more than fits into one turn of the event loop.
 
 In each turn it gets about as much time as all other work took in the turn before.  So however much there is, and
-however many clients cause it, the others are slowed to half of their speed, and it is not starved either.
+however many clients cause it, the others keep half of their speed, and it is not starved either.  The other work is
+measured in CPU time: a host that had to wait for the processor owes the backlog nothing for that.
 """
 
 from __future__ import annotations
@@ -10,16 +11,14 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from time import monotonic
+from time import monotonic, thread_time
 from typing import Final
 
 logger = logging.getLogger("argosy.http")
 
 #: The least and the most seconds that the backlog gets in one turn.
 SLICE_S_MIN: Final = 0.0003
-SLICE_S_MAX: Final = 0.005
-#: Events from which on those of a turn are counted: fewer are not worth a callback.
-_COUNTED_FROM: Final = 16
+SLICE_S_MAX: Final = 0.002
 
 
 class Backlog:
@@ -28,43 +27,30 @@ class Backlog:
     def __init__(self) -> None:
         self._steps: deque[Callable[[], None]] = deque()
         self._is_due = False
-        self._ended_at = 0.0  # the last slice
+        self._ended_at = 0.0  # the last slice, in CPU time
         self._until = 0.0  # 0 between slices
-        self._events = 0
 
     def add(self, step: Callable[[], None]) -> None:
         """Run a step in a later turn."""
         self._steps.append(step)
         if not self._is_due:
-            self._is_due, self._ended_at = True, monotonic()
+            self._is_due, self._ended_at = True, thread_time()
             asyncio.get_running_loop().call_soon(self._run)
 
     def deadline(self) -> float:
         """Until when the caller may work, by ``time.monotonic``; also for work that is not in the backlog yet."""
         return self._until or monotonic() + SLICE_S_MIN
 
-    def is_crowded(self, events: int) -> bool:
-        """Count an event of a connection; whether this turn has had more than so many."""
-        self._events += 1
-        if self._events == _COUNTED_FROM:
-            asyncio.get_running_loop().call_soon(self._count_anew)
-        return self._events > events
-
-    def _count_anew(self) -> None:
-        self._events = 0
-
     def _run(self) -> None:
-        now = monotonic()
-        self._until = now + min(max(now - self._ended_at, SLICE_S_MIN), SLICE_S_MAX)
+        self._until = monotonic() + min(max(thread_time() - self._ended_at, SLICE_S_MIN), SLICE_S_MAX)
         for _ in range(len(self._steps)):
             step = self._steps.popleft()
             try:
                 step()
             except Exception:
                 logger.exception("the work for a client failed")
-            now = monotonic()
-            if now >= self._until:
+            if monotonic() >= self._until:
                 break
-        self._until, self._ended_at, self._is_due = 0.0, now, bool(self._steps)
+        self._until, self._ended_at, self._is_due = 0.0, thread_time(), bool(self._steps)
         if self._is_due:
             asyncio.get_running_loop().call_soon(self._run)

@@ -15,6 +15,7 @@ from .backlog import Backlog
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
 from .frames import Code
+from .gate import Gate
 from .request import Request
 from .stream import Stream
 
@@ -35,6 +36,9 @@ POLL_S: Final = 5.0
 LEAVE_S_MAX: Final = 30.0
 #: Connections that are examined to find one that can be closed for another of the same address.
 CANDIDATES_MAX: Final = 100
+#: Connections that are read in one turn of the loop, that are closed after their client's end, and that continue
+#: their TLS handshake.
+READS_PER_TURN, ENDS_PER_TURN, HANDSHAKES_PER_TURN = 512, 16, 4
 
 
 class Client(Protocol):
@@ -89,6 +93,9 @@ class Clients:
         self._unflushed: list[Buffered] = []
         self.bytes = Bytes()
         self.backlog = Backlog()
+        self.reads = Gate(READS_PER_TURN)
+        self.ends = Gate(ENDS_PER_TURN)
+        self.handshakes = Gate(HANDSHAKES_PER_TURN)
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)
         self.bodies: Deadlines[AwaitedClient] = Deadlines(BODY_S_MAX)
@@ -136,7 +143,10 @@ class Clients:
     def _flush(self) -> None:
         connections, self._unflushed = self._unflushed, []
         for connection in connections:
-            connection.flush()
+            try:
+                connection.flush()
+            except Exception:  # the others would wait for their answers forever
+                logger.exception("an answer could not be sent")
 
     def end_late(self, now: float) -> None:
         """End what clients have left unfinished for too long."""

@@ -29,9 +29,6 @@ HEAD_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
 READ_BYTES_PER_TURN: Final = 16 * 1024
-#: Events of all connections in one turn, after which further requests go to the backlog, and further hang-ups.
-CROWD_OF_READS: Final = 512
-CROWD_OF_ENDS: Final = 32
 #: Requests that may wait on one connection.
 PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
@@ -48,6 +45,8 @@ _TOO_MANY_CONNECTIONS: Final = (
     b"Content-Type: text/plain; charset=utf-8\r\n\r\n"
     b"connections_max: the server has reached its limit of connections\n"
 )
+#: Replaces the parser of a connection that has ended: a parser refers to its connection.
+_NO_PARSER: Final = httptools.HttpRequestParser(None)
 
 
 class Connection(asyncio.Protocol):
@@ -111,17 +110,20 @@ class Connection(asyncio.Protocol):
         self._unread += data
         if self._will_read:
             return
-        if self._clients.backlog.is_crowded(CROWD_OF_READS):
-            self._settle()
-        else:
+        if self._clients.reads.admits():
             self._read()
+        else:
+            self._will_read = True
+            self._clients.reads.wait(self._read)
+            self._settle()
 
     def eof_received(self) -> bool:
-        """True keeps the socket open: closing it costs more than a request."""
+        """True keeps the socket open until its turn: closing it costs more than a request."""
         self.flush()
-        if self._active is not None or not self._clients.backlog.is_crowded(CROWD_OF_ENDS):
+        if self._clients.ends.admits():
             return False
-        self._clients.backlog.add(self.close)
+        self._refused = True  # nothing more is read
+        self._clients.ends.wait(self.close)
         return True
 
     def _read(self) -> None:
@@ -276,6 +278,7 @@ class Connection(asyncio.Protocol):
         clients.connections.remove(self)
         clients.connections.add(successor)
         self._transport.set_protocol(successor)
+        self._parser = _NO_PARSER
         successor.data_received(data[len(PREFACE) :])
 
     def pause_writing(self) -> None:
@@ -302,9 +305,10 @@ class Connection(asyncio.Protocol):
         self._counted = 0
         self._refused = True  # whatever was still to be parsed
         active, self._active = self._active, None
-        if active is not None and active.on_close is not None:
-            active.on_close()
+        if active is not None:
+            active.abandon()
         self._waiting.clear()
+        self._parser, self._request, self._due_since = _NO_PARSER, None, (None, 0)  # old cycles are never collected
 
     def _refuse(self, status: int, text: str) -> None:
         self._refused = True
@@ -314,8 +318,8 @@ class Connection(asyncio.Protocol):
         if self._request is not None:
             self._request.release()
         active, self._active = self._active, None
-        if active is not None and active.on_close is not None:
-            active.on_close()
+        if active is not None:
+            active.abandon()
         if active is not None and active.begun:  # an error cannot be sent in the middle of another answer
             self._clients.bytes.cut_off(self.client, text)
             self.close()
@@ -480,6 +484,7 @@ class Connection(asyncio.Protocol):
         self._active = None
         self._held -= min(self._held, request.head_bytes + len(request.body))
         request.release()
+        request.forget_handler()
         request.hold(False)
         if request.open:
             self._linger()

@@ -19,7 +19,16 @@ from .caller import Caller, client_of
 from .clients import Clients
 from .frames import Code, Http2Error, frame
 from .headers import HEADERS_BYTES_MAX, NO_TABLE, FixedHeaders, HeaderDecoder, Headers, encode
-from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream, too_slow
+from .stream import (
+    NO_HANDLER,
+    STREAM_BYTES,
+    STREAM_WINDOW,
+    WAITING_BYTES_FULL,
+    WAITING_BYTES_MAX,
+    Link,
+    Stream,
+    too_slow,
+)
 
 #: Streams that a client may have open on one connection.
 STREAMS_MAX: Final = 10_000
@@ -99,8 +108,13 @@ class Http2(Link):
         if self._refused:
             return
         self._unread = self._unread + data if self._unread else data
-        if not self._resting:
+        if self._resting:
+            return
+        if self._clients.reads.admits():
             self._read()
+        else:
+            self._clients.reads.wait(self._read)
+            self._rest(True)
 
     def _read(self) -> None:
         """Take a turn's share of whole frames; the socket waits while there are more."""
@@ -119,6 +133,8 @@ class Http2(Link):
             if not (stream.is_whole or stream.stays_open or stream.closed):
                 self._unfinished.begin(stream, now)
         self._new.clear()
+        if is_more:
+            self._backlog.add(self._read)
         self._rest(is_more)
 
     def _take_frames(self) -> bool:
@@ -141,9 +157,7 @@ class Http2(Link):
         return False
 
     def _rest(self, is_more: bool) -> None:
-        """Continue in another turn of the event loop if more was received, and pause reading until then."""
-        if is_more:
-            self._backlog.add(self._read)
+        """Pause reading while frames wait for another turn of the event loop."""
         if is_more and not self._resting:
             self._transport.pause_reading()
         elif self._resting and not is_more:
@@ -480,7 +494,8 @@ class Http2(Link):
             self._unfinished.end(stream)
             if not self._streams and not self._is_lost:
                 self._idle.begin(self, self._loop.time())
-            stream.handler.gone()
+            handler, stream.handler = stream.handler, NO_HANDLER  # it refers to its stream
+            handler.gone()
 
     def _send(self, data: bytes) -> None:
         """Write at the end of this turn of the loop."""

@@ -42,6 +42,25 @@ class Handler(Protocol):
         """The client has gone.  This is the last call."""
 
 
+class _NoHandler:
+    """The handler of a stream that has none yet, or has ended."""
+
+    def received(self, data: bytes) -> None:
+        """Ignored."""
+
+    def ended(self) -> None:
+        """Ignored."""
+
+    def drained(self) -> None:
+        """Ignored."""
+
+    def gone(self) -> None:
+        """Ignored."""
+
+
+NO_HANDLER: Final[Handler] = _NoHandler()
+
+
 class Link(ABC):
     """What a stream needs of its connection."""
 
@@ -101,7 +120,7 @@ class Stream:
         self._ending: Headers | None = None
         self.number = number
         self.headers = headers  # read only: requests share them
-        self.handler: Handler = None  # type: ignore[assignment]
+        self.handler: Handler = NO_HANDLER
         self.window = window
         self.room = STREAM_WINDOW  # bytes that the client may send
         self.unannounced = 0  # bytes that were taken since the last window update

@@ -143,10 +143,14 @@ class Call:
             except V3Error as refusal:
                 self.exchange.refuse(refusal)
             except Exception:
-                logger.exception("request for %s failed", self.exchange.path)
-                self.exchange.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
+                self.fail()
 
         self.backend.peer.ask_back(message, done)
+
+    def fail(self) -> None:
+        """Log the defect that is being handled, and end the call."""
+        logger.exception("request for %s failed", self.exchange.path)
+        self.exchange.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
 
     def propose(self, command: Command, then: Then, grows: bool = False) -> None:
         """Commit a command; one that ``grows`` the store is refused beyond the quota."""

@@ -31,7 +31,7 @@ from .large_range import LargeAnswer, LargeRange, deferred, is_large, is_large_t
 from .messages import ENDLESS, STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages
-from .watch import WatchStream
+from .watch import WatchStream, need_watch
 
 #: Messages of a complete body that are read when it arrives.
 DOCUMENTS_AT_ONCE: Final = 32
@@ -55,7 +55,10 @@ class V3Request(Call):
             self.exchange.refuse(error)
 
     def _run_stream(self, path: str) -> None:
-        """A body with many messages is read in several turns, and only for a caller who may send it."""
+        """A body with many messages is read in several turns, and only for a caller who may send it.
+
+        One watch in it that the caller may not create refuses it all.
+        """
         unread, after = self.exchange.all_messages(), self.backend.after
         if unread is None:
             messages = OpenMessages(self.exchange, after)
@@ -64,6 +67,8 @@ class V3Request(Call):
             return
         given = list(islice(unread, DOCUMENTS_AT_ONCE))
         self._admit(path)
+        for message in given:
+            need_watch(self, message.get("create_request"))
         if len(given) < DOCUMENTS_AT_ONCE:
             PATHS[path](self, Messages(given, after))
         else:
@@ -76,6 +81,7 @@ class V3Request(Call):
         until = self.backend.backlog.deadline()
         try:
             for message in unread:
+                need_watch(self, message.get("create_request"))
                 given.append(message)
                 if monotonic() >= until:
                     self.backend.backlog.add(partial(self._read_on, path, unread, given))
@@ -83,6 +89,8 @@ class V3Request(Call):
             PATHS[path](self, Messages(given, self.backend.after))
         except V3Error as error:
             self.exchange.refuse(error)
+        except Exception:
+            self.fail()
 
     def _admit(self, path: str) -> None:
         if self.exchange.needs_leader:

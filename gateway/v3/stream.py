@@ -128,6 +128,7 @@ class KeepAlives:
 
     def _close(self) -> None:
         self._closed = True
+        self._messages.close()
 
     def _proceed(self) -> None:
         exchange, batch = self._call.exchange, self._batch
@@ -138,12 +139,14 @@ class KeepAlives:
                 batch.append(m)
         except V3Error as error:
             if not batch:
+                self._close()
                 exchange.refuse(error)
                 return
         if batch and (len(batch) == KEEPALIVES_MAX or not self._messages.resting):
             self._batch = []
             self._ask(batch)
         elif not batch and self._messages.over:
+            self._close()
             exchange.begin()
             exchange.end()
         exchange.hold(self._asking or exchange.full or self._messages.resting)
@@ -157,6 +160,7 @@ class KeepAlives:
             for lease in set(leases):
                 self._call.need_lease(lease)
         except V3Error as error:
+            self._close()
             self._call.exchange.refuse(error)
             return
         self._asking = True

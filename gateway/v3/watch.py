@@ -24,6 +24,12 @@ CLOSES_PER_TURN = 200
 FRAGMENT_BYTES = 1_500_000
 
 
+def need_watch(call: Call, asked: Message | None) -> None:
+    """Raise :class:`V3Error` unless the caller may create this watch, if it asks for one."""
+    if asked is not None:
+        call.need(auth.READ, asked["key"], convert.end_of(asked["range_end"]))
+
+
 class _Watch:
     """One watch of a stream."""
 
@@ -118,19 +124,13 @@ class WatchStream:
         self._progress = Progress(self.backend, self._watches, self.send, lambda: self.full)
 
     def start(self) -> None:
-        """Create, cancel and report as the messages ask; raises :class:`V3Error` for what may not be watched."""
-        for m in self._messages.given:
-            if m["create_request"] is not None:
-                self._need(m["create_request"])
+        """Create, cancel and report as the messages ask."""
         self.exchange.on_close(self._close)
         self.exchange.on_drain(self._drained)
         self._messages.wake = self._next_request
         if not self._messages.is_open:
             self.exchange.begin()
         self._next_request()
-
-    def _need(self, asked: Message) -> None:
-        self._call.need(auth.READ, asked["key"], convert.end_of(asked["range_end"]))
 
     @property
     def full(self) -> bool:
@@ -145,8 +145,7 @@ class WatchStream:
                 if m is None:
                     break
                 if not self.exchange.streaming:  # the first one of an open body
-                    if m["create_request"] is not None:
-                        self._need(m["create_request"])
+                    need_watch(self._call, m["create_request"])
                     self.exchange.begin()
             except V3Error as error:
                 self._close()
@@ -199,7 +198,7 @@ class WatchStream:
         """Why a watch cannot be created; empty if it can."""
         try:
             self._call.identify()  # a token may have ended while the stream was open
-            self._need(asked)
+            need_watch(self._call, asked)
         except V3Error as error:
             return error.reason
         end = convert.end_of(asked["range_end"])

@@ -11,6 +11,8 @@ import pytest
 
 from gateway.grpc.protobuf import CLASSES
 from gateway.http.connection import Connection
+from gateway.http.frames import PREFACE
+from gateway.http.gate import Gate
 
 from ..fuzz.apis import FuzzedGateway, Wire, serve
 from .grpc.client import PUT, message
@@ -42,6 +44,7 @@ class Client(Wire):
     def leave(self) -> None:
         self.close()
         self.protocol.connection_lost(None)
+        self.protocol = None
 
 
 def test_the_headers_of_a_read_follow_the_store_and_raft() -> None:
@@ -115,3 +118,48 @@ def test_calls_of_one_turn_are_answered_with_one_write_to_each_client(window: in
         assert revisions == list(range(first, first + 6))
 
     serve(put)
+
+
+def test_a_connection_that_cannot_be_written_does_not_keep_the_others_from_their_answers() -> None:
+    class Broken(Client):
+        def write(self, data: bytes) -> None:
+            raise RuntimeError("the transport has failed")
+
+    def read(gateway: FuzzedGateway) -> None:
+        broken, other = Broken(gateway), Client(gateway)
+        broken.protocol.data_received(b"GET /v2/keys/ HTTP/1.1\r\n\r\n")
+        assert other.ask("GET /v2/keys/")[0] == 200
+        assert "the transport has failed" in gateway.faults.found.pop()
+        broken.leave()
+        other.leave()
+
+    serve(read)
+
+
+def test_a_crowd_of_connections_is_read_and_closed_in_several_turns() -> None:
+    """Those of HTTP/2 count, too."""
+
+    def crowd(gateway: FuzzedGateway) -> None:
+        one, two, three = clients = [Client(gateway) for _ in range(3)]
+        state = h2.connection.H2Connection()
+        state.initiate_connection()
+        state.send_headers(1, [(":path", PUT), *_HEAD])
+        state.send_data(1, message("PutRequest", key=b"k", value=b"v"), end_stream=True)
+        two.protocol.data_received(PREFACE)
+        gateway.turns_of_loop.turn()
+        first, write = gateway.brain.store.revision, b"PUT /v2/keys/a HTTP/1.1\r\n\r\n"
+        for client, data in zip(clients, (write, state.data_to_send().removeprefix(PREFACE), write), strict=True):
+            client.protocol.data_received(data)
+        assert gateway.brain.store.revision == first + 1
+        gateway.turns_of_loop.turn()
+        assert gateway.brain.store.revision == first + 3
+        assert [client.protocol.eof_received() for client in (one, three)] == [False, True]
+        assert not three.is_closed
+        gateway.turns_of_loop.turn()
+        assert three.is_closed
+        for client in clients:
+            client.leave()
+
+    gateway = FuzzedGateway()
+    gateway.server.reads, gateway.server.ends = Gate(1), Gate(1)
+    gateway.serve(crowd)

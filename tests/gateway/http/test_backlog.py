@@ -39,10 +39,24 @@ def test_a_busy_loop_gives_the_backlog_more_time() -> None:
     async def run() -> None:
         backlog, deadlines = Backlog(), []
         backlog.add(lambda: deadlines.append(backlog.deadline()))
-        time.sleep(10 * SLICE_S_MIN)
+        until = time.thread_time() + SLICE_S_MAX
+        while time.thread_time() < until:
+            pass
         before = time.monotonic()
         await asyncio.sleep(0)
-        assert deadlines[0] - before >= 10 * SLICE_S_MIN
+        assert deadlines[0] - before > 0.99 * SLICE_S_MAX
+
+    asyncio.run(run())
+
+
+def test_the_backlog_gets_nothing_for_time_in_which_the_host_did_not_run() -> None:
+    async def run() -> None:
+        backlog, left = Backlog(), []
+        began = time.thread_time()
+        backlog.add(lambda: left.append(backlog.deadline() - time.monotonic()))
+        time.sleep(5 * SLICE_S_MAX)
+        await asyncio.sleep(0)
+        assert left[0] <= max(SLICE_S_MIN, time.thread_time() - began)
 
     asyncio.run(run())
 
@@ -53,15 +67,5 @@ def test_a_step_that_fails_does_not_stop_the_others() -> None:
         backlog.add(lambda: 1 / 0)
         backlog.add(done.set)
         await asyncio.wait_for(done.wait(), 10)
-
-    asyncio.run(run())
-
-
-def test_a_crowd_is_counted_for_each_turn() -> None:
-    async def run() -> None:
-        backlog = Backlog()
-        for _ in range(2):
-            assert [backlog.is_crowded(32) for _ in range(40)] == [False] * 32 + [True] * 8
-            await asyncio.sleep(0)
 
     asyncio.run(run())

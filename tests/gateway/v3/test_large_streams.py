@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -18,13 +17,10 @@ from ...fuzz import apis
 
 
 @pytest.fixture
-def gateway() -> Iterator[apis.FuzzedGateway]:
-    logger = logging.getLogger("argosy")
-    propagates, made = logger.propagate, apis.FuzzedGateway()
+def gateway() -> apis.FuzzedGateway:
+    made = apis.FuzzedGateway()
     made.backend.subscriptions.renew()
-    yield made
-    logger.removeHandler(made.faults)
-    logger.propagate = propagates
+    return made
 
 
 class Wire(apis.Wire):
@@ -79,6 +75,32 @@ def test_a_long_body_is_read_in_the_backlog_and_refused_as_a_whole(gateway: apis
         assert not wire.answer and gateway.server.backlog._steps
         gateway.turns_of_loop.turn()
         assert b"the body is not JSON" in wire.answer and b"created" not in wire.answer
+        wire.hang_up()
+
+    gateway.serve(client)
+
+
+@pytest.mark.parametrize("before", [0, 100])
+def test_one_forbidden_watch_refuses_the_whole_body(gateway: apis.FuzzedGateway, before: int) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire = Wire(gateway)
+        gateway.backend.policy.allows = lambda exchange, user, what, key, end: key != b"b"
+        body = b'{"create_request":{"key":"YQ=="}}' * before + b'{"create_request":{"key":"Yg=="}}'
+        wire.protocol.data_received(watch_request(1, body))
+        gateway.turns_of_loop.turn()
+        assert wire.answer.startswith(b"HTTP/1.1 403") and b"created" not in wire.answer
+        wire.hang_up()
+
+    gateway.serve(client)
+
+
+def test_a_defect_while_a_long_body_is_read_is_answered(gateway: apis.FuzzedGateway) -> None:
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire = Wire(gateway)
+        wire.protocol.data_received(watch_request(100))
+        gateway.backend.policy.allows = lambda *_: 1 / 0
+        gateway.turns_of_loop.turn()
+        assert wire.answer.startswith(b"HTTP/1.1 500") and "ZeroDivisionError" in gateway.faults.found.pop()
         wire.hang_up()
 
     gateway.serve(client)
