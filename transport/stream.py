@@ -17,6 +17,9 @@ from typing import Final, Protocol
 PIECE_BYTES: Final = 64 * 1024
 #: Pieces that are read before other connections have their turn.
 PIECES_PER_TURN: Final = 4
+#: Seconds after a read at which the socket is read again.  Libuv reports a reset only once, even if bytes precede it;
+#: looking for one at once would double the system calls.
+RECHECK_S: Final = 0.05
 #: The most plaintext in one TLS record.
 _RECORD_BYTES: Final = 16 * 1024
 
@@ -73,7 +76,7 @@ class Stream:
         self._receiver: Receiver | None = None
         self._unsent = bytearray()
         self._is_reading = self._is_writing = False  # whether the loop watches the socket for that
-        self._is_loop_called = False
+        self._is_loop_called = self._is_recheck_due = False
         self.is_closed = False
         #: whether the peer has closed the connection, or it has failed
         self.is_over = False
@@ -139,37 +142,46 @@ class Stream:
         if not self._is_reading:
             return
         with self._lock:
-            is_more = self._read()
+            is_drained = self._read()
         self._deliver()
-        if is_more:  # libuv reports a reset only once, even if bytes precede it
-            self._loop.call_soon(self._on_readable)
+        if not (is_drained or self._is_recheck_due):
+            self._is_recheck_due = True
+            self._loop.call_later(RECHECK_S, self._recheck)
+
+    def _recheck(self) -> None:
+        self._is_recheck_due = False
+        self._on_readable()
 
     def _read(self) -> bool:
-        """Read a turn's share; whether the socket may have more."""
+        """Read a turn's share; whether the socket has said that it has no more."""
+        assert self._receiver is not None
+        session, pieces = self.session, 0
         try:
-            if self._incoming.pending:
-                self._take(b"")
-            for _ in range(PIECES_PER_TURN):
-                if self.is_over:
-                    return False
+            if session is not None and self._incoming.pending:
+                self._decrypt(session, b"")
+            while pieces < PIECES_PER_TURN and not self.is_over:
                 data = self.socket.recv(PIECE_BYTES)
-                self.is_over = not data
-                self._take(data)
+                if not data:
+                    self.is_over = True
+                elif session is None:
+                    self._receiver.take(data)
+                else:
+                    self._decrypt(session, data)
+                if len(data) < PIECE_BYTES:
+                    break
+                pieces += 1
         except BlockingIOError:
-            return False
+            return True
         except OSError:  # ssl.SSLError is one, too
             self.is_over = True
-        return not self.is_over
+        return self.is_over
 
-    def _take(self, data: bytes) -> None:
+    def _decrypt(self, session: ssl.SSLObject, data: bytes) -> None:
         assert self._receiver is not None
-        if self.session is None:
-            self._receiver.take(data)
-            return
         self._incoming.write(data)
         try:
             while self._incoming.pending and not self.is_over:  # each read takes a whole record
-                plain = self.session.read(_RECORD_BYTES)
+                plain = session.read(_RECORD_BYTES)
                 self.is_over = not plain
                 self._receiver.take(plain)
         except ssl.SSLWantReadError:
@@ -192,40 +204,48 @@ class Stream:
     def write(self, data: bytes) -> None:
         """Send bytes, or keep them until the socket has room.  Any thread may call."""
         with self._lock:
-            if self.is_over:
+            if self.is_over or not data:
                 return
-            was_empty = not self._unsent
-            try:
-                self._encrypt(data)
-            except ssl.SSLError:
-                self.is_over = True
-            if was_empty:
-                self._send()
+            if self.session is not None:
+                data = self._encrypted(self.session, data)
+            if self._unsent:  # the loop watches the socket, or has been called to
+                self._unsent += data
+            elif (sent := self._send(data)) < len(data):
+                self._unsent += memoryview(data)[sent:]
             if self.is_over or (self._unsent and not self._is_writing):
                 self._call_loop()
 
-    def _encrypt(self, data: bytes) -> None:
-        if self.session is None:
-            self._unsent += data
-            return
-        rest = memoryview(data)
-        while rest:
-            rest = rest[self.session.write(rest[:PIECE_BYTES]) :]
-            self._unsent += self._outgoing.read()
-
-    def _send(self) -> None:
-        if not self._unsent or self.is_over:
-            return
+    def _encrypted(self, session: ssl.SSLObject, data: bytes) -> bytes:
         try:
-            del self._unsent[: self.socket.send(self._unsent)]
+            if len(data) <= _RECORD_BYTES:
+                session.write(data)
+                return self._outgoing.read()
+            rest, records = memoryview(data), []
+            while rest:
+                rest = rest[session.write(rest[:PIECE_BYTES]) :]
+                records.append(self._outgoing.read())
+            return b"".join(records)
+        except ssl.SSLError:
+            self.is_over = True
+            return b""
+
+    def _send(self, data: bytes | bytearray) -> int:
+        """How many bytes the socket has taken."""
+        try:
+            return self.socket.send(data)
         except BlockingIOError:
             pass
         except OSError:
             self.is_over = True
+        return 0
+
+    def _send_unsent(self) -> None:
+        if self._unsent and not self.is_over:
+            del self._unsent[: self._send(self._unsent)]
 
     def _on_writable(self) -> None:
         with self._lock:
-            self._send()
+            self._send_unsent()
             self._watch_writes()
         if self.is_over:
             self._deliver()
@@ -245,7 +265,7 @@ class Stream:
         with self._lock:
             if self.is_over or not self._is_reading:
                 return False
-            self._send()
+            self._send_unsent()
             self._read()
             self._call_loop()
             return True
@@ -259,6 +279,7 @@ class Stream:
         """Do what only the loop may: watch the socket, deliver, and close."""
         with self._lock:
             self._is_loop_called = False
+            self._send_unsent()  # notices a reset, after which libuv refuses to watch the socket
             self._watch_writes()
         if not self.is_closed:
             self._deliver()

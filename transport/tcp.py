@@ -96,6 +96,7 @@ class _Link:
         self.peer: Hello | None = None
         self.name = ""
         self.sender = ""  # of its frames, once it is a control link of a machine
+        self.attended_at = 0.0  # when another thread last served it
         self.client = ClientIdentity()
         self._held: deque[bytes] = deque()  # received, and not delivered yet
         self._held_bytes = 0  # counted against HELD_BYTES_MAX
@@ -103,7 +104,7 @@ class _Link:
         self.waiting: list[bytes] = []
         self.waiting_bytes = 0
         self.deadline: asyncio.TimerHandle | None = None
-        self.frames = 0  # after the hello
+        self.frames = 0  # of a guest, after the hello
         self.closed = False
 
     async def open(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
@@ -167,21 +168,22 @@ class _Link:
 
     def deliver(self) -> None:
         """Handle the frames that have arrived."""
-        held, stream = self._held, self.stream
+        held, stream, net = self._held, self.stream, self.net
         assert stream is not None
         try:
             while held and not stream.is_closed:
                 payload = held.popleft()
                 if self.peer is None:
                     self._greet(payload)
-                else:
+                    continue
+                if self.peer.role == GUEST:
                     self._count()
-                    self.net.counters.frames_received += 1
-                    self.net.received(self, payload)
+                net.counters.frames_received += 1
+                net.received(self, payload)
             if self._fault:
                 raise FrameError(self._fault)
         except FrameError as error:
-            self.net.refuse(self, str(error))
+            net.refuse(self, str(error))
         if self._held_bytes:
             self._release()
 
@@ -192,7 +194,7 @@ class _Link:
 
     def _count(self) -> None:
         self.frames += 1
-        if self.frames > GUEST_FRAMES_MAX and self.peer is not None and self.peer.role == GUEST:
+        if self.frames > GUEST_FRAMES_MAX:
             raise FrameError(f"guest_frames_max: a guest sends at most {GUEST_FRAMES_MAX} frames")
 
     def _greet(self, payload: bytes) -> None:
@@ -257,6 +259,19 @@ class _Link:
         """Abort the connection."""
         if self.stream is not None:
             self.stream.abort()
+
+
+def _sender_of(link: _Link) -> str:
+    """How the net port names the peer of a link, after its hello."""
+    assert link.peer is not None
+    if link.peer.role == AGENT:
+        return agent_sender(link.peer.machine)
+    return link.peer.machine if link.peer.role == MACHINE else link.name
+
+
+def _turn_of(link: _Link) -> tuple[bool, float]:
+    """Voters come first, because their heartbeats cannot wait; then whoever has waited longest."""
+    return link.peer is not None and link.peer.role == AGENT, link.attended_at
 
 
 class _Peer:
@@ -455,22 +470,29 @@ class TcpNet:
             stream.write(frame(payload))
 
     def attend(self, seconds: float) -> None:
-        """Serve the control links for this time, in place of the loop."""
-        until, poll, streams = time.monotonic() + seconds, select.poll(), {}
+        """Serve the control links for this time, in place of the loop; no longer, however many have frames."""
+        until, poll = time.monotonic() + seconds, select.poll()
+        watched: dict[int, tuple[_Link, Stream]] = {}
 
-        def watch(descriptor: int, stream: Stream) -> None:
-            streams[descriptor] = stream
-            poll.register(descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
+        def watch(link: _Link, stream: Stream) -> None:
+            watched[stream.descriptor] = link, stream
+            poll.register(stream.descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
 
         for link in [*self._callers.copy().values(), *(peer.link for peer in self._peers.copy().values())]:
             if link is not None and link.sender and link.stream is not None:
-                watch(link.stream.descriptor, link.stream)
-        while (left := until - time.monotonic()) > 0:
-            for descriptor, _ in poll.poll(left * 1000):
-                if streams[descriptor].serve():
-                    watch(descriptor, streams[descriptor])
+                watch(link, link.stream)
+        while True:
+            ready = [watched[descriptor] for descriptor, _ in poll.poll(max(0.0, until - time.monotonic()) * 1000)]
+            for link, stream in sorted(ready, key=lambda pair: _turn_of(pair[0])):
+                if stream.serve():
+                    watch(link, stream)
                 else:
-                    poll.unregister(descriptor)
+                    poll.unregister(stream.descriptor)
+                link.attended_at = time.monotonic()
+                if link.attended_at >= until:
+                    return
+            if not ready:
+                return
 
     # -- serving ------------------------------------------------------------------------
 
@@ -545,7 +567,7 @@ class TcpNet:
         self.counters.connects += 1
         assert link.peer is not None
         if link.peer.role in (MACHINE, AGENT) and (link.lane if link.outgoing_to else link.peer.lane) == CONTROL:
-            link.sender = agent_sender(link.peer.machine) if link.peer.role == AGENT else link.peer.machine
+            link.sender = _sender_of(link)
         if link.outgoing_to is not None:
             peer = self._peers.get((link.outgoing_to, link.lane))
             if peer is not None:
@@ -587,9 +609,7 @@ class TcpNet:
 
     def received(self, link: _Link, payload: bytes) -> None:
         """A frame after the handshake."""
-        sender = link.name or link.outgoing_to or ""
-        is_agent = link.peer is not None and link.peer.role == AGENT
-        self._on_frame(agent_sender(sender) if is_agent else sender, payload)
+        self._on_frame(link.sender or _sender_of(link), payload)
 
     def refuse(self, link: _Link, why: str) -> None:
         """Close a link that broke a rule; each reason is logged once."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import select
 import socket
 import struct
 import threading
 import time
 from collections.abc import Callable, Coroutine
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,7 +17,8 @@ import uvloop
 
 from transport import tcp
 from transport.frames import frame
-from transport.handshake import MACHINE, Hello
+from transport.handshake import AGENT, MACHINE, Hello
+from transport.stream import PIECES_PER_TURN, Stream
 
 from .nets import LOOPBACK, PATIENCE_S, Loopback, Net, scenario, until
 
@@ -119,3 +123,48 @@ async def test_a_link_that_ends_meanwhile_is_reported_by_the_loop(loopback: Loop
     assert ("m2", False) not in one.links
     await until(lambda: ("m2", False) in one.links, "the loss")
     assert link.round_trips_s() == []
+
+
+@scenario
+async def test_many_agents_delay_no_heartbeat(loopback: Loopback) -> None:
+    """The thread returns when its time is over.  It serves voters first, and agents in turn."""
+    one, seen = loopback.plain("m1"), []
+    await one.serve()
+    peers = {name: await loopback.stranger(one) for name in ("a1", "a2", "m2")}
+    for count, (name, peer) in enumerate(peers.items(), 1):
+        peer.send(Hello("c1", name, "i1", MACHINE if name == "m2" else AGENT, tcp.CONTROL).encode())
+        await until(lambda: len(one.inbound()) == count, "the link")
+    one.net.tap = lambda sender, payload: seen.append(sender)
+
+    def send(name: str) -> None:
+        peers[name].send(b"frame")
+        assert select.select([one.net._callers[name, tcp.CONTROL].stream.socket], [], [], PATIENCE_S)[0]
+
+    for name in peers:
+        send(name)
+    one.net.attend(0)
+    assert seen == ["m2"]
+    one.net.attend(0)
+    send(seen[-1].removeprefix("agent-"))
+    one.net.attend(0)
+    assert sorted(seen) == ["agent-a1", "agent-a2", "m2"]
+
+
+@scenario
+async def test_a_link_that_never_runs_dry_gets_its_share_of_each_turn(loopback: Loopback) -> None:
+    pieces: list[bytes] = []
+    one, other = socket.socketpair()
+    with one, other:
+        other.send(b"always readable")
+        endless: Any = SimpleNamespace(
+            fileno=one.fileno, close=one.close, setblocking=one.setblocking, setsockopt=lambda *_: None, recv=bytes
+        )
+        receiver: Any = SimpleNamespace(take=pieces.append, deliver=lambda: None, connection_lost=lambda: None)
+        stream = Stream(asyncio.get_running_loop(), endless, threading.RLock())
+        await stream.begin(receiver, None)
+        stream.resume_reading()
+        for _ in range(10):
+            pieces.clear()
+            await asyncio.sleep(0)
+        stream.abort()
+    assert 0 < len(pieces) <= 2 * PIECES_PER_TURN
