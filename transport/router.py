@@ -98,7 +98,8 @@ class Router:
         self._net = net
         self._dispatcher = dispatcher
         self.machine = machine
-        self._numbers = itertools.count(1)
+        # A late answer to the previous host process must not match an ask of this one.
+        self._numbers = itertools.count(first_number(dispatcher.clock()))
         self._asks: dict[int, tuple[Future[Any], str, Any]] = {}
         self.bad_frames = 0
         self.dead_letters = 0
@@ -278,6 +279,11 @@ class FromAgent:
     def __init__(self, agent: str, message: Any) -> None:
         self.agent = agent
         self.message = message
+
+
+def first_number(now: float) -> int:
+    """Where the numbers of asks begin: the monotonic clock in microseconds, which no earlier process has reached."""
+    return int(now * 1_000_000) + 1
 
 
 def agent_sender(machine: str) -> str:

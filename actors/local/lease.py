@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -82,6 +83,7 @@ class MachineLease:
         self.kept_at = turns.now()  # when the timer of renewals last ran
         self._until = 0.0
         self._renewed_meanwhile = (0, 0.0)  # by the stand-in: the lease, and its end
+        self._writing = threading.Lock()  # the lease file: the stand-in must not overwrite a newer lease
         self._renew_at = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
         self._placements_known = False  # no lease is acquired before
@@ -196,11 +198,10 @@ class MachineLease:
 
     def renewed_meanwhile(self, lease: int, sent: float, seconds: float) -> None:
         """The stand-in has renewed a lease, with a request that it sent at that time.  Another thread may call."""
-        if lease != self.id or not self.held or self._outlasts_restart or not seconds or sent + seconds <= self._end():
-            return
-        with suppress(OSError):  # the next renewal of the actor reports it
-            self._write_deadlines(seconds, sent)
-            self._renewed_meanwhile = (lease, sent + seconds)
+        with self._writing, suppress(OSError):  # the next renewal of the actor reports it
+            if lease == self.id and self.held and not self._outlasts_restart and sent + seconds > self._end():
+                self._write_deadlines(seconds, sent)
+                self._renewed_meanwhile = (lease, sent + seconds)
 
     def _write_deadlines(self, seconds: float, sent: float) -> None:
         self._ports.processes.set_lease(seconds * STOP_SHARE, seconds * KILL_SHARE, lambda: self._turns.now() - sent)
@@ -214,7 +215,8 @@ class MachineLease:
         if self._is_abandoned:
             return False
         try:
-            self._write_deadlines(seconds, sent)
+            with self._writing:
+                self._write_deadlines(seconds, sent)
         except OSError as error:
             if error.errno not in _DISK_ERRORS or self._on_disk_error is None:
                 raise

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from transport.router import first_number
+
 from . import frames
 from .frames import Answer, Request, Send, Ttls
 
@@ -30,9 +32,9 @@ class _Asked(NamedTuple):
 class Forwarder:
     """Asks a voter to renew leases."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, send: Send, now: float) -> None:
         self._send = send
-        self._number = 0  # counts down: the router's numbers are positive
+        self._number = -first_number(now)  # counts down: the router's numbers are positive
         self._asked: dict[int, _Asked] = {}
 
     def ask(self, voter: str, path: str, renewals: list[Renewal], now: float) -> None:

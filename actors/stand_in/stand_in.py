@@ -53,7 +53,7 @@ class StandIn:
         self._send = send
         self._now = now
         self._leading = Leading(send)
-        self._forwarder = Forwarder(send)
+        self._forwarder = Forwarder(send, now())
         self._waiting: list[Renewal] = []
         self._until = self._renewed_at = -math.inf
         self._leader = (0, "")  # term and sender of the newest heartbeat
@@ -80,6 +80,7 @@ class StandIn:
         renewals, self._waiting = self._waiting, []
         if self._is_hung(late, now) or now >= self._until:
             self._leading.rest()
+            self._failovers, self._is_unanswered = 0, False  # answers are not seen any more
             return False
         renewals += self._own_renewal(now)
         view = self._actors.raft.view
@@ -120,7 +121,8 @@ class StandIn:
 
         def done(ttls: Ttls) -> None:
             self._is_unanswered = False
-            lease.renewed_meanwhile(number, now, ttls[str(number)] / 1000)
+            if (ttl_ms := ttls[str(number)]) > 0:  # the actor deals with a lease that has ended
+                lease.renewed_meanwhile(number, now, ttl_ms / 1000)
 
         self._failovers = self._failovers + 1 if self._is_unanswered else self._failovers
         self._renewed_at, self._is_unanswered = now, True

@@ -249,6 +249,18 @@ def test_only_the_asked_machine_can_answer(two: Two, forger: str) -> None:
     assert future.get(timeout=1) == "true"
 
 
+def test_an_answer_to_the_previous_process_answers_no_ask_of_this_one(two: Two) -> None:
+    """It could be an old read index, or a renewal that a lease is then counted from."""
+    _, number = _pending(two)
+    two.machines[0].crash(power=False)
+    two.machines[0].start()
+    two.one = two.machines[0].host
+    two.ref = two.one.router.ref("m2", "echo")
+    future, _ = _pending(two)
+    two.one.router.receive("m2", encode([2, number, True, pack("stale")]))
+    assert not future.done
+
+
 def test_an_answer_to_nothing_is_passed_over(two: Two) -> None:
     """Late, doubled or invented: no error, no effect."""
     two.one.router.receive("m2", encode([2, 12345, True, pack("x")]))
