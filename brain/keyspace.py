@@ -23,7 +23,7 @@ from sortedcontainers import SortedDict, SortedList
 
 from kernel.errors import CodedError
 
-from .events import REVISION_BYTES, VERSION_BYTES, EventLog, weight
+from .events import REVISION_BYTES, VERSION_BYTES, EventLog, interruptible, weight
 from .live import Live
 from .past import Difference
 from .records import Change, Event, Item, TreeNote
@@ -261,7 +261,7 @@ class Keyspace:
         if not changes and note is None:
             return self.revision
         self.revision += 1
-        hashed = [_hashed(change.key, change.item) for change in changes]
+        hashed = [_hashed(change.key, change.item) for change in interruptible(changes)]
         if note is not None and note.is_dir:
             hashed.append(f"{note.action} {note.path} {note.expires}".encode("utf-8", "replace"))
         hashed.append(b"%d" % self.revision)

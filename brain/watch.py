@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 from sortedcontainers import SortedDict, SortedList
 
+from .events import interruptible
 from .keyspace import Change, Event, Keyspace, StoreError, TreeNote, prefix_end
 from .ranges import Ranges, lengths_within
 
@@ -93,7 +94,7 @@ class WatchHub:
         out: dict[int, list[Event]] = {}
         for event in events if None in self._heads else self._candidates(events):
             hit: dict[int, list[Change]] = {}
-            for change in event.changes:
+            for change in interruptible(event.changes):
                 for watch in self._by_key.get(change.key, ()):
                     hit.setdefault(watch, []).append(change)
                 for watch in self._on_ranges(change.key):
@@ -113,7 +114,7 @@ class WatchHub:
             if event.note is not None and event.note.is_dir:
                 found.append(event)
                 continue
-            for change in event.changes:
+            for change in interruptible(event.changes):
                 if change.key[:HEAD_BYTES] in self._heads:
                     found.append(event)
                     break

@@ -14,6 +14,7 @@ from brain import (
     tree,  # noqa: F401 - registers the commands of the v2 tree
 )
 from brain import watch as watch_module
+from brain.events import MANY_CHANGES
 from brain.ranges import Ranges
 from brain.store import Event, Store, StoreError, prefix_end
 from brain.watch import WatchHub, part_of
@@ -231,3 +232,20 @@ def test_ranges_containing_a_key(pairs: list[tuple[bytes, bytes]], keys: list[by
     for number in left:
         ranges.remove(number)
     assert (len(ranges), ranges._crossing, ranges._lengths, len(ranges._endless)) == (0, {}, {}, 0)
+
+
+def test_other_threads_run_while_many_changes_are_matched() -> None:
+    """Compiled code keeps the interpreter's lock until it calls interpreted code."""
+    store, hub, calls = Store(), WatchHub(), []
+    for number in range(MANY_CHANGES):
+        store.write(b"key%d" % number, b"")
+    hub.add(1, b"key0", None)
+    for step in (store.commit, lambda: hub.match(store.events_from(store.revision, 1))):
+        calls.clear()
+        previous = sys.getprofile()
+        sys.setprofile(lambda frame, event, _: calls.append(frame.f_code.co_qualname) if event == "call" else None)
+        try:
+            step()
+        finally:
+            sys.setprofile(previous)
+        assert calls.count("interpreted.<locals>.<genexpr>") >= MANY_CHANGES
