@@ -66,6 +66,7 @@ from .replica.messages import (
     Unwatch,
     WantSnapshot,
     Watch,
+    WatchesProgress,
     Watching,
     WatchProgress,
 )
@@ -400,6 +401,10 @@ class RaftPeer(Actor):
     @handles(WatchProgress)
     def _on_watch_progress(self, message: WatchProgress) -> int:
         return self.watches.progress(message.watch)
+
+    @handles(WatchesProgress)
+    def _on_watches_progress(self, message: WatchesProgress) -> list[int]:
+        return [self.watches.progress(watch) for watch in message.watches]
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:

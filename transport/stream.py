@@ -18,7 +18,7 @@ PIECE_BYTES: Final = 64 * 1024
 #: Pieces that are read before other connections have their turn.
 PIECES_PER_TURN: Final = 4
 #: Seconds after a read at which the socket is read again.  Libuv reports a reset only once, even if bytes precede it;
-#: looking for one at once would double the system calls.
+#: looking for one at once would double the system calls of a busy link.  A quiet one does: a timer would cost more.
 RECHECK_S: Final = 0.05
 #: The most plaintext in one TLS record.
 _RECORD_BYTES: Final = 16 * 1024
@@ -77,6 +77,7 @@ class Stream:
         self._unsent = bytearray()
         self._is_reading = self._is_writing = False  # whether the loop watches the socket for that
         self._is_loop_called = self._is_recheck_due = False
+        self._read_at = 0.0
         self.is_closed = False
         #: whether the peer has closed the connection, or it has failed
         self.is_over = False
@@ -141,8 +142,9 @@ class Stream:
     def _on_readable(self) -> None:
         if not self._is_reading:
             return
+        before, self._read_at = self._read_at, self._loop.time()
         with self._lock:
-            is_drained = self._read()
+            is_drained = self._read(self._read_at - before > RECHECK_S)
         self._deliver()
         if not (is_drained or self._is_recheck_due):
             self._is_recheck_due = True
@@ -152,7 +154,7 @@ class Stream:
         self._is_recheck_due = False
         self._on_readable()
 
-    def _read(self) -> bool:
+    def _read(self, was_quiet: bool = False) -> bool:
         """Read a turn's share; whether the socket has said that it has no more."""
         assert self._receiver is not None
         session, pieces = self.session, 0
@@ -167,7 +169,7 @@ class Stream:
                     self._receiver.take(data)
                 else:
                     self._decrypt(session, data)
-                if len(data) < PIECE_BYTES:
+                if len(data) < PIECE_BYTES and not was_quiet:
                     break
                 pieces += 1
         except BlockingIOError:
