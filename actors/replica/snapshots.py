@@ -44,12 +44,18 @@ ROOM_S = 10.0
 IDLE_S = 2 * CHUNK_S
 #: Bytes of log that are kept for a follower while a snapshot is being sent to it.
 HELD_BYTES_MAX = 256 * 1024 * 1024
-#: A snapshot is due when the log has grown by the store's size divided by this.
-SHARE_OF_STORE = 4
+#: A snapshot is due when the log has grown by the store's size.  The log stays in memory: beyond so many bytes, it is
+#: due at that size divided by the other number.
+LOG_BYTES, SHARE_OF_STORE = 256 * 1024 * 1024, 4
 #: The answer to a chunk when everything up to the snapshot's index is in use.
 IN_USE = -1
 #: The code with which hosts of every version refuse a snapshot that they cannot read.
 UNREADABLE = "damaged"
+
+
+def log_bytes_due(store_bytes: int) -> int:
+    """The bytes of log after which a store of this size is worth writing again."""
+    return max(min(store_bytes, LOG_BYTES), store_bytes // SHARE_OF_STORE)
 
 
 class _Incoming:
@@ -133,7 +139,7 @@ class Snapshots:
         replica, settings = self._replica, self._replica.settings
         entries = replica.raft.log.applied - self.index
         written = replica.journal.bytes_written - self._written
-        is_long = written >= settings.snapshot_bytes and written >= replica.store.size // SHARE_OF_STORE
+        is_long = written >= settings.snapshot_bytes and written >= log_bytes_due(replica.store.size)
         # a snapshot contains the history: at fixed intervals, the cost of a write would grow with it
         entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
         due = entries and (entries >= entries_due or is_long or formats.is_rewriting(replica))
