@@ -296,10 +296,11 @@ class StoredUnits(Mapping[str, StoredUnit]):
         """
         stored = self[unit].record if unit in self else None
         if stored is None:
-            template = self[self.source(unit)].record
+            source = self.source(unit)
+            template = self[source].record
             if unit.endswith(".timer"):
                 parser.load_timer(unit, template.content)
-            elif self.spec(unit) is None:
+            elif parser.of_instances(source, template.content) is None and self.spec(unit) is None:
                 parser.load(unit, template.content)  # raises the problems
             return commands.put(key_of(UNITS, unit), _of_instance(template, Desired(desired), again))
         changed = replace(stored, desired=Desired(desired), run=stored.run + again)

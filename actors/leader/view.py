@@ -220,7 +220,10 @@ class View:
         """Apply a change of a key.  Returns the units to examine again."""
         if key.startswith(STATES):
             pair = names_in(STATES, key)
-            self._stale[pair] = None
+            if pair in self.places:  # no index depends on the state of a unit where it is placed
+                self._states.pop(pair[1], None)
+            else:
+                self._stale[pair] = None
             return {pair[1]}
         if key.startswith(PLACES):
             pair = names_in(PLACES, key)

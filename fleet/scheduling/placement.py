@@ -32,7 +32,7 @@ BRAKE_SHARE = 0.5
 #: A unit may displace others whose Priority= is lower by at least this much.
 PREEMPT_BY = 10
 #: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
-SERIES_FROM, SERIES_MAX = 1_000, 25
+SERIES_FROM, SERIES_MAX = 1_000, 40
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
 #: Why a machine takes no units except those whose data it has.

@@ -14,8 +14,8 @@ NAME_CHARS_MAX = 256
 RANGE_NAMES_MAX = 10_000
 #: The longest text with ranges, in characters, and the maximum number of ranges in it.
 PATTERN_CHARS_MAX, RANGES_MAX = 4_096, 8
-#: The size of the cache of parsed names: a command and the scheduler parse each name a dozen times.
-PARSED_MAX = 4_096
+#: The size of the cache of parsed names: a command parses each of up to 10,000 names a dozen times.
+PARSED_MAX = 16_384
 SUFFIXES = (".service", ".timer")
 FILE_SUFFIXES = (*SUFFIXES, ".container", ".pod")
 #: Unit types of systemd and Podman that are not supported; a pod is a service, as Quadlet makes it one.
