@@ -29,15 +29,20 @@ from typing import Any, cast
 
 import uvloop
 
+import actors.figures.monitor
 import actors.host_actors
+import actors.local.lease
 import host.process
+from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.host_actors import Environment, boot_agent
+from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from actors.machine import Identity
 from actors.ports import Ports
 from actors.replica.messages import LeaderChanged
 from actors.store_client import StoreClient
 from brain.store import Item
 from cli.output.terminal import log_to_stderr
+from fleet.figures.board import interval_s
 from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Subject
 from fleet.figures.values import Disk, MachineFigures, UnitFigures
@@ -65,6 +70,8 @@ PROFILE_VARIABLE = "BENCH_PROFILE"
 SLOWER = float(os.environ.get("BENCH_SLOWER", "1"))
 #: Whether the machines have no supervisors.
 IS_BARE = os.environ.get("BENCH_BARE") == "1"
+#: The machines of the whole fleet.
+FLEET = int(os.environ.get("BENCH_FLEET", "0"))
 #: Machines of a process that may be joining at a time: voters that are asked by all at once answer none in time.
 JOINING_MAX = 16
 #: What voters note in their journals.
@@ -78,6 +85,11 @@ _UNIT_FIGURES = UnitFigures(0.01, 2**24, None, 1000.0, 1000.0)
 def machine_id(number: int) -> str:
     """The id of a hollow machine."""
     return f"{number:032x}"
+
+
+def renewal_s(machines: int) -> float:
+    """Seconds between two renewals of a machine's lease, in a fleet of this size."""
+    return max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000) * KEEP_ALIVE_SHARE
 
 
 def slow_now() -> float:
@@ -279,6 +291,9 @@ class Machines:
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
         actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
+        # A real machine also wakes between its messages, at no cost to the voters.
+        actors.local.lease.KEEP_ALIVE_S = renewal_s(FLEET)
+        actors.figures.monitor.SAMPLE_S = interval_s(FLEET)  # type: ignore[attr-defined]
 
     async def start(self, first: int, end: int) -> None:
         """Start machines one after another, each when few others are without a lease."""

@@ -14,20 +14,19 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
-from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from brain import commands, snapshot
 from brain.journal import PART
 from brain.store import Store
 from cli.provision import local_cluster
+from cli.session import ClientSession
 from fleet.records import AGENTS, AgentRecord
 
-from .hollow_child import ELECTED, PROFILE_VARIABLE, machine_id
+from .hollow_child import ELECTED, PROFILE_VARIABLE, machine_id, renewal_s
 from .hosts import ArgosyCluster
 from .idle import cpu_s
 from .programs import ROOT, begin, bound, environment
@@ -178,7 +177,9 @@ class HollowFleet(ArgosyCluster):
             with (self.folder / f"machines{part}.log").open("ab") as log:
                 process = subprocess.Popen(
                     [*bound(), *command],
-                    env=environment(BENCH_SLOWER=str(self.slower), BENCH_BARE=str(int(is_bare))),
+                    env=environment(
+                        BENCH_SLOWER=str(self.slower), BENCH_BARE=str(int(is_bare)), BENCH_FLEET=str(self.hollow)
+                    ),
                     cwd=ROOT,
                     stdin=subprocess.PIPE,
                     stdout=log,
@@ -223,14 +224,20 @@ class HollowFleet(ArgosyCluster):
     def change_all(self, verb: str, numbers: range, voter: int) -> None:
         """Have several operators start or destroy these instances of ``u@``, without waiting for the machines."""
 
-        def change(first: int) -> None:
+        def change(session: ClientSession, first: int) -> None:
             names = [f"u@{{{first}..{min(first + BATCH, numbers.stop) - 1}}}"]
-            command = partial(self.ask, f"unit.{verb}", voter, 120.0, units=names, no_block=True)
+            command = partial(session.try_ask, f"unit.{verb}", 120.0, units=names, no_block=True)
             # repeated after a timeout, as an operator would
             until(f"{verb} {names[0]}", lambda: self.is_interrupted or command(), START_S, 1.0)
 
+        def operate(number: int) -> None:
+            session = self.session(voter)
+            with closing(session.client()):
+                for first in numbers[number * BATCH :: OPERATORS * BATCH]:
+                    change(session, first)
+
         with ThreadPoolExecutor(OPERATORS) as operators:
-            list(operators.map(change, numbers[::BATCH]))
+            list(operators.map(operate, range(OPERATORS)))
 
     def settle(self) -> None:
         """Wait until the log has not grown for a second."""
@@ -295,6 +302,5 @@ def _waited_s(pid: int) -> float:
 
 def slower_for(machines: int) -> float:
     """How many times slower than real the clocks have to run here."""
-    lease_s = max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000)
-    renewals = machines / (lease_s * KEEP_ALIVE_SHARE)
+    renewals = machines / renewal_s(machines)
     return max(1.0, renewals / RENEWALS_PER_PROCESSOR / (os.cpu_count() or 1))
