@@ -226,11 +226,6 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def _is_parsed(self, unit: str, content: str) -> bool:
         return unit in self._specs and self._specs[unit][0] == content
 
-    def adopt_specs(self, other: StoredUnits) -> None:
-        """Take over what another snapshot of the units has parsed, as far as it holds here."""
-        if self.aliases == other.aliases:
-            self._specs = dict(other._specs)
-
     def size(self, unit: str) -> int:
         """The bytes of a unit's record, or of its template's; 0 if neither is stored."""
         source = self.source(unit)

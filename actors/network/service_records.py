@@ -106,7 +106,7 @@ class ServiceRecords(LeaderActor):
         """Read the files of one turn; returns whether none is left."""
         if self._all is not None and len(self._unread) < BATCH_MAX:
             some = list(islice(self._all, TURN_KEYS))
-            self._unread.update(key for key, item in some if _may_serve(item.value))
+            self._unread.update(key for key, item in some if may_serve(item.value))
             if len(some) < TURN_KEYS:
                 self._all = None
         parsed = 0
@@ -114,7 +114,7 @@ class ServiceRecords(LeaderActor):
             key = self._unread.pop()
             unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
             claim = None
-            if item is not None and _may_serve(item.value):
+            if item is not None and may_serve(item.value):
                 parsed += 1
                 claim = _claim(unit, unit_record(item.value).content)
             names, aliases = self._claims.replace(unit, claim)
@@ -186,7 +186,8 @@ class ServiceRecords(LeaderActor):
 
 
 @lru_cache(SHARED_MAX)
-def _may_serve(value: bytes) -> bool:
+def may_serve(value: bytes) -> bool:
+    """Whether the file in a unit's record may be that of a service."""
     return services.MAY_SERVE.search(value) is not None
 
 

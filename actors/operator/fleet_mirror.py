@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
-from brain.store import Item
+from brain.keyspace import count_between
+from brain.store import Item, prefix_end
 from fleet.apps.records import APPS, RELEASES
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
@@ -36,7 +37,6 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.scheduling.placement import Placements
 from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
@@ -44,13 +44,13 @@ from kernel.mailbox import Promise
 from kernel.ports import Clock
 
 from ..figures.collector import COLLECTOR
-from ..leader.inventory import orders, placements
-from ..leader.stored_units import StoredUnits, unit_record
+from ..leader.inventory import orders
+from ..leader.stored_units import StoredUnits, template_of, unit_record
 from ..machine import LEASE_S
 from ..record_index import RecordIndex
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
-from ..replica.window import scan
-from ..store_client import Mirror, ReplicaMirror, StoreClient
+from ..replica.window import Window, scan
+from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -72,8 +72,8 @@ MIRRORED = (
     RELEASES,
     APPS,
 )
-#: Records that are kept decoded; all are dropped when there are more.
-RECORDS_MAX = 200_000
+#: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
+OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
@@ -106,6 +106,10 @@ class Index(Protocol):
 X = TypeVar("X", bound=Index)
 
 
+def _instances_key(template: str) -> bytes:
+    return key_of(UNITS, template.partition("@")[0] + "@")
+
+
 class FleetMirror:
     """Follows the fleet's records in the store, and decodes them on demand.  Callers must not change them."""
 
@@ -118,6 +122,7 @@ class FleetMirror:
         self._is_reading = False  # the indexes of units, placements and states are incomplete
         self._stored = StoredUnits({})
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
+        self._of_units: dict[bytes, tuple[int, Any]] = {}  # the same, for the prefixes with a key for each unit
         self._indexes: dict[object, Index] = {}
         self._waits: list[_Wait] = []
         self._is_check_due = False
@@ -152,7 +157,7 @@ class FleetMirror:
         if (item is None) != (before is None) and prefix in self._by_unit:
             self._by_unit[prefix].update(key, item is not None)
         if before is not None:
-            self._records.pop(key, None)
+            (self._of_units if prefix in PER_UNIT else self._records).pop(key, None)
         if prefix == UNITS:
             self._stored.update(name_in(UNITS, key), item)
         for index in self._indexes.values():
@@ -164,6 +169,17 @@ class FleetMirror:
         if kind not in self._indexes:
             self._indexes[kind] = kind(self)
         return cast("X", self._indexes[kind])
+
+    def in_steps(self, steps: Iterator[None]) -> None:
+        """Do work that nobody waits for, one step in each turn."""
+        for _ in steps:
+            self._actor.after(0, partial(self.in_steps, steps))
+            return
+
+    @property
+    def is_indexed(self) -> bool:
+        """Whether the records of a unit can be found without reading those of all units."""
+        return not self._is_reading
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -272,11 +288,12 @@ class FleetMirror:
 
     def _record(self, kind: type[R], key: bytes, item: Item) -> R:
         """A value, decoded once for each of its versions."""
-        known = self._records.get(key)
+        kept, most = (self._of_units, OF_UNITS_MAX) if key.startswith(PER_UNIT) else (self._records, RECORDS_MAX)
+        known = kept.get(key)
         if known is None or known[0] != item.mod:
-            if len(self._records) > RECORDS_MAX:
-                self._records.clear()
-            known = self._records[key] = (item.mod, kind.load(item.value))
+            if len(kept) >= most:
+                kept.clear()
+            known = kept[key] = (item.mod, kind.load(item.value))
         record: R = known[1]
         return record
 
@@ -285,10 +302,6 @@ class FleetMirror:
         key = key_of(prefix, name)
         item = self.items(prefix).get(key)
         return self._record(kind, key, item) if item is not None else None
-
-    def units(self) -> dict[str, UnitRecord]:
-        """All units as they were submitted."""
-        return {name_in(UNITS, k): self._record(UnitRecord, k, i) for k, i in self.items(UNITS).items()}
 
     def unit(self, name: str) -> UnitRecord | None:
         """One unit as it was submitted."""
@@ -310,13 +323,17 @@ class FleetMirror:
             raise Missing(f"unknown unit {unit}")
         return unit
 
-    def states(self) -> dict[tuple[str, str], StateRecord]:
-        """The state of every unit on every machine, by (unit, machine)."""
-        out = {}
-        for key, item in self.items(STATES).items():
-            machine, unit = names_in(STATES, key)
-            out[unit, machine] = self._record(StateRecord, key, item)
-        return out
+    def instances(self, template: str) -> Iterator[str]:
+        """The stored instances of a template in order, which may be read over several turns."""
+        for key in scan(self.items(UNITS), _instances_key(template)):
+            unit = name_in(UNITS, key)
+            if template_of(unit) == template:
+                yield unit
+
+    def count_instances(self, template: str) -> int:
+        """About how many instances a template has, without reading them."""
+        items, first = self.items(UNITS), _instances_key(template)
+        return count_between(items.store.live, first, prefix_end(first)) if isinstance(items, Window) else 0
 
     def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
         items, found = self.items(prefix), {}
@@ -338,11 +355,6 @@ class FleetMirror:
     def machines_of(self, unit: str) -> list[str]:
         """The machines that one unit is placed on."""
         return list(self._by_unit[PLACES].machines(unit))
-
-    def machines_by_unit(self) -> dict[str, list[str]]:
-        """The machines that each unit is placed on."""
-        places = self._by_unit[PLACES]
-        return {unit: list(places.machines(unit)) for unit in places.units()}
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine; ``on``: only on that machine."""
@@ -366,11 +378,6 @@ class FleetMirror:
         for prefix in (PLACES, STATES):
             units.update([names_in(prefix, key)[1] for key in scan(self.items(prefix), key_of(prefix, machine, ""))])
         return units
-
-    def placements(self) -> Placements:
-        """The live machines and their units, as the scheduler's rules take them."""
-        stored = self.stored_units()
-        return placements(self.items, {unit: stored.spec(unit) for unit in stored}, self.wall())
 
     def machines(self) -> dict[str, MachineRecord]:
         """Every machine that ever registered, by id."""

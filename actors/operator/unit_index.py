@@ -16,6 +16,7 @@ from fleet.severity import UNIT_STATES
 
 from ..replica.window import scan
 from .fleet_mirror import FleetMirror
+from .pace import emptying
 
 #: Seconds for which the index follows changes after its last use.
 KEPT_S = 900.0
@@ -39,17 +40,19 @@ class UnitIndex:
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
+        self.entries: dict[str, Entry] = {}
         self.reset()
 
     def reset(self) -> None:
         """Forget everything, until the next :meth:`use`."""
-        self.entries: dict[str, Entry] = {}
+        old, self.entries = self.entries, {}
         self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in UNIT_STATES}
         self.by_app: dict[str, set[str]] = {}
         self._unread: Iterator[bytes] | None = None
         self._unread_count = 0  # an estimate: units come and go while they are read
         self._changed: set[str] = set()
         self._used: float | None = None
+        self._fleet.in_steps(emptying([old]))
 
     def use(self) -> None:
         """Follow the units from now on, or for longer."""

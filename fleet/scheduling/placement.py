@@ -7,8 +7,9 @@ Placement=pack) or reserves resources (Cpu=, Memory=).  Pure: the same answer fo
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Iterable, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -625,35 +626,54 @@ def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
 
     ``state`` is changed as if they had been made.  Units that cannot run elsewhere stay.
     """
-    moves: list[PlannedMove] = []
+    return [move for move in rebalancing(state, most) if move is not None]
+
+
+def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove | None]:
+    """As :func:`rebalance`, in short steps: each yields a move, or None if it has found none yet."""
     stuck: set[tuple[str, str]] = set()
     able = [m for m, candidate in state.machines.items() if not candidate.draining]
-    while len(moves) < most:
-        order = sorted(able, key=lambda m: (len(state.on.get(m, ())), m))
-        move = next((found for fullest in reversed(order) if (found := _relief(state, fullest, order, stuck))), None)
+    order = sorted([(len(state.on.get(m, ())), m) for m in able])
+    for _ in range(most):
+        move: PlannedMove | None = None
+        for move in _reliefs(state, order, stuck):
+            if move is not None:
+                break
+            yield None
         if move is None:
-            return moves
+            return
         state.remove(move.unit, move.source)
         state.place(move.unit, move.target)
-        moves.append(move)
-    return moves
+        for machine, more in ((move.source, -1), (move.target, 1)):
+            count = len(state.on[machine])
+            del order[bisect_left(order, (count - more, machine))]
+            insort(order, (count, machine))
+        yield move
 
 
-def _relief(state: Placements, fullest: str, order: list[str], stuck: set[tuple[str, str]]) -> PlannedMove | None:
-    """A move of a unit from a machine to one that has at least two units fewer."""
-    units = sorted(state.on.get(fullest, ()))
-    emptier = [m for m in order if len(state.on.get(m, ())) + 1 < len(units)]
-    for unit in units:
-        spec = state.units.get(unit)
-        if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
-            continue
-        state.remove(unit, fullest)
-        target = next((m for m in emptier if not refusal(spec, state.machines[m], state)), "")
-        state.place(unit, fullest)
-        if target:
-            return PlannedMove(unit, fullest, target)
-        stuck.add((unit, fullest))
-    return None
+def _reliefs(
+    state: Placements, order: list[tuple[int, str]], stuck: set[tuple[str, str]]
+) -> Iterator[PlannedMove | None]:
+    """For each unit, from the fullest machine on: its move to one that has at least two units fewer, or None."""
+    for count, fullest in reversed(order):
+        emptier = order[: bisect_left(order, (count - 1, ""))]
+        if not emptier:
+            return
+        for unit in sorted(state.on.get(fullest, ())):
+            spec = state.units.get(unit)
+            if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
+                continue
+            state.remove(unit, fullest)
+            target = ""
+            for _, machine in emptier:
+                if not refusal(spec, state.machines[machine], state):
+                    target = machine
+                    break
+            state.place(unit, fullest)
+            if not target:
+                stuck.add((unit, fullest))
+            yield PlannedMove(unit, fullest, target) if target else None
+        yield None
 
 
 def brake(lost: int, known: int) -> bool:

@@ -506,4 +506,4 @@ def _check_announcements(fleet: Fleet) -> None:
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
     control = fleet.machines[0].host.control._mailbox.actor
-    return plain(rows(control.fleet, sorted(control.fleet.units()))) if control is not None else []
+    return plain(rows(control.fleet, sorted(control.fleet.stored_units()))) if control is not None else []

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from brain.store import Store, prefix_end
+from brain.store import Store
 from fleet.figures.values import UnitFigures
 from fleet.records import MOVES, TIMERS, UNITS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
-from kernel.errors import Missing
+from kernel.errors import BadRequest, Missing
 
 from ...replica.messages import ReplicaError
+from ...replica.window import scan
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ExplainArguments, RecordsArguments
 from .edits import is_timer
@@ -32,8 +34,8 @@ from .logs import LogReply, LogRow
 STATUS_SOURCES_MAX = 40
 #: Lines of the log in a status.
 STATUS_LINES = 10
-#: The rows of a listing that are made in one turn, and the keys of units that are read.
-TURN_ROWS, TURN_KEYS = 100, 2_000
+#: The most units of a cluster whose units are listed in one answer; a message between hosts holds fewer.
+LISTED_MAX = 200_000
 
 T = TypeVar("T")
 
@@ -79,30 +81,30 @@ async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
 
 async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
     """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
+    fleet, pace = call.fleet, Pace(call.actor)
+    if len(fleet.items(UNITS)) > LISTED_MAX:
+        raise BadRequest(
+            f"listed_max: more than {LISTED_MAX} units are not listed at once; use the console, or name a unit"
+        )
     found: list[T] = []
-    spent = 0
-    for key in _unit_keys(call):
+    for key in scan(fleet.items(UNITS)):
         unit = name_in(UNITS, key)
-        record = call.fleet.unit(unit)
+        record = fleet.unit(unit)
         fresh = rows_of_unit(unit, record) if record is not None else []
         found += fresh
-        spent += len(fresh) or 1
-        if spent >= TURN_ROWS:
-            spent = 0
-            await call.actor.sleep(0)
+        await pace.rows(len(fresh))
     return found
 
 
-def _unit_keys(call: Call) -> Iterator[bytes]:
-    """The keys of all units in order, each page as it is when it is reached."""
-    mirrored = call.fleet.items(UNITS)
-    if len(mirrored) <= TURN_KEYS:
-        yield from sorted(mirrored)
-        return
-    start = UNITS
-    while page := call.actor.raft_ref.view.store.range(start, prefix_end(UNITS), 0, TURN_KEYS):
-        yield from (key for key, _ in page)
-        start = page[-1][0] + b"\0"
+async def rows_in_turns(call: Call, units: Iterable[str]) -> list[UnitRow]:
+    """As :func:`rows`, for many units."""
+    fleet, pace, found = call.fleet, Pace(call.actor), list[UnitRow]()
+    completion = Completion(fleet)
+    for unit in units:
+        fresh = as_seen(fleet, rows_of(fleet, unit, completion))
+        found += fresh
+        await pace.rows(len(fresh))
+    return found
 
 
 def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:

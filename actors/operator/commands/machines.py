@@ -24,6 +24,7 @@ from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace
 from ..verbs.machine import MetadataArguments, RemoveArguments
 from .snapshots import take_part
 
@@ -94,10 +95,11 @@ async def rows(call: Call, records: dict[str, MachineRecord]) -> list[MachineRow
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
     found = await conditions(call, records, _members(fleet, records))
-    return [
-        _row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine])
-        for machine, record in records.items()
-    ]
+    made, pace = list[MachineRow](), Pace(call.actor)
+    for machine, record in records.items():
+        made.append(_row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine]))
+        await pace.rows()
+    return made
 
 
 def _members(fleet: FleetMirror, records: dict[str, MachineRecord]) -> list[str]:

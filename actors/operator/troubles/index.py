@@ -28,7 +28,7 @@ from .examiner import Examiner
 
 #: Records that are examined in one turn, and seconds between two looks at the progress.
 TURN_KEYS, POLL_S = 200, 0.01
-#: If more changes than this wait, and more than there are units, nobody is asking: they are forgotten.
+#: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
 _FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE)
 
@@ -56,7 +56,7 @@ class TroubleIndex:
         """Note that a mirrored key has changed."""
         if self._pass is not None and prefix in _FOLLOWED:
             self._changed[key] = self._fleet.wall()
-            if len(self._changed) > BACKLOG_MIN + 4 * len(self._fleet.items(UNITS)):
+            if len(self._changed) > BACKLOG_MIN + len(self._fleet.items(UNITS)) // 10:
                 self.reset()
 
     def tell(self, told: dict[str, MachineCondition]) -> None:
