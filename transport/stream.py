@@ -222,7 +222,8 @@ class Stream:
             if len(data) <= _RECORD_BYTES:
                 session.write(data)
                 return self._outgoing.read()
-            rest, records = memoryview(data), []
+            rest = memoryview(data)
+            records: list[bytes] = []
             while rest:
                 rest = rest[session.write(rest[:PIECE_BYTES]) :]
                 records.append(self._outgoing.read())
