@@ -27,8 +27,8 @@ from .sets import TEXT_PREFIXES, Sets, make_set
 #: Rows, and bytes of keys and values, after which a record is closed.
 ROWS_PER_RECORD = 256
 RECORD_BYTES = 256 * 1024
-#: Sets in a record: each has up to 64 keys.
-SETS_PER_RECORD = 16
+#: Sets in a record: each has up to 256 keys.
+SETS_PER_RECORD = 4
 #: The overhead of a row or a change, in addition to its key and value.
 ROW_BYTES = 64
 
@@ -98,7 +98,7 @@ class Image:
     def _set_rows(self) -> Iterator[Row]:
         for kept in self._sets.all():
             one = make_set(self._sets.pairs_of(kept)) if kept.gone else kept
-            items = [[self._numbers[item.value], item.create, item.mod, item.version] for item in one.items]
+            items = [[self._numbers[item.value], item.create, item.mod, item.version] for item in one.all_shared()]
             yield one.size, [one.prefix, one.names, one.suffix, one.lease, items, one.data]
 
     def _version(self, key: bytes, item: Item) -> Row:

@@ -350,7 +350,10 @@ def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
     key = compare.key
     if compare.end is None:
         return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), compare)
-    items = [item for low, high in _spans(key, compare.end, outer) for item in store.live.versions(low, high)]
+    spans, operand = _spans(key, compare.end, outer), compare.operand
+    if compare.target == "mod" and compare.operator == "<" and type(operand) is int and operand > 0:
+        return not any(store.live.has_changed(low, high, operand) for low, high in spans)  # may span a whole fleet
+    items = [item for low, high in spans for _, item in store.live.pairs(low, high)]
     if not items:  # an empty range compares like a missing key
         return _holds(None, compare)
     return all(_holds(item, compare) for item in items)

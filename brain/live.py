@@ -83,9 +83,16 @@ class Live:
         pairs = [*self._loose_pairs(low, high), *self.sets.pairs(low, high, mark)]
         return sorted([pair for pair in pairs if mark in pair[1].value])
 
-    def versions(self, low: bytes, high: bytes) -> list[Item]:
-        """Their versions in any order; one that the keys of a set share may come only once."""
-        return [item for _, item in self._loose_pairs(low, high)] + self.sets.versions(low, high)
+    def has_changed(self, low: bytes, high: bytes, revision: int) -> bool:
+        """Whether one of them was written at a revision or later; most sets need not be unpacked for that, either."""
+        for _, item in self._loose_pairs(low, high):
+            if item.mod >= revision:
+                return True
+        return self.sets.has_changed(low, high, revision)
+
+    def distinct_values(self, low: bytes, high: bytes) -> set[bytes]:
+        """Their values, likewise."""
+        return {item.value for _, item in self._loose_pairs(low, high)} | self.sets.distinct_values(low, high)
 
     def _loose_pairs(self, low: bytes, high: bytes) -> Iterator[Pair]:
         loose = self.loose

@@ -62,7 +62,7 @@ class Loader:
     def _set(self, prefix: bytes, names: bytes, suffix: bytes, lease: int, rows: list[Any], data: bytes) -> None:
         store = self._store
         items = [Item(self._value(row[0]), row[1], row[2], row[3], lease, 0) for row in rows]
-        one = KeySet(prefix, names, suffix, lease, tuple(items), data)
+        one = KeySet(prefix, names, suffix, lease, items, data)
         pairs = check_set(one)
         self._check_lease(lease)
         store.live.sets.add(one, pairs)

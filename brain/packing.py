@@ -14,7 +14,7 @@ from typing import Any, Final
 from sortedcontainers import SortedDict
 
 from .keyspace import Keyspace, prefix_end
-from .sets import MEMBERS_MAX, SET_PREFIXES, KeySet, Pair, fits, make_set
+from .sets import SET_PREFIXES, KeySet, Pair, fits, make_set, members_max
 
 #: Fewest keys that are worth a set.
 MEMBERS_MIN = 4
@@ -58,20 +58,20 @@ def _pack_next(store: Keyspace, start: bytes, end: bytes, revision: int) -> tupl
     if not run:
         return after, seen
     key, item = run[0]
-    sets = store.live.sets
+    sets, most = store.live.sets, members_max(key)
     before = sets.at_or_before(key)
     is_inside = before is not None and key <= before.last
     pairs = run
     if before is not None and _belongs_to(before, key, item.lease):
-        if is_inside or before.positions + len(run) <= MEMBERS_MAX:
+        if is_inside or before.positions + len(run) <= most:
             pairs = sorted(sets.remove(before) + run)
     elif before is not None and is_inside:
         store.loosen(sets.remove(before))
-        return before.first, seen + MEMBERS_MAX
+        return before.first, seen + most
     if pairs is run and len(run) < MEMBERS_MIN:
         return after, seen
     store.forget_loose(run)
-    parts = -(-len(pairs) // MEMBERS_MAX)
+    parts = -(-len(pairs) // most)
     for number in range(parts):
         part = pairs[number * len(pairs) // parts : (number + 1) * len(pairs) // parts]
         sets.add(make_set(part), part)

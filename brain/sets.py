@@ -8,8 +8,10 @@ that for itself (``brain/packing.py``).
 
 from __future__ import annotations
 
+import re
 import struct
 import zlib
+from binascii import hexlify, unhexlify
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Final
@@ -22,48 +24,70 @@ Pair = tuple[bytes, Item]
 #: Keys whose values contain a unit file, and all that may be in sets.
 TEXT_PREFIXES: Final = (b"/_argosy/place/", b"/_argosy/units/")
 SET_PREFIXES: Final = (b"/_argosy/place/", b"/_argosy/state/", b"/_argosy/units/")
-#: Most keys in a set.
-MEMBERS_MAX: Final = 64
+#: Most keys in a set whose values are texts, and in one whose values are deflated: reading one of those inflates all.
+MEMBERS_MAX, DEFLATED_MEMBERS_MAX = 256, 128
 #: Longest key in a set, and longest value that is deflated.
 KEY_BYTES_MAX: Final = 1024
 DEFLATED_BYTES_MAX: Final = 4096
-#: What a set costs beside its names and data, and each version that its keys share, in bytes (measured).
-SET_BYTES: Final = 400
-ITEM_BYTES: Final = 136
-#: Sets whose values are kept inflated; one takes some 20 KB.
-INFLATED_MAX: Final = 256
+#: What a set costs beside its contents, and each reference to a text, in bytes (measured).
+SET_BYTES: Final = 440
+TEXT_BYTES: Final = 8
+#: Sets whose values are kept inflated; one takes some 40 KB.
+INFLATED_MAX: Final = 128
 _SEPARATOR: Final = b"\0"
-#: Before the deflated values, for each key: the revisions of its creation and last change, its version, and the
-#: offsets at which its value begins and ends.
-_ROW: Final = struct.Struct("<QQQII")
+#: A version that keys share: the revisions of its creation and last change, its count, and the number of its text.
+_NARROW: Final = struct.Struct("<IIIB")
+_WIDE: Final = struct.Struct("<QQQB")
+#: Deflated data has three parts, each with an entry for each key: a digest, the numbers of its version, and its value.
+#: The digest is the hash of a unit's token, which takes less room as bytes; a mark has its place in the value.
+_DIGEST_BYTES: Final = 32
+_NUMBERS: Final = struct.Struct("<QQQ")
+_FIXED_BYTES: Final = _DIGEST_BYTES + _NUMBERS.size
+_DIGEST: Final = re.compile(rb'"token_hash":"([0-9a-f]{64})')
+_MARK: Final = b"\1"
 
 
 def fits(key: bytes, item: Item) -> bool:
     """Whether a key with one of :data:`SET_PREFIXES` can be in a set."""
     if item.expires or len(key) > KEY_BYTES_MAX or _SEPARATOR in key:
         return False
-    return len(item.value) <= DEFLATED_BYTES_MAX or key.startswith(TEXT_PREFIXES)
+    value = item.value
+    return key.startswith(TEXT_PREFIXES) or not (
+        len(value) > DEFLATED_BYTES_MAX or _SEPARATOR in value or _MARK in value
+    )
+
+
+def members_max(key: bytes) -> int:
+    """The most keys in the set of this one."""
+    return MEMBERS_MAX if key.startswith(TEXT_PREFIXES) else DEFLATED_MEMBERS_MAX
 
 
 class KeySet:
     """Keys with the same lease, in order.  It never changes, so snapshots can share it.
 
     Each key is ``prefix``, one of the ``names``, and ``suffix``; a separator is before and after each name.  With
-    ``items``, ``data`` has the number of each key's item.  Without, it has the deflated versions.
+    ``texts``, ``data`` has the number of each key's version among the ``rows``.  Without, it has the deflated versions.
     """
 
-    __slots__ = ("data", "gone", "items", "lease", "names", "prefix", "suffix")
+    __slots__ = ("data", "gone", "lease", "names", "newest", "prefix", "row", "rows", "suffix", "texts")
 
-    def __init__(
-        self, prefix: bytes, names: bytes, suffix: bytes, lease: int, items: tuple[Item, ...], data: bytes
-    ) -> None:
+    def __init__(self, prefix: bytes, names: bytes, suffix: bytes, lease: int, items: list[Item], data: bytes) -> None:
+        """``items``: the versions that its keys share; raises ``ValueError`` if they cannot be a store's."""
         self.prefix = prefix
         self.names = names
         self.suffix = suffix
         self.lease = lease
-        self.items = items
         self.data = data
         self.gone = 0  # a bit for each position whose key has left the set
+        numbers: dict[bytes, int] = {}
+        fields = [(item.create, item.mod, item.version, numbers.setdefault(item.value, len(numbers))) for item in items]
+        self.texts: tuple[bytes, ...] = tuple(numbers)
+        self.newest = max([item.mod for item in items], default=0)  # no shared version was written later
+        self.row = _WIDE if any(max(row) >> 32 for row in fields) else _NARROW
+        try:
+            self.rows = b"".join([self.row.pack(*row) for row in fields])
+        except struct.error as error:
+            raise ValueError(f"a set has an impossible version: {error}") from None
 
     @property
     def first(self) -> bytes:
@@ -83,8 +107,18 @@ class KeySet:
     @property
     def size(self) -> int:
         """Its bytes, as counted against the quota; the values of shared versions are counted as texts."""
-        own = 2 * (len(self.prefix) + len(self.suffix)) + len(self.names) + len(self.data)
-        return SET_BYTES + own + ITEM_BYTES * len(self.items)
+        own = 2 * (len(self.prefix) + len(self.suffix)) + len(self.names) + len(self.rows) + len(self.data)
+        return SET_BYTES + own + TEXT_BYTES * len(self.texts)
+
+    def shared(self, number: int) -> Item:
+        """One of the versions that its keys share."""
+        create, mod, version, text = self.row.unpack_from(self.rows, number * self.row.size)
+        return Item(self.texts[text], create, mod, version, self.lease, 0)
+
+    def all_shared(self) -> list[Item]:
+        """All of them, in the order of their numbers."""
+        texts, lease = self.texts, self.lease
+        return [Item(texts[row[3]], row[0], row[1], row[2], lease, 0) for row in self.row.iter_unpack(self.rows)]
 
     def position(self, key: bytes) -> int:
         """The position of a key; -1 if it is not in the set."""
@@ -105,7 +139,8 @@ class KeySet:
 
     def without(self, position: int) -> KeySet:
         """The same set without a key."""
-        rest = KeySet(self.prefix, self.names, self.suffix, self.lease, self.items, self.data)
+        rest = KeySet(self.prefix, self.names, self.suffix, self.lease, [], self.data)
+        rest.texts, rest.row, rest.rows, rest.newest = self.texts, self.row, self.rows, self.newest
         rest.gone = self.gone | 1 << position
         return rest
 
@@ -119,10 +154,10 @@ def make_set(pairs: list[Pair]) -> KeySet:
     joined = _SEPARATOR.join([b"", *[name.removesuffix(suffix) for name in names], b""])
     lease = pairs[0][1].lease
     if not prefix.startswith(TEXT_PREFIXES):
-        return KeySet(prefix, joined, suffix, lease, (), _deflate([item for _, item in pairs]))
+        return KeySet(prefix, joined, suffix, lease, [], _deflate([item for _, item in pairs]))
     numbers: dict[Item, int] = {}
     data = bytes([numbers.setdefault(item, len(numbers)) for _, item in pairs])
-    return KeySet(prefix, joined, suffix, lease, tuple(numbers), data)
+    return KeySet(prefix, joined, suffix, lease, list(numbers), data)
 
 
 def _common_start(one: bytes, other: bytes) -> bytes:
@@ -133,29 +168,46 @@ def _common_start(one: bytes, other: bytes) -> bytes:
 
 
 def _deflate(items: list[Item]) -> bytes:
-    rows: list[bytes] = []
-    offset = len(items) * _ROW.size
+    digests: list[bytes] = []
+    values: list[bytes] = []
     for item in items:
-        rows.append(_ROW.pack(item.create, item.mod, item.version, offset, offset + len(item.value)))
-        offset += len(item.value)
-    return zlib.compress(b"".join(rows + [item.value for item in items]), 1)
+        value = item.value
+        found = _DIGEST.search(value)
+        digests.append(unhexlify(found.group(1)) if found else bytes(_DIGEST_BYTES))
+        values.append(value[: found.start(1)] + _MARK + value[found.end(1) :] if found else value)
+    numbers = b"".join([_NUMBERS.pack(item.create, item.mod, item.version) for item in items])
+    deflater = zlib.compressobj(1)
+    head = deflater.compress(b"".join(digests)) + deflater.flush(
+        zlib.Z_BLOCK
+    )  # apart, they do not spoil the text's codes
+    return head + deflater.compress(numbers + _SEPARATOR.join(values)) + deflater.flush()
 
 
-def _inflate(data: bytes) -> bytes:
-    """Raises ``ValueError``: a snapshot's data may be anything."""
-    inflater = zlib.decompressobj()
-    try:
-        inflated = inflater.decompress(data, MEMBERS_MAX * (_ROW.size + DEFLATED_BYTES_MAX) + 1)
-    except zlib.error as error:
-        raise ValueError(f"a set is damaged: {error}") from None
-    if not inflater.eof:
-        raise ValueError("a set is damaged: it is incomplete or too long")
-    return inflated
+class _Inflated:
+    """The versions of a set whose values are deflated."""
+
+    def __init__(self, of: KeySet) -> None:
+        """Raises ``ValueError``: a snapshot's data may be anything."""
+        inflater, count = zlib.decompressobj(), of.positions
+        try:
+            data = inflater.decompress(of.data, count * (_FIXED_BYTES + DEFLATED_BYTES_MAX + 1))
+        except zlib.error as error:
+            raise ValueError(f"a set is damaged: {error}") from None
+        self._digests = data[: count * _DIGEST_BYTES]
+        self._numbers = data[count * _DIGEST_BYTES : count * _FIXED_BYTES]
+        self._values = data[count * _FIXED_BYTES :].split(_SEPARATOR)
+        if not inflater.eof or len(self._values) != count:
+            raise ValueError("a set is damaged: it is incomplete or too long")
+
+    def item(self, position: int, lease: int) -> Item:
+        create, mod, version = _NUMBERS.unpack_from(self._numbers, position * _NUMBERS.size)
+        digest = hexlify(self._digests[position * _DIGEST_BYTES : (position + 1) * _DIGEST_BYTES])
+        return Item(self._values[position].replace(_MARK, digest), create, mod, version, lease, 0)
 
 
 def _loose_weight(of: KeySet, key: bytes, item: Item) -> int:
     """What a key of a set would count outside it, without its text."""
-    return len(key) + VERSION_BYTES + (0 if of.items else len(item.value))
+    return len(key) + VERSION_BYTES + (0 if of.texts else len(item.value))
 
 
 class Sets:
@@ -166,7 +218,7 @@ class Sets:
         self._sets: list[KeySet] = []
         self._counts: list[int] = []  # of the keys in each
         self._leased: dict[int, list[bytes]] = {}  # by lease: the first keys of its sets
-        self._inflated: dict[bytes, bytes] = {}  # by deflated data, the oldest first
+        self._inflated: dict[bytes, _Inflated] = {}  # by deflated data, the oldest first
         #: The number of keys in all sets.
         self.count = 0
         #: The bytes that these keys would take in addition if they were in no set.
@@ -208,18 +260,20 @@ class Sets:
         return self._item(found, position) if position >= 0 else None
 
     def _item(self, of: KeySet, position: int) -> Item:
-        if of.items:
-            return of.items[of.data[position]]
+        if of.texts:
+            return of.shared(of.data[position])
         inflated = self._inflated.get(of.data)
         if inflated is None:
             if len(self._inflated) >= INFLATED_MAX:
                 del self._inflated[next(iter(self._inflated))]
-            inflated = self._inflated[of.data] = _inflate(of.data)
-        create, mod, version, start, end = _ROW.unpack_from(inflated, position * _ROW.size)
-        return Item(inflated[start:end], create, mod, version, of.lease, 0)
+            inflated = self._inflated[of.data] = _Inflated(of)
+        return inflated.item(position, of.lease)
 
     def pairs_of(self, one: KeySet) -> list[Pair]:
         """The keys of a set, with their versions."""
+        if one.texts:
+            items, numbers = one.all_shared(), one.data
+            return [(key, items[numbers[position]]) for position, key in one.members()]
         return [(key, self._item(one, position)) for position, key in one.members()]
 
     def may_overlap(self, low: bytes, high: bytes) -> bool:
@@ -249,22 +303,34 @@ class Sets:
         first, after = self._between(low, high)
         for number in range(first, after):
             one = self._sets[number]
-            if mark and one.items and not any(mark in item.value for item in one.items):
+            if mark and one.texts and not any(mark in text for text in one.texts):
                 continue
             for position, key in one.members():
                 if low <= key and (not high or key < high):
                     yield key, self._item(one, position)
 
-    def versions(self, low: bytes, high: bytes) -> list[Item]:
-        """The versions of the keys in [low, high); one that several keys share may come only once."""
+    def has_changed(self, low: bytes, high: bytes, revision: int) -> bool:
+        """Whether a key in [low, high) was written at a revision or later."""
         first, after = self._between(low, high)
-        found: list[Item] = []
+        for one in self._sets[first:after]:
+            if not one.texts or one.newest >= revision:
+                for key, item in self.pairs_of(one):
+                    if item.mod >= revision and low <= key and (not high or key < high):
+                        return True
+        return False
+
+    def distinct_values(self, low: bytes, high: bytes) -> set[bytes]:
+        """The values of the keys in [low, high)."""
+        first, after = self._between(low, high)
+        found: set[bytes] = set()
         for number in range(first, after):
             one = self._sets[number]
-            if one.items and not one.gone and first < number < after - 1:
-                found.extend(one.items)
+            if one.texts and (len(one.texts) == 1 or not one.gone) and first < number < after - 1:
+                found.update(one.texts)
             else:
-                found += [self._item(one, at) for at, key in one.members() if low <= key and (not high or key < high)]
+                found.update(
+                    [item.value for key, item in self.pairs_of(one) if low <= key and (not high or key < high)]
+                )
         return found
 
     def rank(self, key: bytes) -> int:
@@ -335,14 +401,14 @@ class Sets:
 
 def check_set(one: KeySet) -> list[Pair]:
     """The keys of a set that was read from a snapshot; raises ``ValueError`` unless it could have been made here."""
-    if not 0 < one.positions <= MEMBERS_MAX or not one.prefix.startswith(SET_PREFIXES):
+    if not 0 < one.positions <= members_max(one.prefix) or not one.prefix.startswith(SET_PREFIXES):
         raise ValueError("a set has no keys, too many, or keys of another kind")
     try:
         pairs = Sets().pairs_of(one)
-    except struct.error:
+    except (struct.error, IndexError):
         raise ValueError("a set lacks versions") from None
     keys = [key for key, _ in pairs]
     is_whole = one.names.startswith(_SEPARATOR) and one.names.endswith(_SEPARATOR)
-    if not is_whole or keys != sorted(set(keys)) or bool(one.items) != one.prefix.startswith(TEXT_PREFIXES):
+    if not is_whole or keys != sorted(set(keys)) or bool(one.texts) != one.prefix.startswith(TEXT_PREFIXES):
         raise ValueError(f"the set of {keys[0]!r} is damaged")
     return pairs

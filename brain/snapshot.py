@@ -25,6 +25,8 @@ _RECORD = struct.Struct("<II")
 _SEAL_BLOCK, _SEAL_SUM = 512, 32
 #: Bytes of one piece on its way to disk or to another peer.
 CHUNK_BYTES = 256 * 1024
+#: Records in such a piece of the compact format: its bytes would hold more keys than can be loaded in one turn.
+CHUNK_RECORDS = 8
 
 
 class Meta(NamedTuple):
@@ -63,9 +65,12 @@ def pieces(meta: Meta, image: Image) -> Iterator[bytes]:
 
 
 def chunks(meta: Meta, image: Image) -> Generator[tuple[bytes, bool]]:
-    """The file in chunks of :data:`CHUNK_BYTES`, each with whether it is the last."""
+    """The file in chunks of at most :data:`CHUNK_BYTES`, each with whether it is the last."""
     waiting = bytearray()
-    for piece in pieces(meta, image):
+    for count, piece in enumerate(pieces(meta, image)):
+        if image.is_compact and waiting and count % CHUNK_RECORDS == 0:
+            yield bytes(waiting), False
+            waiting = bytearray()
         waiting += piece
         while len(waiting) > CHUNK_BYTES:
             yield bytes(memoryview(waiting)[:CHUNK_BYTES]), False

@@ -107,7 +107,7 @@ class StoredImages:
 
 
 def _with_images(store: Store, low: bytes, high: bytes) -> list[bytes]:
-    return [value for value in {item.value for item in store.live.versions(low, high)} if b"Image" in value]
+    return [value for value in store.live.distinct_values(low, high) if b"Image" in value]
 
 
 async def usage_of(turns: Turns, read: Read) -> Usage:
