@@ -36,7 +36,7 @@ REST_S = 60.0
 #: Seconds of the hosts' clocks between two looks at the size of the store.
 SIZE_S = 10.0
 #: Units from which the store has enough history to compact, which it does a minute after the units have started.
-COMPACTED_FROM = 10_000
+COMPACTED_FROM = 35_000
 #: Of the machines, one in so many is lost.
 LOST_SHARE = 10
 

@@ -12,18 +12,20 @@ from typing import Final, NamedTuple
 from . import commands
 from .commands import Command
 from .events import REVISION_BYTES, superseded_bytes
-from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, OWN_PREFIX, UNLIMITED, Keyspace
-from .kv import HISTORY_REVISIONS_MAX
+from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, OWN_PREFIX, UNLIMITED, Keyspace, count_between
+from .kv import HISTORY_REVISIONS_MAX, OWN_END
 
 #: A host keeps at least this much history (ms), unless that takes more than so many bytes.
 KEPT_MS = 600_000
 KEPT_BYTES_MAX = 256 * 1024 * 1024
 #: Beyond that age it keeps as many revisions as a new store does.
 KEPT_REVISIONS = HISTORY_REVISIONS
-#: Revisions that no client can see are kept only for so long (ms), once history has more than so many changes.
-OWN_KEPT_MS, OWN_KEPT_CHANGES = 60_000, 50_000
+#: Argosy's own keys from which a fleet is large.
+OWN_KEYS_MIN = 100_000
+#: It keeps revisions that change only such keys for so long (ms), apart from the last so many changes.
+OWN_KEPT_MS, OWN_KEPT_CHANGES = 60_000, 5_000
 #: Changes that one compaction of those drops: at least, and about at most.
-OWN_DROPPED_MIN, OWN_DROPPED_MAX = 5_000, 20_000
+OWN_DROPPED_MIN, OWN_DROPPED_MAX = 2_000, 20_000
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
@@ -113,8 +115,11 @@ def target_of_own(store: Keyspace, now_ms: int) -> int:
     """The revision at which hosts compact the history of a large fleet; 0 for none.
 
     Events keep every key and version that they have written, so these could not be packed into sets.  The compaction
-    ends before the first change that a client may watch.
+    ends before the first change that a client may watch.  Clients that hold an earlier revision still have to read
+    their keys again, so smaller fleets, which would gain little, keep their history.
     """
+    if count_between(store.live, OWN_PREFIX, OWN_END) < OWN_KEYS_MIN:
+        return 0
     most = min(store.events.changes - OWN_KEPT_CHANGES, OWN_DROPPED_MAX)
     dropped, revision = 0, 0
     for event in store.events:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from brain import commands, keyspace, kv, loader, packing, retention, snapshot
+from brain import commands, image, keyspace, kv, loader, packing, restore, retention, sets, snapshot
 from brain.codec import decode, encode
 from brain.commands import Command, Operation, Options
 from brain.image import Image, View
@@ -24,6 +24,8 @@ from fleet.records import PLACES, STATES, UNITS
 from .fleets import META, TEXT, file_of, fleet, pack, settle
 
 LARGE_TEXT = TEXT + "# padding\n" * 1_000
+HASHES = (b"0" * 64, b"9f" * 32, b"9F" * 32, b"a" * 63, b"b" * 65, b"c" * 64 + b'","token_hash":"' + b"d" * 64)
+ODD_VALUES = [b"x" * 5_000, b"x" * 4_096, b"a\0b", b"a\1b", *(b'{"token_hash":"%b"}' % one for one in HASHES)]
 
 
 @pytest.fixture(autouse=True)
@@ -40,6 +42,8 @@ class Twins:
         self.random = Random(seed)
         self.plain, self.packed = Store(), Store()
         self._packing: Iterator[None] = iter(())
+        for store in (self.plain, self.packed) if seed % 2 else ():
+            restore.jump(store, 2**32 - 30)  # its revisions soon need more bytes
         self.apply(commands.put(FORMAT, COMPACT))
         self.apply(commands.lease_grant(1, 1_000))
         for directory in self.DIRECTORIES[:4]:
@@ -65,7 +69,7 @@ class Twins:
         pick = self.random.choice
         directory, lease = pick(self.DIRECTORIES), pick((0, 0, 1, 2))
         keys = sorted({self.key(directory) for _ in range(pick((1, 3, 100)))})
-        values = pick(([b"text"], [b"text", b"other", b""], [b"%d" % n for n in range(99)], [b"x", bytes(5_000)]))
+        values = pick(([b"text"], [b"text", b"other", b""], [b"%d" % n for n in range(99)], ODD_VALUES))
         return [commands.put_leased(key, pick(values), lease) for key in keys]
 
     def change(self) -> None:
@@ -87,6 +91,9 @@ class Twins:
         self.apply(pick(makers)())
         if next(self._packing, True):
             self._packing = packing.steps(self.packed, pick((self.packed.revision, self.packed.compacted)))
+        if not self.packed.images and self.random.random() < 0.1:
+            self._packing = iter(())
+            pack(self.packed)
 
     def compare_reads(self) -> None:
         pick, plain, packed = self.random.choice, self.plain, self.packed
@@ -99,7 +106,12 @@ class Twins:
         span = low, high, (pick((True, False)), pick((True, False))), pick((True, False))
         assert list(packed.live.irange(*span)) == list(plain.live.loose.irange(*span))
         pairs = plain.range(low, high)
-        assert set(packed.live.versions(low, high)) == {item for _, item in pairs}
+        assert packed.live.distinct_values(low, high) == {item.value for _, item in pairs}
+        for since in (1, revision, max((item.mod for _, item in pairs), default=0) + pick((0, 1))):
+            unchanged = [commands.compare_range(low, high, "mod", "<", since)]
+            expected = all(item.mod < since for _, item in pairs) and since > 0
+            assert kv.read_txn(packed, unchanged, [], [], False)["succeeded"] == expected
+        assert kv.count_keys(packed, low, high, options) == len(visible)
         assert packed.live.containing(low, high, b"oth") == [pair for pair in pairs if b"oth" in pair[1].value]
         assert (low in packed.live, packed.live.get(low)) == (low in plain.live, plain.live.get(low))
         for lease in (1, 2):
@@ -135,8 +147,13 @@ def check_counts(store: Store) -> None:
     assert len(store.live) == len(set(store.live)) == len(packed) + len(store.live.loose)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 10))])
-def test_a_packed_store_behaves_like_one_that_is_not(seed: int) -> None:
+@pytest.mark.parametrize("seed", [3, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(4, 12))])
+def test_a_packed_store_behaves_like_one_that_is_not(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    if seed % 4 > 1:  # commands come between more of a snapshot's keys
+        monkeypatch.setattr(image, "ROWS_PER_RECORD", 40)
+    if seed % 3 == 0:  # sets are split and joined
+        monkeypatch.setattr(sets, "MEMBERS_MAX", 16)
+        monkeypatch.setattr(sets, "DEFLATED_MEMBERS_MAX", 8)
     twins = Twins(seed)
     assert twins.packed.live.sets.count == 280
     for step in range(1, 151):
@@ -162,9 +179,24 @@ def test_a_command_that_fails_halfway_leaves_packed_keys_as_they_were() -> None:
 
 
 @pytest.mark.parametrize("text", [TEXT, LARGE_TEXT], ids=["short", "long"])
-def test_an_instance_costs_some_hundred_bytes_whatever_its_text(text: str) -> None:
+def test_an_instance_costs_less_than_a_hundred_bytes_whatever_its_text(text: str) -> None:
     store = settle(fleet(1_000, 5, text))
-    assert len(file_of(store)) < store.size < 1_000 * 140 + 3 * len(text)
+    assert max(len(file_of(store)), store.size) < 1_000 * 85 + 3 * len(text)
+
+
+def test_placements_are_small_even_if_each_has_a_revision_of_its_own() -> None:
+    store = Store()
+    for number in range(200):
+        store.apply(0, commands.put(PLACES + b"m/u@%d.service" % number, b"text"))
+    assert settle(store).size < 200 * 25
+
+
+def test_a_piece_of_a_compact_snapshot_has_few_keys_however_small_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sets, "MEMBERS_MAX", 8)
+    store = settle(fleet(500, 2))
+    chunks = [chunk for chunk, _ in snapshot.chunks(META, Image(store))]
+    assert len(chunks) > len(store.live.sets.all()) / (snapshot.CHUNK_RECORDS * image.SETS_PER_RECORD) > 3
+    assert b"".join(chunks) == file_of(store)
 
 
 def test_the_size_of_sets_is_what_they_take_in_memory() -> None:
@@ -245,6 +277,7 @@ class TestHistoryOfAFleet:
 
     @pytest.fixture(autouse=True)
     def _small(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(retention, "OWN_KEYS_MIN", 300)
         monkeypatch.setattr(retention, "OWN_KEPT_CHANGES", 400)
         monkeypatch.setattr(retention, "OWN_DROPPED_MIN", 100)
 
@@ -253,6 +286,12 @@ class TestHistoryOfAFleet:
         assert retention.target_of_own(store, retention.OWN_KEPT_MS - 1) == 0
         store.apply(0, commands.compact(retention.target_of_own(store, retention.OWN_KEPT_MS)))
         assert sum(len(event.changes) for event in store.events) == 400
+
+    def test_a_small_fleet_keeps_it_however_often_it_writes(self) -> None:
+        store = fleet(10, 2)
+        for _ in range(9):
+            store.apply(0, commands.txn([], [commands.put(UNITS + b"%d" % n, b"") for n in range(100)]))
+        assert retention.target_of_own(store, retention.OWN_KEPT_MS) == 0
 
     def test_a_change_that_clients_see_stays_and_all_after_it(self) -> None:
         store = fleet(100, 2)

@@ -30,6 +30,13 @@ def test_an_entry_has_a_text_once() -> None:
     assert len(shortened(full)) < len(RECORD) + 50 * 70
 
 
+def test_references_are_right_among_many_strings() -> None:
+    """Whether a string gets a number depends on its length, and on how many have one already."""
+    values = [bytes([number]) * length for number in range(120) for length in range(7)]
+    full = proposal(commands.txn([], [*STEPS, *(commands.put(value, value) for value in values * 2)]))
+    assert shortened(full) != full and decode_own(shortened(full)) == decode_own(full)
+
+
 @pytest.mark.parametrize(
     "command", [commands.client_txn([], STEPS), commands.put(b"k", RECORD * 2), ["txn", RECORD, [RECORD, [], 1], 2]]
 )
