@@ -107,10 +107,16 @@ class Snapshots:
             self.index = index
             self._replica.snapshot_revision, self._replica.snapshot_is_compact = revision, is_compact
 
-    def _must_stay_plain(self) -> bool:
-        """Whether this machine may yet return to a version that reads only the plain format."""
+    def _must_stay_plain(self, store: Store) -> bool:
+        """Whether, by a store's records, this machine may yet return to a version that reads only the plain format."""
+        return not self._replica.snapshot_is_compact and formats.may_roll_back(store, self._replica.machine)
+
+    def _must_wait(self) -> bool:
+        """Whether the first compact snapshot waits: for the end of a trial, or for the entries that may tell of one."""
         replica = self._replica
-        return not replica.snapshot_is_compact and formats.may_roll_back(replica.store, replica.machine)
+        if replica.snapshot_is_compact or not replica.store.is_compact:
+            return False
+        return not replica.is_current or self._must_stay_plain(replica.store)
 
     def _meta(self) -> Meta:
         raft = self._replica.raft
@@ -144,7 +150,7 @@ class Snapshots:
         entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
         due = entries and (entries >= entries_due or is_long or formats.is_rewriting(replica))
         if due and not self._saving and not self.installing and self._runtime.now() >= self._no_room_until:
-            if not (replica.store.is_compact and self._must_stay_plain()):  # the log grows until the trial has ended
+            if not self._must_wait():
                 self._runtime.start_task(self._save())
 
     async def _save(self) -> None:
@@ -237,7 +243,7 @@ class Snapshots:
             except Exception as error:  # refused, or the follower or the link to it is down
                 if isinstance(error, RemoteError) and error.code == NO_SPACE:
                     self._refused_until[follower] = self._runtime.now() + ROOM_S
-                elif isinstance(error, RemoteError) and error.code == UNREADABLE and not offset:
+                elif isinstance(error, RemoteError) and error.code == UNREADABLE:
                     self._needs_plain.add(follower)
                 return False
             offset += len(chunk)
@@ -258,8 +264,6 @@ class Snapshots:
             raise ReplicaError("stale", f"term {message.term} is over")
         if message.index <= raft.log.commit:
             return IN_USE  # nothing in it that is not here
-        if not message.offset and message.data.startswith(snapshot.COMPACT_MAGIC) and self._must_stay_plain():
-            raise ReplicaError(UNREADABLE, "this machine may return to a version that cannot read the compact format")
         incoming = self._expected(message)
         incoming.heard = self._runtime.now()
         promise = Promise()
@@ -321,6 +325,10 @@ class Snapshots:
             meta, store = incoming.reader.finish()
         except DamagedLogError as error:
             self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
+            return
+        if store.was_compact and self._must_stay_plain(store):  # this peer's own store may be older than its update
+            text = "this machine may return to a version that cannot read the compact format"
+            self._abandon(incoming, ReplicaError(UNREADABLE, text))
             return
         self._incoming = None
         self.installing = True

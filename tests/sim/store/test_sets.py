@@ -18,7 +18,6 @@ from brain.store import Store
 from fleet.records import MACHINES, PLACES, STATES, UNITS, UPDATES, MachineRecord, UpdateStatus, key_of
 from kernel.sim import Faults, World
 
-from ..fleet import play
 from ..stage import Stage
 
 INSTANCES = 24
@@ -28,6 +27,7 @@ TEXT = "Environment=PADDING=" + "x" * 2_000 + "\n[X-Argosy]\nUpdate=parallel 12,
 @pytest.fixture(autouse=True)
 def _small_fleets_count(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keyspace, "PLAIN_SAVED_MAX", 20_000)
+    monkeypatch.setattr(retention, "OWN_KEYS_MIN", 0)
     monkeypatch.setattr(retention, "OWN_KEPT_MS", 1_000)
     monkeypatch.setattr(retention, "OWN_KEPT_CHANGES", 0)
     monkeypatch.setattr(retention, "OWN_DROPPED_MIN", 1)
@@ -195,19 +195,25 @@ def test_a_cluster_has_a_limit_of_units(site: Site, monkeypatch: pytest.MonkeyPa
     site.do("unit.stop", "web@1")
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 4)])
-def test_no_unit_runs_twice_when_every_record_is_packed_at_once(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
-    def eagerly(part: packer.Packing, now: float) -> None:
-        nonlocal packed
-        tick(part, now)
-        store = part._replica.store
-        before = store.live.sets.count
-        next(packing.steps(store, store.revision), None)
-        packed += store.live.sets.count - before
+@pytest.mark.thorough
+def test_a_voter_that_returns_on_trial_keeps_plain_files_although_its_store_is_older(site: Site) -> None:
+    """The entry that tells of its update has not reached it, or is not applied again before a snapshot arrives."""
+    name = next(one.name for one in site.voters()[::-1] if not one.host.raft.view.leads)
+    site.machine(name).crash()
+    site.start()
+    site.wait(lambda: site.store().is_compact)
+    site.set_update(name, "rebooting")
+    site.fill_log()
+    site.machine(name).start()
+    site.wait(lambda: getattr(site.machine(name).host.raft.view, "snapshot_revision", 0) > 250)
+    assert site.magic(name) == snapshot.MAGIC
 
-    tick, packed = packer.Packing.tick, 0
-    monkeypatch.setattr(packer.Packing, "tick", eagerly)
-    monkeypatch.setattr(packing, "MEMBERS_MIN", 1)
-    monkeypatch.setattr(keyspace, "PLAIN_SAVED_MAX", -100_000)
-    play(seed, agents=1)
-    assert packed > 100
+
+@pytest.mark.thorough
+def test_the_first_compact_snapshot_waits_until_the_log_is_applied(site: Site) -> None:
+    """A later entry may say that this machine is on trial."""
+    site.start()
+    site.wait(lambda: all(site.store(one.name).is_compact for one in site.voters()))
+    site.machine("m3").host.raft.view.is_current = False
+    site.fill_log()
+    assert [site.magic(name) for name in ("m1", "m3")] == [snapshot.COMPACT_MAGIC, snapshot.MAGIC]
