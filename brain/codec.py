@@ -15,7 +15,7 @@ __all__ = ["DEPTH_MAX", "DecodeError", "decode", "decode_own", "encode", "encode
 #: How deep a value may nest.
 DEPTH_MAX: Final = 16
 #: Bytes from which a proposal is worth shortening.
-SHORTENED_BYTES_MIN: Final = 4096
+SHORTENED_BYTES_MIN = 4096
 #: Encodes without checks: for values that come entirely from decoded entries, which are plain data.
 encode_own = cbor.encode
 #: Decodes without checks, in a tenth of the time: for bytes that this cluster encoded and whose checksum is

@@ -8,6 +8,7 @@ runs, and only there: extra copies of units that are not exclusive end within :d
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -33,6 +34,7 @@ from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
 from .folders import Disk, SimFolders
+from .packed import packed_at_once
 
 UNIT = """[Service]
 ExecStart=/bin/serve
@@ -54,6 +56,8 @@ EVERYWHERE = UNIT.replace("[X-Argosy]", "[X-Fleet]\nGlobal=true\n[X-Argosy]")
 EXTRA_COPIES_S = LEASE_S + 8
 #: Virtual seconds after healing within which every unit must run.
 SETTLE_S = 60.0
+#: In one of so many seeds, replicas pack their keys at once, and write and send snapshots in the compact format.
+PACKED_EVERY = 4
 
 
 class FleetFailure(AssertionError):
@@ -68,6 +72,8 @@ class Outcome:
     steps: int
     starts: int
     moves: int
+    packed: int  # keys in the sets of all replicas at the end
+    compact: int  # replicas whose snapshot has the compact format then
 
 
 class MemoryFile:
@@ -361,8 +367,11 @@ def play(
     ``keep``: web@ and calm@ keep running without a lease, as units do by default. ``external``: etcd keeps the log.
     """
     own = "OnPartition=stop\n" if keep else ""
-    with World(seed, faults_of(seed)) as world:
+    is_packed = seed % PACKED_EVERY == 2
+    with packed_at_once() if is_packed else nullcontext(), World(seed, faults_of(seed)) as world:
         fleet = Fleet(seed, size, world, agents=agents, external=external)
+        if is_packed:
+            fleet.settings = replace(fleet.settings, snapshot_entries=20, trailing_entries=3)
         fleet.keep = keep
         fleet.start()
         fleet.do(
@@ -385,8 +394,11 @@ def play(
         _heal(fleet)
         _await_settled(fleet)
         _check_announcements(fleet)
+        replicas = _check_replicas(fleet)
+        packed = sum(replica.store.live.sets.count for replica in replicas)
+        compact = sum(replica.snapshot_is_compact for replica in replicas)
         moves = fleet.books.starts - len(names)
-        return Outcome(world.trace, world.steps, fleet.books.starts, moves)
+        return Outcome(world.trace, world.steps, fleet.books.starts, moves, packed, compact)
 
 
 #: What may happen to machines and units.
@@ -502,6 +514,17 @@ def _check_announcements(fleet: Fleet) -> None:
             raise FleetFailure(fleet.report(f"{record} is not bound to the lease of its unit's state"))
     if not set(stored.values()) <= {record.announcement for record in records.values()}:
         raise FleetFailure(fleet.report(f"the store announces {stored}, but has the endpoints {records}"))
+
+
+def _check_replicas(fleet: Fleet) -> list[Replica]:
+    """All have the same keys; the hash cannot tell that, since it covers what was written, not what is kept."""
+    views = [machine.host.raft.view for machine in fleet.machines if machine.name in fleet.members]
+    replicas = [view for view in views if isinstance(view, Replica)]
+    revision = min(replica.store.revision for replica in replicas)
+    contents = [replica.store.range(b"", b"", revision) for replica in replicas if replica.store.compacted <= revision]
+    if any(content != contents[0] for content in contents):
+        raise FleetFailure(fleet.report(f"the replicas differ at revision {revision}"))
+    return replicas
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
