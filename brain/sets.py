@@ -301,9 +301,11 @@ class Sets:
     def pairs(self, low: bytes, high: bytes, mark: bytes = b"") -> Iterator[Pair]:
         """The same, with their versions; sets are passed over if none of their shared values contains ``mark``."""
         first, after = self._between(low, high)
+        unmarked: set[bytes] = set()  # a long text is searched once, not for each set
         for number in range(first, after):
             one = self._sets[number]
-            if mark and one.texts and not any(mark in text for text in one.texts):
+            if mark and one.texts and not any(text not in unmarked and mark in text for text in one.texts):
+                unmarked.update(one.texts)
                 continue
             for position, key in one.members():
                 if low <= key and (not high or key < high):

@@ -166,6 +166,19 @@ def test_a_packed_store_behaves_like_one_that_is_not(monkeypatch: pytest.MonkeyP
             check_counts(twins.packed)
 
 
+def test_a_backup_that_is_read_while_sets_change_founds_a_cluster_with_the_keys_of_its_moment() -> None:
+    twins = Twins(0)
+    twins.change()
+    expected, pieces = list(twins.plain.live.items()), []
+    for piece in snapshot.pieces(META, Image(twins.packed, with_history=False)):
+        pieces.append(piece)
+        twins.change()
+    name, file = restore.refound(snapshot.load("backup", b"".join(pieces))[1], "a", ("a", "", ""))
+    founded = snapshot.load(name, file)[1]
+    assert founded.was_compact and list(founded.live.items()) == expected
+    check_counts(founded)
+
+
 def test_a_command_that_fails_halfway_leaves_packed_keys_as_they_were() -> None:
     store = settle(fleet(100, 2))
     before = contents(store)
