@@ -1,7 +1,7 @@
 """The store as other actors use it: they commit, read, and mirror ranges of keys.
 
-A mirror reads a range, then follows it from the next revision.  When the peer restarts or the
-history is gone it reads the range again; the copy never goes back in time.
+A mirror reads a range, then follows it from the next revision.  When the peer restarts, the history is gone or the
+actor is too far behind, it reads the range again; the copy never goes back in time.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from brain.store import Event, Item, StoreError, prefix_end
 from fleet.records import DONE, MOVES, PLACES, STATES, UNITS
 from kernel.actor import Actor, handles
 from kernel.task import Resume, Wait
+from kernel.weak import weakly
 
 from .replica.messages import Propose, Query, Range, ReplicaUp, Unwatch, Watch, Watched, Watching
 from .replica.window import Window
@@ -46,6 +47,23 @@ class _Behind:
     resume: Resume
 
 
+class _Feed:
+    """The subscriber of a mirror's watch.  It stops at a half-full mailbox: a full one drops events unnoticed."""
+
+    def __init__(self, owner: Actor, on_overflow: Callable[[], None]) -> None:
+        self._ref = owner.actor_ref
+        self._messages_max = owner.mailbox_messages_max // 2
+        self._on_overflow = owner.in_turn(on_overflow)
+        self._has_stopped = False
+
+    def offer(self, message: Watched) -> bool:
+        """Pass events on; False if the actor has ended."""
+        if not self._has_stopped and len(self._ref.actor_inbox.user) >= self._messages_max:
+            self._has_stopped = True
+            self._on_overflow()
+        return self._ref.is_alive() if self._has_stopped else self._ref.offer(message)
+
+
 class Follower(ABC, Generic[Items]):
     """Reads the keys with a prefix for one actor, then follows their changes."""
 
@@ -62,6 +80,7 @@ class Follower(ABC, Generic[Items]):
         self.revision = 0
         self.ready = False
         self._watch = 0
+        self._overflowed = 0  # the previous watch: it keeps a window as it is, until the range is read again
         self._attempt = 0
         self.restart()
 
@@ -72,21 +91,31 @@ class Follower(ABC, Generic[Items]):
 
     def restart(self) -> None:
         """Read the range again, then follow it."""
-        self._watch = 0
+        self._watch = self._overflowed = 0
         self._attempt += 1
         self._owner.start_task(self._begin(self._attempt))
+
+    def _on_overflow(self, attempt: int) -> None:
+        if attempt == self._attempt:
+            self._watch, self._overflowed = 0, self._watch or self._overflowed
+            self._attempt += 1
+            self._owner.after(RETRY_S, partial(self._begin, self._attempt))
 
     def stop(self) -> None:
         """Stop following the range."""
         self._attempt += 1
-        if self._watch:
-            self._owner.unwatch(self._watch)
+        self._unwatch()
+
+    def _unwatch(self) -> None:
+        if watch := self._watch or self._overflowed:
+            self._owner.unwatch(watch)
 
     async def _begin(self, attempt: int) -> None:
         owner, page = self._owner, PAGE_KEYS
         while attempt == self._attempt:
+            feed = _Feed(owner, partial(weakly(self._on_overflow), attempt))
             try:
-                revision, found, subscriber = await self._read(attempt, page)
+                revision, found, subscriber = await self._read(attempt, page, feed)
                 if attempt != self._attempt:
                     return
                 start = Watch(self.prefix, self._end, revision + 1, subscriber)
@@ -99,15 +128,16 @@ class Follower(ABC, Generic[Items]):
             if attempt != self._attempt or self._is_obsolete(found):
                 owner.unwatch(watch)
                 continue
-            self._watch = watch
+            self._unwatch()
+            self._watch, self._overflowed = watch, 0
             self.items, self.revision, self.ready = found, revision, True
             self._on_reset(self.items)
             self._take(early)
             return
 
     @abstractmethod
-    async def _read(self, attempt: int, page: int) -> tuple[int, Items, Any]:
-        """The current revision, the range as of then, and the subscriber of its events."""
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Items, Any]:
+        """The current revision, the range as of then, and the subscriber that passes its events to ``feed``."""
 
     def _is_obsolete(self, found: Items) -> bool:
         """Whether what was read does not belong to the watch that has just begun."""
@@ -146,7 +176,7 @@ class Mirror(Follower[dict[bytes, Item]]):
         self._may_start_stale = may_start_stale
         super().__init__(owner, prefix, prefix + b"\0" if is_single else prefix_end(prefix), on_reset, on_change)
 
-    async def _read(self, attempt: int, page: int) -> tuple[int, dict[bytes, Item], Any]:
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, dict[bytes, Item], Any]:
         items: dict[bytes, Item] = {}
         key, revision = self.prefix, 0
         while attempt == self._attempt:
@@ -159,7 +189,7 @@ class Mirror(Follower[dict[bytes, Item]]):
             if len(found) < page:
                 break
             key = found[-1][0] + b"\0"
-        return revision, items, self._owner.actor_ref
+        return revision, items, feed
 
     def _apply(self, change: Change) -> None:
         if change.item is None:
@@ -177,8 +207,8 @@ class ReplicaMirror(Follower[Mapping[bytes, Item]]):
         self.items = {}
         super().__init__(owner, prefix, prefix_end(prefix), on_reset, on_change)
 
-    async def _read(self, attempt: int, page: int) -> tuple[int, Mapping[bytes, Item], Any]:
-        query = Query(partial(Window, prefix=self.prefix, subscriber=self._owner.actor_ref), linearizable=True)
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Mapping[bytes, Item], Any]:
+        query = Query(partial(Window, prefix=self.prefix, subscriber=feed), linearizable=True)
         window: Window = await self._owner.ask(self._owner.raft_ref, query, 6.0)
         return window.revision, window, window
 

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from brain import commands
 from brain.commands import Compare, Operation
-from brain.store import Item
+from brain.store import Item, StoreError
 from kernel.actor import handles
 
 from ..ports import Ports
@@ -136,6 +136,8 @@ class LeaderActor(StoreClient):
         term = self.term
         proposals = [Propose(commands.txn(compares, changes), WRITE_S, term) for compares, changes in transactions]
         results = await self.ask_all([(self.raft_ref, proposal) for proposal in proposals], WRITE_S + 1.0)
+        if any(isinstance(result, BaseException) and not isinstance(result, StoreError) for result in results):
+            await self._await_log(term)
         await self.events_taken()  # the next decision must see these changes
         if term != self.term:
             raise NotWritten("this host's term as leader is over")
@@ -144,3 +146,17 @@ class LeaderActor(StoreClient):
             if isinstance(result, BaseException):
                 raise NotWritten(str(result))
         return all(result["succeeded"] for result in results)
+
+    async def _await_log(self, term: int) -> None:
+        """Wait until an empty transaction is committed, or the term is over.
+
+        One that has timed out may still be in the log before it.  A decision that ignored it could place a unit twice.
+        """
+        while self.active and self.term == term:
+            try:
+                await self.change(commands.txn([], []), WRITE_S, term)
+                return
+            except StoreError:  # it was committed, too
+                return
+            except Exception:  # the disks of a quorum are still slow or full
+                await self.sleep(RETRY_S)

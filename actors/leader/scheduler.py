@@ -13,9 +13,10 @@ unit has ended; the state of a lost machine ends with its lease.
 from __future__ import annotations
 
 import logging
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
@@ -68,6 +69,8 @@ RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 PASS_UNITS_MAX = 500
 #: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
 UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
+#: Units of the last changes that every voter remembers: the previous leader may not have acted on these.
+RECENT_MAX = 20_000
 #: Keys that are read into a new view in one turn.
 READ_KEYS_MAX = 200
 #: The budget of a pass for retrying unplaced units, as units times machines, and bounds on the number of units.
@@ -108,6 +111,7 @@ class Scheduler(LeaderActor):
         self._is_view_new = False  # no pass of this term has used it
         self._losses = Losses()
         self._due = Backlog()
+        self._recent: deque[str] = deque(maxlen=RECENT_MAX)
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
         self._final: set[str] = set()  # those that need no check, unless something else changes first
         self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
@@ -117,7 +121,7 @@ class Scheduler(LeaderActor):
         self._room_changed = False  # units that found no machine may find one
         self._first_retried = 0
         self._is_draining = False  # a machine is drained: any state may matter
-        self._involved: set[str] = set()  # units whose states matter to the next decision
+        self._involved: set[str] = set()  # units whose states matter to the next decision, beside the view's watched
         self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
         self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
         self._refused: set[str] = set()  # units that every machine refuses, and that have been logged
@@ -157,7 +161,7 @@ class Scheduler(LeaderActor):
         """Forget another term's losses and moves."""
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
         self._due, self._waiting, self._just_placed = Backlog(), set(), set()
-        self._final = set()
+        self._final, self._refused, self._upheld = set(), set(), {}
         self._unconfirmed.clear()
         self._is_view_new = True
 
@@ -176,6 +180,7 @@ class Scheduler(LeaderActor):
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Keep the view up to date; the leader examines the units that a change affects."""
         touched = self._view.update(key) if self._view is not None else set()
+        self._recent.extend(touched)
         if not self.active:
             self._arm()
             return
@@ -209,7 +214,8 @@ class Scheduler(LeaderActor):
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
         self._unconfirmed.pop(unit, None)
-        if item is None or self._is_draining or unit in self._involved:
+        is_watched = self._view is not None and unit in self._view.watched
+        if item is None or self._is_draining or is_watched or unit in self._involved:
             self._room_changed = self._room_changed or item is None
             self._due.add([unit])
             self._arm()
@@ -308,7 +314,7 @@ class Scheduler(LeaderActor):
         view.begin(self._ports.clock.wall())
         if self._is_view_new:
             self._is_view_new = False
-            self._due.set_idle(view.all_names())
+            self._due.set_idle(chain(dict.fromkeys(reversed(self._recent)), view.all_names()))
             self._due.add(sorted(view.outdated.union(*view.missing.values())))
             self.unplaced = {}
             self._machines_changed = self._room_changed = True
@@ -330,7 +336,7 @@ class Scheduler(LeaderActor):
 
     def _unplaced_again(self, view: View) -> list[str]:
         """Units to try again that found no machine: the most important ones, and some of the others in turn."""
-        again = [unit for unit in view.wanted(self.unplaced) if unit not in self._due]
+        again = [unit for unit in view.ranked(self.unplaced) if unit not in self._due]
         most = min(max(RETRY_COMPARISONS // max(1, len(view.alive)), RETRY_MIN), RETRY_MAX)
         if len(again) <= most:
             return again
@@ -353,8 +359,11 @@ class Scheduler(LeaderActor):
         self._final = turn.final
         self._waiting |= turn.waiting
         self._is_pending = turn.is_pending
+        if turn.view.is_checking:
+            self._room_changed = True
+            self._arm()
         self._is_draining = bool(turn.view.draining)
-        self._involved = turn.view.involved | turn.view.watched
+        self._involved = turn.view.involved
         self.placements += turn.placed
         self.reschedules += turn.moved
         for unit, seconds in turn.recovering.items():

@@ -21,7 +21,7 @@ from fleet.unitfile import names, parser
 from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
-from ..replica.window import Window, scan_items
+from ..replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
@@ -266,14 +266,19 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def all_instances(self, template: str) -> list[str]:
         """The stored instances of a template."""
         if isinstance(self._items, Window):
-            keys = self._items.keys_below(key_of(UNITS, template.partition("@")[0] + "@"))
-            return [unit for key in keys if template_of(unit := name_in(UNITS, key)) == template]
+            return list(self.scan_instances(template))
         if self._instances is None:
             self._instances = {}
             for unit in self:
                 if of := template_of(unit):
                     keep(self._instances, of, unit, True)
         return sorted(self._instances.get(template, ()))
+
+    def scan_instances(self, template: str) -> Iterator[str]:
+        """The same for a caller that reads them over several turns."""
+        for key in scan(self._items, key_of(UNITS, template.partition("@")[0] + "@")):
+            if template_of(unit := name_in(UNITS, key)) == template:
+                yield unit
 
     def created(self, unit: str) -> int:
         """The revision that created a unit."""

@@ -6,7 +6,7 @@ Nothing here outlives the store's content, so the next leader decides as this on
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain, islice
 
@@ -37,6 +37,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph
 from fleet.scheduling.members import Members, keep
 from fleet.scheduling.specs import Specs
@@ -57,6 +58,8 @@ MOVES_KEPT = 10
 AVOIDED_POLL_S = 1.0
 #: Units whose states are kept decoded, beside those with dependencies.
 STATES_MAX = 10_000
+#: Instances that one pass checks for MaxUnavailable=, and the seconds for which unused results are kept up to date.
+CHECKS_MAX, CHECKS_KEPT_S = 500, 600.0
 #: What a large view reads gradually, in this order.
 _GRADUAL = (UNITS, PLACES, STATES, MOVES)
 #: Where the names of all units are found, including destroyed ones.
@@ -148,7 +151,10 @@ class View:
         #: by template (empty: none), units that are wanted and on no live machine
         self.missing: Members = {}
         self._setbacks = Setbacks(items(MOVES))
-        self._kin: dict[str, list[str]] | None = None
+        self._availability: dict[str, Availability] = {}  # by template, of those whose instances are to move
+        self._checks_left = CHECKS_MAX
+        #: whether a decision of this pass waits for :meth:`unavailable`
+        self.is_checking = False
         #: units with rules about others, that follow others, that run everywhere, and whose ends matter
         self.related: set[str] = set()
         self.followers: set[str] = set()
@@ -207,9 +213,12 @@ class View:
         for machine, volume in assumed_data:
             self._update_volume(machine, volume)
         self._moves = {}
-        self._kin = None
-        if now - self._avoided_polled_at >= AVOIDED_POLL_S:
+        self._checks_left, self.is_checking = CHECKS_MAX, False
+        if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
             self._avoided_polled_at = now
+            self._availability = {
+                of: one for of, one in self._availability.items() if now - one.used_at < CHECKS_KEPT_S
+            }
             self.placements.failed_on = self._setbacks.failed_on(now)
             unsteady = self._setbacks.flapping(now)
             for machine, known in list(self.placements.machines.items()):
@@ -242,6 +251,8 @@ class View:
         if key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))
             self._avoided_polled_at = 0.0
+        elif key.startswith(DONE):
+            self._check_again(name_in(DONE, key))
         return {key.rpartition(b"/")[2].decode()} if key.startswith((MOVES, DONE, REACTED)) else set()
 
     def _update_unit(self, unit: str, item: Item | None) -> set[str]:
@@ -259,6 +270,7 @@ class View:
             self.units[unit] = record
             is_parsed = has_same_names and known is not None and known.hash == record.hash
             spec = self.specs.shared.get(unit) if is_parsed else self._parse(unit, record)
+        self._check_again(unit)
         touched = self._set_spec(unit, spec) | self._note_target(unit)
         if not has_same_names:  # the rules of any unit may name others now
             for other in sorted(self.related):
@@ -376,6 +388,7 @@ class View:
         is_ending = not is_placed and STATES + name in self._items(STATES)
         is_alive = machine in self.alive
         self._states.pop(unit, None)
+        self._check_again(unit)
         keep(self.by_machine, machine, unit, is_placed or is_ending)
         keep(self.placed, unit, machine, is_placed)
         keep(self.holders, unit, machine, is_ending)
@@ -411,6 +424,7 @@ class View:
     def unplace(self, unit: str, machine: str) -> None:
         """Take a unit off a machine, where its copy may still be ending."""
         keep(self.placed, unit, machine, False)
+        self._check_again(unit)
         self.unassume(unit, machine)
         if machine in self.alive:
             keep(self.holders, unit, machine, True)
@@ -510,16 +524,26 @@ class View:
             for machine, state in self.states(unit).items()
         )
 
-    def kin(self, unit: str) -> list[str]:
-        """Launched units of the same template; a unit without a template is its own."""
-        if self._kin is None:
-            self._kin = {}
-            for other, record in self.units.items():
-                spec = self.specs.shared.get(other)
-                if record.desired is Desired.LAUNCHED and spec is not None and spec.name.template:
-                    self._kin.setdefault(spec.name.template, []).append(other)
-        spec = self.specs.get(unit)
-        return self._kin.get(spec.name.template, [unit]) if spec is not None else [unit]
+    def unavailable(self, template: str) -> Collection[str] | None:
+        """The launched instances of a template that are not well; None if further passes must check them first."""
+        known = self._availability.get(template)
+        if known is None:
+            known = self._availability[template] = Availability(self.stored.scan_instances(template))
+        known.used_at = self.now
+        self._checks_left -= known.check(self._is_down, self._checks_left)
+        self.is_checking = self.is_checking or not known.is_known
+        return known.down if known.is_known else None
+
+    def _is_down(self, unit: str) -> bool:
+        record = self.units.get(unit)
+        is_launched = record is not None and record.desired is Desired.LAUNCHED and unit in self.specs.shared
+        return is_launched and not self.is_well(unit)
+
+    def _check_again(self, unit: str) -> None:
+        """Whether a unit is well may have changed."""
+        known = self._availability.get(template_of(unit)) if self._availability else None
+        if known is not None:
+            known.note(unit, unit in self.units)
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""
@@ -548,7 +572,11 @@ class View:
         return spec.priority if spec is not None else 1_000_000
 
     def wanted(self, among: Iterable[str]) -> dict[str, UnitSpec]:
-        """The units among these that belong on machines, the most important first, with their specs.
+        """As :meth:`ranked`, with their specs."""
+        return {unit: self.specs[unit] for unit in self.ranked(among)}
+
+    def ranked(self, among: Iterable[str]) -> list[str]:
+        """The units among these that belong on machines, the most important first.
 
         A unit is as important as those that follow it.
         """
@@ -566,12 +594,12 @@ class View:
                     if peer in rank:
                         rank[peer] = max(rank[peer], follower.priority)
                     followed += peers.machine_of
-        return {unit: specs[unit] for unit in sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))}
+        return sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))
 
     def _wanted(self, unit: str) -> UnitSpec | None:
-        """The spec of a unit that belongs on a machine."""
+        """The spec of a unit that belongs on a machine, perhaps with the name of another instance."""
         record = self.units.get(unit)
-        return self.specs.get(unit) if record is not None and record.desired is not Desired.INACTIVE else None
+        return self.specs.shared.get(unit) if record is not None and record.desired is not Desired.INACTIVE else None
 
 
 keep_old_names(globals())

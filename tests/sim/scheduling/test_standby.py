@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from actors.leader import scheduler
-from actors.leader.leader_actor import LeaderActor
+from actors.leader.leader_actor import WRITE_S, LeaderActor
 from actors.leader.scheduler import Scheduler
 from actors.replica import window
 from actors.replica.messages import TransferLeadership
 from actors.replica.window import Window
-from fleet.records import MOVES, PLACES, PlaceRecord, key_of
+from fleet.records import DONE, MOVES, PLACES, PlaceRecord, key_of
 from kernel.sim import Faults, World
 
 from ..fleet import FleetMachine
@@ -55,7 +56,7 @@ def test_a_new_leader_places_a_unit_without_reading_the_fleet(
 
     def counted(self: Window, prefix: bytes) -> Iterator[bytes]:
         for key in original(self, prefix):
-            readers.append(self._subscriber.path.rpartition("/")[2])
+            readers.append(self._subscriber._ref.path.rpartition("/")[2])
             yield key
 
     monkeypatch.setattr(Window, "keys_below", counted)
@@ -82,6 +83,19 @@ def test_a_new_leader_first_does_what_the_old_one_has_left(
     places = {key.rpartition(b"/")[2]: key for key in phantoms.placed}
     assert b"u@new.service" in places and b"u@99.service" not in places
     assert not PlaceRecord.load(leader.host.raft.view.store.live[places[b"u@98.service"]].value).launched
+
+
+def test_a_new_leader_soon_notes_the_end_of_a_job_that_the_old_one_has_missed(
+    large: tuple[Stage, Phantoms], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stage, _ = large
+    stage.put(work="Type=oneshot")
+    with monkeypatch.context() as patch:
+        patch.setattr(scheduler, "finish_jobs", lambda turn: None)
+        stage.do("unit.start", "work")
+        stage.world.run(0.5)
+        leader = hand_over(stage)
+    stage.wait(lambda: key_of(DONE, "work.service") in leader.host.raft.view.store.live, 2)
 
 
 def test_a_new_leader_examines_every_unit_in_the_end() -> None:
@@ -152,3 +166,31 @@ def test_a_placement_is_checked_if_its_machine_changes_while_it_is_written(monke
         world.run(3)
         live = stage.fleet.machines[0].host.raft.view.store.live
         assert key_of(MOVES, "web.service") in live and key_of(PLACES, "m2", "web.service") not in live
+
+
+def test_a_placement_whose_write_has_timed_out_is_not_made_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is still in the log, and the next passes would choose other machines."""
+    held: list[Callable[[], None]] = []
+
+    def hold(submit: Callable[..., None], *arguments: Any, **more: Any) -> None:
+        held.append(partial(submit, *arguments, **more))
+
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(u_="")
+        world.run(0.1)
+        monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 2)
+        with monkeypatch.context() as patch:
+            patch.setattr(Scheduler, "_is_ahead", lambda self: True)
+            stage.do("unit.start", "u@2", "u@3", no_block=True)
+            stage.do("unit.start", "u@1", no_block=True)
+            world.run(0.5)
+        with monkeypatch.context() as patch:
+            for machine in stage.fleet.machines:
+                patch.setattr(machine.disk, "submit", partial(hold, machine.disk.submit))
+            world.run(WRITE_S + 2)
+        for submit in held:
+            submit()
+        stage.until("u@1", "u@2", "u@3")
+        world.run(1)
+        assert not any(key.startswith(MOVES) for key in stage.fleet.machines[0].host.raft.view.store.live)
