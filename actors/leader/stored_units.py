@@ -242,6 +242,11 @@ class StoredUnits(Mapping[str, StoredUnit]):
         self.read_more()
         return self._related
 
+    def may_relate(self, unit: str) -> bool:
+        """Whether the file of a unit, or of its template, may name other units; it is not parsed."""
+        maybe = self._maybe_related()
+        return bool(maybe) and self.source(unit) in maybe
+
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
         named, maybe = self._find_relations()[1], self._maybe_related()

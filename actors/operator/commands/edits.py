@@ -251,7 +251,7 @@ async def change_units(
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         known = await mirrored_units(call)
         edits: list[tuple[str, Compare, Operation]] = []
-        is_divisible = in_parts and not known.are_related(left)
+        is_divisible = in_parts and not await _are_related(call, known, left)
         created = 0
         for part in batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES) if is_divisible else [left]:
             steps_of = change(known, part)
@@ -282,18 +282,29 @@ def _refuse_full_cluster(known: StoredUnits, created: int) -> None:
 
 async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
     """Parse, in short turns, the files that a change of these units consults; ``known`` keeps the results."""
-    pace, created, size = Pace(call.actor), list[str](), 0
+    pace, created, relating, size = Pace(call.actor), list[str](), list[str](), 0
     for unit in units:
         if unit not in known:
             created.append(unit)
             size += known.size(unit)
+        if known.may_relate(unit):
+            relating.append(unit)
         await pace.count(NAME_RECORDS)
     refuse_large_instances(size)
-    for unit in known.unparsed(units):
+    for unit in known.unparsed(relating):
         known.spec(unit)
         await pace.spend(known.size(unit))
-    if created and known.are_related(created):
-        refuse_many_dependencies(known, count_dependencies(map(known.spec, created)))
+    if related := set(created).intersection(relating):
+        refuse_many_dependencies(known, count_dependencies(map(known.spec, related)))
+
+
+async def _are_related(call: Call, known: StoredUnits, units: list[str]) -> bool:
+    pace = Pace(call.actor)
+    for part in parts(units):
+        if known.are_related(part):
+            return True
+        await pace.count(NAME_RECORDS * len(part))
+    return False
 
 
 def count_dependencies(specs: Iterable[UnitSpec | None]) -> int:
