@@ -15,7 +15,7 @@ from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
 from fleet.records import UNITS, key_of, name_in
 from kernel.actor import Ref
 
-from ..leader.indexed import TURN_KEYS
+from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..operator.pace import Pace

@@ -34,7 +34,7 @@ from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import parser
 from kernel.actor import Ref
 
-from ..leader.indexed import TURN_KEYS
+from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..ports import Ports

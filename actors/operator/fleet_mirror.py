@@ -44,10 +44,10 @@ from kernel.mailbox import Promise
 from kernel.ports import Clock
 
 from ..figures.collector import COLLECTOR
+from ..fleet_indexes import FleetIndexes
 from ..leader.inventory import orders
 from ..leader.stored_units import StoredUnits, template_of, unit_record
 from ..machine import LEASE_S
-from ..record_index import RecordIndex
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ..replica.window import Window, scan
 from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
@@ -77,8 +77,6 @@ OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
-#: Keys of each kind that are indexed in one turn.
-TURN_KEYS = 500
 #: Seconds that a command waits for the mirrors of a host that has just started.
 MIRRORS_WAIT_S = 2.0
 
@@ -118,9 +116,7 @@ class FleetMirror:
         self._actor = actor
         self._clock = clock
         self._mirrors: dict[bytes, Mirror | ReplicaMirror] = {}
-        self._by_unit = {prefix: RecordIndex(prefix, {}) for prefix in (PLACES, STATES)}
-        self._is_reading = False  # the indexes of units, placements and states are incomplete
-        self._stored = StoredUnits({})
+        self._indexed = FleetIndexes(actor, self._plan_check)
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
         self._of_units: dict[bytes, tuple[int, Any]] = {}  # the same, for the prefixes with a key for each unit
         self._indexes: dict[object, Index] = {}
@@ -135,31 +131,14 @@ class FleetMirror:
         self._mirrors[prefix] = self._actor.mirror_fleet(keys or prefix, reset, changed)
 
     def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
-        if prefix in self._by_unit:
-            self._by_unit[prefix] = RecordIndex(prefix, items)
-        if prefix == UNITS:
-            self._stored = StoredUnits(items)
         for index in self._indexes.values():
             index.reset()
-        if not self._is_reading:
-            self._read_more()
-
-    def _read_more(self) -> None:
-        """Index the records in short turns, so that no command has to."""
-        are_read = [index.read_more(TURN_KEYS) for index in self._by_unit.values()]
-        self._is_reading = not self._stored.read_more(TURN_KEYS) or not all(are_read)
-        if self._is_reading:
-            self._actor.after(0, self._read_more)
-        else:
-            self._plan_check()
+        self._indexed.read(prefix, items)
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
-        if (item is None) != (before is None) and prefix in self._by_unit:
-            self._by_unit[prefix].update(key, item is not None)
+        self._indexed.update(key, item, before)
         if before is not None:
             (self._of_units if prefix in PER_UNIT else self._records).pop(key, None)
-        if prefix == UNITS:
-            self._stored.update(name_in(UNITS, key), item)
         for index in self._indexes.values():
             index.changed(prefix, key)
         self._plan_check()
@@ -179,7 +158,7 @@ class FleetMirror:
     @property
     def is_indexed(self) -> bool:
         """Whether the records of a unit can be found without reading those of all units."""
-        return not self._is_reading
+        return not self._indexed.is_reading
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -254,11 +233,13 @@ class FleetMirror:
         """Wait until every mirror has been read; an unread one looks like an empty fleet."""
 
         def all_ready() -> bool | None:
-            return (not self._is_reading and all(mirror.ready for mirror in self._mirrors.values())) or None
+            return (not self._indexed.is_reading and all(mirror.ready for mirror in self._mirrors.values())) or None
 
         if all_ready():
             return
         why_not = "this host has not read the units and machines since it started, which takes a quorum; try again"
+        if not self.is_indexed:
+            why_not = "this host is still reading the units; try again"
         try:
             await self.until(all_ready, MIRRORS_WAIT_S, lambda: why_not)
         except ReplicaError:  # unlike a timeout, this tells the caller that nothing was done
@@ -310,7 +291,7 @@ class FleetMirror:
 
     def stored_units(self) -> StoredUnits:
         """All units with their revisions and aliases; use the result at once, because it follows the store."""
-        return self._stored
+        return self._indexed.stored
 
     def unit_name(self, text: str) -> str:
         """The full name of a unit that an operator names, perhaps by an alias or without its suffix."""
@@ -337,7 +318,7 @@ class FleetMirror:
 
     def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
         items, found = self.items(prefix), {}
-        for machine in (on,) if on else self._by_unit[prefix].machines(unit):
+        for machine in (on,) if on else self._indexed.by_unit[prefix].machines(unit):
             key = key_of(prefix, machine, unit)
             item = items.get(key)
             if item is not None:
@@ -350,11 +331,11 @@ class FleetMirror:
 
     def has_state(self, unit: str) -> bool:
         """Whether a unit has a state on any machine."""
-        return bool(self._by_unit[STATES].machines(unit))
+        return bool(self._indexed.by_unit[STATES].machines(unit))
 
     def machines_of(self, unit: str) -> list[str]:
         """The machines that one unit is placed on."""
-        return list(self._by_unit[PLACES].machines(unit))
+        return list(self._indexed.by_unit[PLACES].machines(unit))
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine; ``on``: only on that machine."""
@@ -362,15 +343,15 @@ class FleetMirror:
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""
-        return [machine for index in self._by_unit.values() for machine in index.machines(unit)]
+        return [machine for index in self._indexed.by_unit.values() for machine in index.machines(unit)]
 
     def count_placed(self, machine: str) -> int:
         """The number of units that are placed on a machine."""
-        return self._by_unit[PLACES].count(machine)
+        return self._indexed.by_unit[PLACES].count(machine)
 
     def has_units(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, or still stopping there."""
-        return any(index.count(machine) for index in self._by_unit.values())
+        return any(index.count(machine) for index in self._indexed.by_unit.values())
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""
