@@ -13,6 +13,8 @@ import ssl
 from contextlib import AbstractContextManager
 from typing import Final, Protocol
 
+from .tls_thread import TlsThread, advance
+
 #: Bytes that pass through the socket and OpenSSL at a time: the buffers of OpenSSL never shrink.
 PIECE_BYTES: Final = 64 * 1024
 #: Pieces that are read before other connections have their turn.
@@ -87,7 +89,9 @@ class Stream:
         """Bytes that the socket has not taken yet."""
         return len(self._unsent)
 
-    async def begin(self, receiver: Receiver, tls: ssl.SSLContext | None, dialed: str = "") -> None:
+    async def begin(
+        self, receiver: Receiver, tls: ssl.SSLContext | None, dialed: str = "", thread: TlsThread | None = None
+    ) -> None:
         """Complete the TLS handshake, as the client if a host was ``dialed``; nothing is read yet.
 
         Raises ``OSError``.  If it fails or is canceled, the socket is closed.
@@ -97,30 +101,28 @@ class Stream:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls is not None:
                 if not dialed:  # a peer that says nothing gets no session
-                    await self._receive()
+                    await self._receive(thread)
                 self.session = tls.wrap_bio(self._incoming, self._outgoing, not dialed, dialed or None)
-                await self._shake_hands(self.session)
+                await self._shake_hands(self.session, None if dialed else thread)
         except BaseException:
             self.socket.close()
             raise
         self._receiver = receiver
 
-    async def _shake_hands(self, session: ssl.SSLObject) -> None:
+    async def _shake_hands(self, session: ssl.SSLObject, thread: TlsThread | None) -> None:
         while True:
-            try:
-                session.do_handshake()
-                is_done = True
-            except ssl.SSLWantReadError:
-                is_done = False
+            is_done = advance(session) if thread is None else await thread.advance(session)
             if self._outgoing.pending:
                 await self._loop.sock_sendall(self.socket, self._outgoing.read())
             if is_done:
                 return
-            await self._receive()
+            await self._receive(thread)
 
-    async def _receive(self) -> None:
+    async def _receive(self, thread: TlsThread | None) -> None:
         data = await self._loop.sock_recv(self.socket, _RECORD_BYTES)
         if not data:
+            if thread is not None:  # a crowd may leave at once
+                await thread.take_turn()
             raise ConnectionResetError("the connection was closed during the TLS handshake")
         self._incoming.write(data)
 

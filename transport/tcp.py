@@ -33,6 +33,7 @@ from .router import ClientIdentity, agent_sender
 from .stream import Stream, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
+from .tls_thread import TlsThread
 from .user_tls import describe
 
 logger = logging.getLogger("argosy.transport")
@@ -110,7 +111,7 @@ class _Link:
     async def open(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
         """Take over a socket, and complete the TLS handshake; raises ``OSError``."""
         stream = Stream(self.net.loop, connection, self.net.lock)
-        await stream.begin(self, tls, self.dialed)
+        await stream.begin(self, tls, self.dialed, self.net.tls_thread)
         self.stream = stream
         certificate = stream.session.getpeercert() if stream.session is not None else None
         if self.net.peer_tls is not None:
@@ -379,6 +380,7 @@ class TcpNet:
         self.client_tls = client_tls
         self.peer_tls = peer_tls
         self.counters = Counters()
+        self.tls_thread = TlsThread()
         #: guards the sockets of all links, and is held while ``tap`` runs
         self.lock = threading.RLock()
         #: sees each frame of a control link as it is read, on whichever thread: ``tap(sender, frame)``
@@ -510,6 +512,7 @@ class TcpNet:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
+            await self.tls_thread.take_turn()  # links that were accepted faster would only push each other out
             try:
                 connection, _ = await self.loop.sock_accept(listener)
             except OSError as error:
@@ -676,6 +679,7 @@ class TcpNet:
         for link in list(self._inbound):
             link.close()
         self._peers.clear()
+        self.tls_thread.close()
 
 
 __all__ = ["BULK", "CLIENT", "CONTROL", "GUEST", "Counters", "TcpNet"]
