@@ -39,6 +39,21 @@ class Receiver(Protocol):
         """The stream has ended.  Called once, on the loop."""
 
 
+async def accept(loop: asyncio.AbstractEventLoop, listener: socket.socket) -> socket.socket:
+    """The next connection; raises ``OSError``.  Unlike ``sock_accept``, it loses none when it is canceled."""
+    while True:
+        try:
+            return listener.accept()[0]
+        except BlockingIOError:
+            pass
+        is_readable, descriptor = asyncio.Event(), listener.fileno()
+        loop.add_reader(descriptor, is_readable.set)
+        try:
+            await is_readable.wait()
+        finally:
+            loop.remove_reader(descriptor)
+
+
 async def connect(loop: asyncio.AbstractEventLoop, host: str, port: int) -> socket.socket:
     """A socket to the first address of a host that accepts it; raises ``OSError``."""
     failure = OSError(f"{host} has no address")

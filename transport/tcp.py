@@ -30,7 +30,7 @@ from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
-from .stream import Stream, connect
+from .stream import Stream, accept, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
 from .tls_thread import TlsThread
@@ -514,7 +514,7 @@ class TcpNet:
         while True:
             await self.tls_thread.take_turn()  # links that were accepted faster would only push each other out
             try:
-                connection, _ = await self.loop.sock_accept(listener)
+                connection = await accept(self.loop, listener)
             except OSError as error:
                 logger.warning("no link can be accepted: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_AGAIN_S)
