@@ -8,6 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from actors.replica.messages import Propose, TransferLeadership
+from brain import commands
 from kernel.sim import Faults, World
 
 from ..fleet import UNIT, Fleet
@@ -26,19 +28,23 @@ def _equip(fleet: Fleet) -> None:
     fleet.add_networks()
 
 
+@pytest.fixture(autouse=True)
+def _without_collector() -> Iterator[None]:
+    gc.disable()
+    gc.freeze()
+    yield
+    gc.unfreeze()
+    gc.enable()
+
+
 @pytest.fixture
 def stage() -> Iterator[Stage]:
     """A voter and an agent, whose objects are frozen."""
     with World(1, Faults()) as world:
         stage = Stage(world, 1, 1, _equip, agents=1)
         stage.fleet.do("unit.submit", files=[{"name": name, "content": text} for name, text in FILES.items()])
-        gc.disable()
         gc.freeze()
-        try:
-            yield stage
-        finally:
-            gc.unfreeze()
-            gc.enable()
+        yield stage
 
 
 def cycles() -> Counter[str]:
@@ -77,3 +83,26 @@ def test_a_restarted_scheduler_frees_its_view(stage: Stage) -> None:
         host.timers.kill()
         stage.world.run(0.5)
     assert alive("View") == 1 and not cycles()
+
+
+def test_a_voter_that_has_installed_a_snapshot_frees_its_old_store_and_schedules_from_the_new_one() -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(u_="[X-Fleet]\nConflicts=u@*.service")
+        stage.do("unit.start", "u@1")
+        behind = next(one for one in stage.fleet.machines[:0:-1] if not one.host.raft.view.leads)
+        leader = next(one for one in stage.fleet.machines if one.host.raft.view.leads)
+        replica, old = behind.host.raft.view, id(behind.host.raft.view.store)
+        world.partition({behind.name})
+        stage.do("unit.start", "u@2", no_block=True)
+        for _ in range(2 * stage.fleet.settings.snapshot_entries):
+            leader.host.raft.ask(Propose(commands.put(b"k", b"")), block=False)
+        stage.wait(lambda: leader.host.raft.view.raft.log.snapshot_index > 0)
+        world.heal()
+        stage.wait(lambda: id(replica.store) != old)
+        world.run(1)
+        leader.host.raft.tell(TransferLeadership(behind.name))
+        stage.wait(lambda: replica.leads)
+        stage.do("unit.start", "u@3")
+        stage.until("u@1", "u@2", "u@3")
+        assert len(set(stage.homes().values())) == 3 and alive("Store") == alive("View") == 3
