@@ -29,6 +29,8 @@ HEAD_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
 READ_BYTES_PER_TURN: Final = 16 * 1024
+#: The same for pipelined requests that are answered at once, such as local reads.
+PIPELINED_BYTES_PER_TURN: Final = 2 * 1024
 #: Requests that may wait on one connection.
 PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
@@ -72,6 +74,7 @@ class Connection(asyncio.Protocol):
         self._unread = b""  # received, and not parsed yet
         self._unsent = b""  # small answers that wait for the end of this turn of the loop
         self._is_reading = False
+        self._begun = 0  # requests, in this turn
         self._is_paused = False
         self._will_read = False  # in another turn of the loop
         self._held = 0  # bytes of requests that wait for their end or for an answer
@@ -132,11 +135,15 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         self._is_reading = True
-        while self._unread and not self._should_pause:
-            data, self._unread = self._unread[:READ_BYTES_PER_TURN], self._unread[READ_BYTES_PER_TURN:]
-            self._parse(data)
-            if self._is_whole or not self._has_head:  # a body is read to its end
+        self._begun, left = 0, READ_BYTES_PER_TURN
+        while self._unread and self._begun <= 1 and not self._should_pause:
+            is_in_body = self._has_head and not self._is_whole
+            if left <= 0 and not is_in_body:  # a body is read to its end
                 break
+            size = READ_BYTES_PER_TURN if is_in_body or self._active is not None else PIPELINED_BYTES_PER_TURN
+            data, self._unread = self._unread[:size], self._unread[size:]
+            left -= size
+            self._parse(data)
         self._is_reading = False
         self._settle()
 
@@ -331,6 +338,7 @@ class Connection(asyncio.Protocol):
 
     # httptools
     def on_message_begin(self) -> None:
+        self._begun += 1
         self._request = Request(self)
         self._url = b""
         self._head_bytes = self._headers = 0

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from gateway.http.connection import Connection
+from gateway.http.connection import PIPELINED_BYTES_PER_TURN, READ_BYTES_PER_TURN, Connection
 from gateway.http.frames import PREFACE
 from gateway.v3 import watch
 from gateway.v3.stream import DOCUMENTS_PER_TURN
@@ -64,6 +64,23 @@ def test_the_watches_of_one_request_begin_and_end_in_many_turns(gateway: apis.Fu
         assert wire.answer.count(b'"created":true') == sum(begun) == 450
         assert max(begun) <= DOCUMENTS_PER_TURN + 1
         assert max(_changes(gateway, wire.hang_up, watches)) == watch.CLOSES_PER_TURN
+
+    gateway.serve(client)
+
+
+@pytest.mark.parametrize(("body", "most"), [(0, PIPELINED_BYTES_PER_TURN), (464, READ_BYTES_PER_TURN)])
+def test_pipelined_reads_are_answered_in_many_turns(gateway: apis.FuzzedGateway, body: int, most: int) -> None:
+    """Also if each piece that is parsed ends within a body."""
+    head = b"GET /v2/keys/a HTTP/1.1\r\nContent-Length: %03d\r\n\r\n"
+    first, read = head % 100 + bytes(100), head % body + bytes(body)
+
+    def client(gateway: apis.FuzzedGateway) -> None:
+        wire = Wire(gateway)
+        send = partial(wire.protocol.data_received, first + read * 150)
+        taken = _changes(gateway, send, lambda: gateway._requests["GET"])
+        assert sum(taken) == wire.answer.count(b"HTTP/1.1 404") == 151
+        assert max(taken) <= most // len(read) + 2
+        wire.hang_up()
 
     gateway.serve(client)
 
