@@ -35,7 +35,7 @@ IDLE_S, LOOK_S = 10.0, 0.1
 REST_S = 60.0
 #: Seconds of the hosts' clocks between two looks at the size of the store.
 SIZE_S = 10.0
-#: Units from which the store has enough history to compact, which it does a minute after the units have started.
+#: Units from which the store has enough history to compact, which it does half a minute after the units have started.
 COMPACTED_FROM = 35_000
 #: Of the machines, one in so many is lost.
 LOST_SHARE = 10

@@ -115,5 +115,5 @@ def _idle(result: Result) -> Row:
     )
     figure = f"{percent:.1f} % of a core"
     if result.slower > 1:
-        figure += f"; {percent * result.slower:.0f} % for each second of its clock"
+        figure += f"; with real clocks at most {percent * result.slower:.0f} %"
     return Row(work, figure, goal=goal, met=percent * result.slower <= IDLE_PERCENT, note=note)
