@@ -14,6 +14,7 @@ from actors.operator.commands import edits, listings, log_sources, pages, units
 from actors.operator.troubles import index
 from actors.replica import parts
 from actors.replica.window import Window
+from actors.store_client import PER_UNIT
 from kernel.sim import Faults, World
 
 from ..phantoms import ON_PHANTOMS, Phantoms
@@ -27,7 +28,9 @@ FILE = {"name": "web.service", "content": "[Service]\nExecStart=/bin/other\n"}
 class Reads:
     """Counts the records that the control actor reads through its windows."""
 
-    def __init__(self, patch: pytest.MonkeyPatch) -> None:
+    def __init__(self, stage: Stage, patch: pytest.MonkeyPatch) -> None:
+        fleet = stage.fleet.machines[0].host.control.actor_inbox.actor.fleet
+        self._windows = {id(fleet.items(prefix)) for prefix in PER_UNIT}
         self.now = self.most = self.copies = 0
         get, made = Window.get, StoredUnits.__init__
 
@@ -53,7 +56,7 @@ class Reads:
         return counted
 
     def _count(self, window: Window) -> None:
-        self.now += window._subscriber.path.endswith("control")
+        self.now += id(window) in self._windows
 
     def end_turn(self) -> None:
         self.now, self.most = 0, max(self.most, self.now)
@@ -107,7 +110,7 @@ def ask(stage: Stage, verb: str, **args: Any) -> Any:
 def test_a_command_reads_few_records_in_each_turn(
     stage: Stage, monkeypatch: pytest.MonkeyPatch, verb: str, args: dict[str, Any], shown: str
 ) -> None:
-    reads = Reads(monkeypatch)
+    reads = Reads(stage, monkeypatch)
     monkeypatch.setattr(stage.world, "on_step", reads.end_turn)
     assert shown in str(ask(stage, verb, **args))
     assert reads.most < UNITS and not reads.copies
