@@ -231,6 +231,7 @@ class View:
             pair = names_in(STATES, key)
             if pair in self.places:  # no index depends on the state of a unit where it is placed
                 self._states.pop(pair[1], None)
+                self._check_again(pair[1])
             else:
                 self._stale[pair] = None
             return {pair[1]}

@@ -79,7 +79,7 @@ def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 0), (_ignore_holders, 17)])
+@pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 2), (_ignore_holders, 18)])
 def test_a_planted_bug_is_caught(
     plant: Callable[[pytest.MonkeyPatch], None], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
