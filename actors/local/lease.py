@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import errno
 import logging
-import threading
 from collections.abc import Callable
 from contextlib import suppress
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
+from kernel.mutex import mutex
 from kernel.turns import Turns
 
 from ..ports import Ports
@@ -83,7 +83,7 @@ class MachineLease:
         self.kept_at = turns.now()  # when the timer of renewals last ran
         self._until = 0.0
         self._renewed_meanwhile = (0, 0.0)  # by the stand-in: the lease, and its end
-        self._writing = threading.Lock()  # the lease file: the stand-in must not overwrite a newer lease
+        self._writing = mutex()  # the lease file: the stand-in must not overwrite a newer lease
         self._renew_at = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
         self._placements_known = False  # no lease is acquired before
