@@ -37,6 +37,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.scheduling.placement import Placements
 from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
@@ -45,7 +46,7 @@ from kernel.ports import Clock
 
 from ..figures.collector import COLLECTOR
 from ..fleet_indexes import FleetIndexes
-from ..leader.inventory import orders
+from ..leader.inventory import orders, placements
 from ..leader.stored_units import StoredUnits, template_of, unit_record
 from ..machine import LEASE_S
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
@@ -359,6 +360,11 @@ class FleetMirror:
         for prefix in (PLACES, STATES):
             units.update([names_in(prefix, key)[1] for key in scan(self.items(prefix), key_of(prefix, machine, ""))])
         return units
+
+    def placements(self) -> Placements:
+        """The live machines and their units, read in one turn; commands use ``fleet_view.view_of``."""
+        stored = self.stored_units()
+        return placements(self.items, {unit: stored.spec(unit) for unit in stored}, self.wall())
 
     def machines(self) -> dict[str, MachineRecord]:
         """Every machine that ever registered, by id."""

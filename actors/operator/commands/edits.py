@@ -98,10 +98,15 @@ def replicas(known: StoredUnits, template: str) -> int | None:
     return spec.replicas if spec is not None else None
 
 
+def instance(template: str, number: int) -> str:
+    """The name of an instance."""
+    parsed = names.parse(template)
+    return f"{parsed.prefix}@{number}{parsed.suffix}"
+
+
 def numbered(template: str, count: int) -> list[str]:
     """The names of the instances from 1 to ``count``."""
-    parsed = names.parse(template)
-    return [f"{parsed.prefix}@{number}{parsed.suffix}" for number in range(1, count + 1)]
+    return [instance(template, number) for number in range(1, count + 1)]
 
 
 def refuse_many_instances(fleet: FleetMirror, units: Iterable[str]) -> None:

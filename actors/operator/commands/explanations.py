@@ -67,11 +67,23 @@ async def _verdicts(call: Call, unit: str, snapshot: Placements) -> dict[str, st
     spec, pace, machines = snapshot.units.get(unit), Pace(call.actor), dict[str, str]()
     if spec is not None:
         for machine, candidate in sorted(snapshot.machines.items()):
-            here = snapshot.on.get(machine, set())
-            may_run = "runs it" if unit in here else f"may run it ({len(here)} units)"
-            machines[candidate.name] = placement.refusal(spec, candidate, snapshot) or may_run
-            await pace.count(len(here))
+            machines[candidate.name] = _verdict(unit, spec, machine, snapshot)
+            await pace.count(len(snapshot.on.get(machine, ())))
     return machines
+
+
+def _verdict(unit: str, spec: UnitSpec, machine: str, snapshot: Placements) -> str:
+    here = snapshot.on.get(machine, set())
+    may_run = "runs it" if unit in here else f"may run it ({len(here)} units)"
+    return placement.refusal(spec, snapshot.machines[machine], snapshot) or may_run
+
+
+def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:
+    """Why a unit is where it is, in one turn.  Without a ``snapshot``, all units are parsed."""
+    known = snapshot or fleet.placements()
+    spec, machines = known.units.get(unit), sorted(known.machines.items())
+    verdicts = {about.name: _verdict(unit, spec, machine, known) for machine, about in machines} if spec else {}
+    return _explained(fleet, unit, known, verdicts)
 
 
 def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, machines: dict[str, str]) -> Explanation:
