@@ -28,6 +28,8 @@ from .dispatch import Turn
 from .mailbox import Mailbox
 from .ports import Disk, DiskError, Net, Operations
 
+_Done = Callable[[DiskError | None], None]
+
 SECTOR = 512
 
 
@@ -433,7 +435,7 @@ class SimDisk(Disk):
         self._machine = machine
         self._files: dict[str, _File] = {}
         self._directory: Changes = []  # unsynced directory changes
-        self._queue: deque[tuple[Operations, Callable[[DiskError | None], None]]] = deque()
+        self._queue: deque[tuple[Operations, _Done]] = deque()
         self._busy = False
 
     def install(self, name: str, data: bytes) -> None:
@@ -478,28 +480,27 @@ class SimDisk(Disk):
         delay = world.random.random() * world.faults.disk_s_max
         if not world.healed and world.random.random() < world.faults.disk_stall:
             delay += world.random.random() * world.faults.disk_stall_s_max
-        # the first writes reach the cache at some moment before the rest is done
-        incarnation = self._machine.life
+        world.call_later(delay / 2, partial(self._begin, operations, done, self._machine.life, delay / 2))
+
+    def _begin(self, operations: Operations, done: _Done, life: int, rest_s: float) -> None:
+        """The first writes reach the cache at some moment before the rest is done."""
+        if self._machine.life != life or not self._machine.alive:
+            return
         rest = next((n for n, op in enumerate(operations) if op[0] not in ("write", "create")), len(operations))
+        for operation in operations[:rest]:
+            self._execute(operation)
+        self._machine.world.call_later(rest_s, partial(self._finish, operations[rest:], done, life))
 
-        def begin() -> None:
-            if self._machine.life == incarnation and self._machine.alive:
-                for operation in operations[:rest]:
-                    self._execute(operation)
-                world.call_later(delay / 2, finish)
-
-        def finish() -> None:
-            if self._machine.life != incarnation or not self._machine.alive:
-                return
-            for operation in operations[rest:]:
-                self._execute(operation)
-            if self._machine.paused:
-                self._machine.held.append(lambda: done(None))
-            else:
-                done(None)
-            self._start()
-
-        world.call_later(delay / 2, begin)
+    def _finish(self, operations: Operations, done: _Done, life: int) -> None:
+        if self._machine.life != life or not self._machine.alive:
+            return
+        for operation in operations:
+            self._execute(operation)
+        if self._machine.paused:
+            self._machine.held.append(partial(done, None))
+        else:
+            done(None)
+        self._start()
 
     def _execute(self, operation: tuple[Any, ...]) -> None:
         verb = operation[0]
