@@ -368,7 +368,7 @@ def test_a_container_has_figures(cluster: Cluster, shared_engine: EngineHere) ->
     [network] = own["NetworkSettings"]["Networks"].values()
 
     def sends() -> bool:
-        with urlopen(f"http://{network['IPAddress']}/busybox", timeout=300) as answer:
+        with urlopen(f"http://{network['IPAddress']}/busybox", timeout=30) as answer:
             answer.read(50_000)
         row = cluster.row("own")
         return (row["network_out_bytes_per_s"] or 0) > 1000 and row["memory_bytes"] > 20_000_000
