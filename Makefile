@@ -167,7 +167,7 @@ soak: compiled
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --seeds 0:$(SEEDS)
 
 bench: compiled debian-test
-	@deploy/debian-packages wrk caddy dnsmasq-base dnsperf iperf3 openssl
+	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl
 	cd $(COMPILED) && .venv/bin/python -m bench $(BENCH)
 
 bench-fleet: compiled

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from brain import commands, locks
 from brain.store import Item
 from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
-from kernel.actor import handles
+from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 
@@ -151,7 +151,7 @@ class LockManager(StoreClient):
         self._waiting: dict[tuple[str, str], list[tuple[Promise, int]]] = {}
         self._groups: Any = None
         self._semaphores: Any = None
-        self._leading = False
+        self._looking: Timer | None = None  # while this host leads
         self._is_reconciling = False
         self.grants = 0
         self.refusals = dict.fromkeys(REFUSALS, 0)
@@ -175,11 +175,12 @@ class LockManager(StoreClient):
         self._semaphores = self.mirror(locks.SEMAPHORES)
         self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._check(name_in(LOCKS, key)))
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
-        self.every(LOOK_S, self._reconcile)
 
     @handles(LeaderChanged)
     def _on_leader(self, message: LeaderChanged) -> None:
-        self._leading = message.leading
+        if self._looking is not None:
+            self._looking.cancel()
+        self._looking = self.every(LOOK_S, self._reconcile) if message.leading else None
 
     # -- commands --------------------------------------------------------------------------------
 
@@ -327,7 +328,7 @@ class LockManager(StoreClient):
 
     async def _reconcile(self) -> None:
         """Update groups when machines have come or gone, without a request."""
-        if not self._leading or self._is_reconciling or not (self._groups.ready and self._semaphores.ready):
+        if self._is_reconciling or not (self._groups.ready and self._semaphores.ready):
             return
         due = [name for name in self._names() if self._is_due(name)]
         if not due:

@@ -66,10 +66,12 @@ from .replica.messages import (
     Unwatch,
     WantSnapshot,
     Watch,
+    WatchesProgress,
     Watching,
     WatchProgress,
 )
 from .replica.metrics import replica_metrics
+from .replica.packing import Packing
 from .replica.problems import report_problems
 from .replica.proposals import Proposals
 from .replica.reads import ASK_S, Reads
@@ -126,6 +128,7 @@ class RaftPeer(Actor):
         self.membership = Membership(self.replica, self, self.reads)
         self.expiry = Expiry(self.replica, self, self.proposals, self.reads)
         self.compaction = Compaction(self.replica, self, self.proposals, lambda member: router.ref(member, "control"))
+        self.packing = Packing(self.replica, self, self.proposals)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
@@ -161,8 +164,9 @@ class RaftPeer(Actor):
         config = opened.meta.config if opened.meta is not None else Config(frozenset())
         draw, settings = self._ports.rng.below, replica.settings
         raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, draw, settings.raft)
+        replica.pumped_at = self.now()
         replica.raft, replica.store, replica.is_up = raft, opened.store, True
-        self.snapshots.index = opened.log.snapshot_index
+        self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision, opened.store.was_compact)
         if self.committed is not None:
             self.committed.begin(mark)
         if config.voters == {replica.machine}:
@@ -208,11 +212,14 @@ class RaftPeer(Actor):
         now = self.now()
         gap = now - self._last_tick
         self._last_tick = now
+        while self.replica.heard:  # their messages may still be in the mailbox
+            self.replica.raft.heard_from(*self.replica.heard.popitem())
         if not self.snapshots.installing:
             self.replica.raft.tick()
             self.membership.tick(now)
         self.expiry.tick(gap)
         self.compaction.tick(now)
+        self.packing.tick(now)
         self._check_disk(now)
         if self.committed is not None:
             self.committed.tick(now)
@@ -273,6 +280,8 @@ class RaftPeer(Actor):
             self._connect()
         self.membership.settle()
         self._publish()
+        self.expiry.share()
+        self.replica.pumped_at = self.now()
 
     def _send(self, message: Message) -> None:
         if message.to == self.replica.machine:
@@ -297,6 +306,7 @@ class RaftPeer(Actor):
 
     @handles(LinkDown)
     def _on_link_down(self, message: LinkDown) -> None:
+        self.replica.heard.pop(message.machine, None)
         self.replica.raft.unreachable(message.machine)
         self.compaction.link_down(message.machine)
 
@@ -391,6 +401,10 @@ class RaftPeer(Actor):
     @handles(WatchProgress)
     def _on_watch_progress(self, message: WatchProgress) -> int:
         return self.watches.progress(message.watch)
+
+    @handles(WatchesProgress)
+    def _on_watches_progress(self, message: WatchesProgress) -> list[int]:
+        return [self.watches.progress(watch) for watch in message.watches]
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:

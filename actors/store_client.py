@@ -1,23 +1,34 @@
 """The store as other actors use it: they commit, read, and mirror ranges of keys.
 
-A mirror reads a range, then follows it from the next revision.  When the peer restarts or the
-history is gone it reads the range again; the copy never goes back in time.
+A mirror reads a range, then follows it from the next revision.  When the peer restarts, the history is gone or the
+actor is too far behind, it reads the range again; the copy never goes back in time.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, Generic, TypeVar, cast
 
+from brain.records import Change
 from brain.store import Event, Item, StoreError, prefix_end
+from fleet.records import DONE, MOVES, PLACES, STATES, UNITS
 from kernel.actor import Actor, handles
 from kernel.task import Resume, Wait
+from kernel.weak import weakly
 
-from .replica.messages import Propose, Range, ReplicaUp, Unwatch, Watch, Watched, Watching
+from .replica.messages import Propose, Query, Range, ReplicaUp, Unwatch, Watch, Watched, Watching
+from .replica.window import Window
 
 Then = Callable[[Any, BaseException | None], None]
+#: Gets a key that has changed, its item and its previous one; None where it does not exist.
+OnChange = Callable[[bytes, Item | None, Item | None], None]
+Items = TypeVar("Items", bound=Mapping[bytes, Item])
+#: Prefixes that may have a key for each unit of the fleet.
+PER_UNIT = (UNITS, PLACES, STATES, MOVES, DONE)
 #: Seconds between attempts to start a mirror.
 RETRY_S = 0.3
 #: Keys that a mirror reads at a time: a million at once would take longer than the election timeout.
@@ -36,31 +47,40 @@ class _Behind:
     resume: Resume
 
 
-class Mirror:
-    """A local copy of all keys with a prefix, for one actor."""
+class _Feed:
+    """The subscriber of a mirror's watch.  It stops at a half-full mailbox: a full one drops events unnoticed."""
+
+    def __init__(self, owner: Actor, on_overflow: Callable[[], None]) -> None:
+        self._ref = owner.actor_ref
+        self._messages_max = owner.mailbox_messages_max // 2
+        self._on_overflow = owner.in_turn(on_overflow)
+        self._has_stopped = False
+
+    def offer(self, message: Watched) -> bool:
+        """Pass events on; False if the actor has ended."""
+        if not self._has_stopped and len(self._ref.actor_inbox.user) >= self._messages_max:
+            self._has_stopped = True
+            self._on_overflow()
+        return self._ref.is_alive() if self._has_stopped else self._ref.offer(message)
+
+
+class Follower(ABC, Generic[Items]):
+    """Reads the keys with a prefix for one actor, then follows their changes."""
+
+    items: Items
 
     def __init__(
-        self,
-        owner: StoreClient,
-        prefix: bytes,
-        on_reset: Callable[[dict[bytes, Item]], None],
-        on_change: Callable[[bytes, Item | None, Item | None], None],
-        is_single: bool = False,
-        may_start_stale: bool = False,
+        self, owner: StoreClient, prefix: bytes, end: bytes, on_reset: Callable[[Items], None], on_change: OnChange
     ) -> None:
-        """``is_single``: only the key ``prefix`` itself.  ``may_start_stale``: on a voter, the first copy is that of
-        its own replica, which needs no quorum; events then bring it up to date.
-        """
         self._owner = owner
         self.prefix = prefix
-        self._end = prefix + b"\0" if is_single else prefix_end(prefix)
-        self._may_start_stale = may_start_stale
+        self._end = end
         self._on_reset = on_reset
         self._on_change = on_change
-        self.items: dict[bytes, Item] = {}
         self.revision = 0
         self.ready = False
         self._watch = 0
+        self._overflowed = 0  # the previous watch: it keeps a window as it is, until the range is read again
         self._attempt = 0
         self.restart()
 
@@ -71,41 +91,92 @@ class Mirror:
 
     def restart(self) -> None:
         """Read the range again, then follow it."""
-        self._watch = 0
+        self._watch = self._overflowed = 0
         self._attempt += 1
         self._owner.start_task(self._begin(self._attempt))
+
+    def _on_overflow(self, attempt: int) -> None:
+        if attempt == self._attempt:
+            self._watch, self._overflowed = 0, self._watch or self._overflowed
+            self._attempt += 1
+            self._owner.after(RETRY_S, partial(self._begin, self._attempt))
 
     def stop(self) -> None:
         """Stop following the range."""
         self._attempt += 1
-        if self._watch:
-            self._owner.unwatch(self._watch)
+        self._unwatch()
+
+    def _unwatch(self) -> None:
+        if watch := self._watch or self._overflowed:
+            self._owner.unwatch(watch)
 
     async def _begin(self, attempt: int) -> None:
         owner, page = self._owner, PAGE_KEYS
         while attempt == self._attempt:
+            feed = _Feed(owner, partial(weakly(self._on_overflow), attempt))
             try:
-                revision, found = await self._read(attempt, page)
+                revision, found, subscriber = await self._read(attempt, page, feed)
                 if attempt != self._attempt:
                     return
-                start = Watch(self.prefix, self._end, revision + 1, owner.actor_ref)
+                start = Watch(self.prefix, self._end, revision + 1, subscriber)
                 watch, early = await owner.watch_events(start, self._take)
             except Exception as error:  # the peer is busy, cut off or starting
                 if is_refusal(error, "compacted"):  # writes have outrun the pages
                     page *= 2
                 await owner.sleep(RETRY_S)
                 continue
-            if attempt != self._attempt:
+            if attempt != self._attempt or self._is_obsolete(found):
                 owner.unwatch(watch)
-                return
-            self._watch = watch
+                continue
+            self._unwatch()
+            self._watch, self._overflowed = watch, 0
             self.items, self.revision, self.ready = found, revision, True
             self._on_reset(self.items)
             self._take(early)
             return
 
-    async def _read(self, attempt: int, page: int) -> tuple[int, dict[bytes, Item]]:
-        """The current revision and the range as of then, read ``page`` keys at a time."""
+    @abstractmethod
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Items, Any]:
+        """The current revision, the range as of then, and the subscriber that passes its events to ``feed``."""
+
+    def _is_obsolete(self, found: Items) -> bool:
+        """Whether what was read does not belong to the watch that has just begun."""
+        return False
+
+    def _take(self, events: list[Event]) -> None:
+        for event in events:
+            if event.revision <= self.revision:
+                continue
+            self.revision = event.revision
+            for change in event.changes:
+                self._apply(change)
+                self._on_change(change.key, change.item, change.prev)
+
+    @abstractmethod
+    def _apply(self, change: Change) -> None:
+        """Make a change show in the items."""
+
+
+class Mirror(Follower[dict[bytes, Item]]):
+    """A local copy of all keys with a prefix, for one actor."""
+
+    def __init__(
+        self,
+        owner: StoreClient,
+        prefix: bytes,
+        on_reset: Callable[[dict[bytes, Item]], None],
+        on_change: OnChange,
+        is_single: bool = False,
+        may_start_stale: bool = False,
+    ) -> None:
+        """``is_single``: only the key ``prefix`` itself.  ``may_start_stale``: on a voter, the first copy is that of
+        its own replica, which needs no quorum; events then bring it up to date.
+        """
+        self.items = {}
+        self._may_start_stale = may_start_stale
+        super().__init__(owner, prefix, prefix + b"\0" if is_single else prefix_end(prefix), on_reset, on_change)
+
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, dict[bytes, Item], Any]:
         items: dict[bytes, Item] = {}
         key, revision = self.prefix, 0
         while attempt == self._attempt:
@@ -118,19 +189,36 @@ class Mirror:
             if len(found) < page:
                 break
             key = found[-1][0] + b"\0"
-        return revision, items
+        return revision, items, feed
 
-    def _take(self, events: list[Event]) -> None:
-        for event in events:
-            if event.revision <= self.revision:
-                continue
-            self.revision = event.revision
-            for change in event.changes:
-                if change.item is None:
-                    self.items.pop(change.key, None)
-                else:
-                    self.items[change.key] = change.item
-                self._on_change(change.key, change.item, change.prev)
+    def _apply(self, change: Change) -> None:
+        if change.item is None:
+            self.items.pop(change.key, None)
+        else:
+            self.items[change.key] = change.item
+
+
+class ReplicaMirror(Follower[Mapping[bytes, Item]]):
+    """A mirror on a voter that copies nothing: it starts at once, however many keys it has."""
+
+    def __init__(
+        self, owner: StoreClient, prefix: bytes, on_reset: Callable[[Mapping[bytes, Item]], None], on_change: OnChange
+    ) -> None:
+        self.items = {}
+        super().__init__(owner, prefix, prefix_end(prefix), on_reset, on_change)
+
+    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Mapping[bytes, Item], Any]:
+        query = Query(partial(Window, prefix=self.prefix, subscriber=feed), linearizable=True)
+        window: Window = await self._owner.ask(self._owner.raft_ref, query, 6.0)
+        return window.revision, window, window
+
+    def _is_obsolete(self, found: Mapping[bytes, Item]) -> bool:
+        """A snapshot or a restart of the peer may have replaced the store."""
+        replica = self._owner.raft_ref.view
+        return replica is None or cast("Window", found).store is not replica.store
+
+    def _apply(self, change: Change) -> None:
+        cast("Window", self.items).take(change.key, change.item, change.prev)
 
 
 class StoreClient(Actor):
@@ -139,7 +227,7 @@ class StoreClient(Actor):
     def __init__(self, raft_ref: Any) -> None:
         super().__init__()
         self.raft_ref = raft_ref
-        self._mirrors: list[Mirror] = []
+        self._mirrors: list[Follower[Any]] = []
         self._watches: dict[int, Callable[[list[Event]], None]] = {}
         self._watches_starting = 0
         self._early: dict[int, list[Event]] = {}  # of watches whose number has not arrived yet
@@ -157,7 +245,7 @@ class StoreClient(Actor):
         self,
         prefix: bytes,
         on_reset: Callable[[dict[bytes, Item]], None] = lambda items: None,
-        on_change: Callable[[bytes, Item | None, Item | None], None] = lambda key, item, before: None,
+        on_change: OnChange = lambda key, item, before: None,
         *,
         is_single: bool = False,
         may_start_stale: bool = False,
@@ -168,7 +256,18 @@ class StoreClient(Actor):
         self.system.subscribe(ReplicaUp, self.actor_ref)
         return mirror
 
-    def drop_mirror(self, mirror: Mirror) -> None:
+    def mirror_fleet(
+        self, prefix: bytes, on_reset: Callable[[Mapping[bytes, Item]], None], on_change: OnChange
+    ) -> Mirror | ReplicaMirror:
+        """As :meth:`mirror`, without a copy of the records of all units, which only voters may read."""
+        if prefix not in PER_UNIT:
+            return self.mirror(prefix, on_reset, on_change)
+        mirror = ReplicaMirror(self, prefix, on_reset, on_change)
+        self._mirrors.append(mirror)
+        self.system.subscribe(ReplicaUp, self.actor_ref)
+        return mirror
+
+    def drop_mirror(self, mirror: Follower[Any]) -> None:
         """Stop a mirror."""
         mirror.stop()
         self._mirrors.remove(mirror)

@@ -6,31 +6,41 @@ from collections.abc import Iterator
 
 
 class UnitKeys:
-    """A multimap from units to keys.  Nearly every unit has one key, which is kept without a collection of its own."""
+    """A multimap from units to the machines in their keys.  Nearly every unit has one, which needs no collection."""
 
     def __init__(self) -> None:
-        self._keys: dict[str, bytes | dict[bytes, None]] = {}
+        self._keys: dict[str, str | dict[str, None]] = {}
 
-    def add(self, unit: str, key: bytes) -> None:
-        """Add a key of a unit."""
-        known = self._keys.setdefault(unit, key)
-        if isinstance(known, dict):
-            known[key] = None
-        elif known != key:
-            self._keys[unit] = {known: None, key: None}
-
-    def remove(self, unit: str, key: bytes) -> None:
-        """Remove a key; unknown ones are ignored."""
+    def add(self, unit: str, machine: str) -> bool:
+        """Add the key of a unit on a machine; returns whether it is new."""
         known = self._keys.get(unit)
-        if isinstance(known, dict):
-            known.pop(key, None)
-        if not known or known == key:
-            self._keys.pop(unit, None)
+        if known is None:
+            self._keys[unit] = machine
+        elif isinstance(known, dict) and machine not in known:
+            known[machine] = None
+        elif isinstance(known, str) and known != machine:
+            self._keys[unit] = {known: None, machine: None}
+        else:
+            return False
+        return True
 
-    def of(self, unit: str) -> tuple[bytes, ...]:
-        """The keys of a unit, in the order in which they were added."""
+    def remove(self, unit: str, machine: str) -> bool:
+        """Remove a key; returns whether it was known."""
+        known = self._keys.get(unit)
+        if isinstance(known, dict) and machine in known:
+            del known[machine]
+            if len(known) == 1:
+                self._keys[unit] = next(iter(known))
+        elif known == machine:
+            del self._keys[unit]
+        else:
+            return False
+        return True
+
+    def of(self, unit: str) -> tuple[str, ...]:
+        """The machines of a unit, in the order in which they were added."""
         known = self._keys.get(unit, ())
-        return (known,) if isinstance(known, bytes) else tuple(known)
+        return (known,) if isinstance(known, str) else tuple(known)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._keys)

@@ -51,6 +51,7 @@ class UnitManager(Actor):
     """Keeps one unit in the state that its placement asks for, as far as the lease allows."""
 
     own_stats = True
+    is_dismantled = True
 
     def __init__(self, unit: str, here: Here, owner: Ref, ports: Ports) -> None:
         super().__init__()
@@ -113,6 +114,11 @@ class UnitManager(Actor):
     def on_failure(self, *_: Any) -> None:
         """Disconnect; the next incarnation connects again."""
         self.on_stop()
+
+    def dismantle(self) -> None:
+        """The executor has cycles of its own."""
+        self._executor.dismantle()
+        super().dismantle()
 
     def _load(self, placement: Placement) -> None:
         self._status.loaded = placement

@@ -1,7 +1,7 @@
 """The command: ``python -m bench [--quick] [--only NAME]...``.
 
 Prints one table and keeps it in ``bench/results/``.  A row that cannot be measured says why
-and fails the command; one that misses its goal does not.
+and fails the command, as does a long turn of an event loop; one that misses its goal does not.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from rich.console import Console
 from bench import (
     actors,
     alone,
+    churn,
     containers,
     crowd,
     dicts,
@@ -39,6 +40,7 @@ from bench import (
     shims,
     stores,
     table,
+    turns,
     units,
     updates,
     v2_api,
@@ -95,12 +97,13 @@ WORKS: dict[str, Work] = {
     "failover": failover.failover,
     "lost": losses.lost,
     "crowd": crowd.crowd,
+    "churn": churn.churn,
     "hollow": hollow_rows.fleets,
 }
 #: The headline figures of docs/performance.md.
-GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "pysyncobj", "hollow"]
+GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
 #: Seconds after which the whole command gives up, whatever hangs.
-_LIMIT_S = {True: 1500, False: 10800}
+_LIMIT_S = {True: 1500, False: 18000}
 #: Seconds more for each hollow fleet that is asked for.
 _HOLLOW_S = 3600
 
@@ -167,9 +170,9 @@ def main() -> int:
 
     signal.signal(signal.SIGALRM, _out_of_time)
     signal.signal(signal.SIGTERM, _ended)
-    signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow)
+    signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}
     try:
@@ -178,7 +181,7 @@ def main() -> int:
             for name, work in works.items():
                 if not name.startswith(("traffic", "deploy", "kubernetes")):
                     lab.unshare()
-                fresh = _measure(name, work, lab)
+                fresh = _measure(name, work, lab) + turns.check(name, lab.running)
                 rows += fresh
                 for row in fresh:
                     say(f"{row.work}: {row.argosy} | {row.peer} | {row.ratio} {row.note}")

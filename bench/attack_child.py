@@ -1,4 +1,7 @@
-"""Every attack of ``tests/attacks.py`` at once, every two seconds: ``python -m bench.attack_child HTTP TRANSPORT``."""
+"""Every attack of ``tests/attacks.py`` at once, every two seconds: ``python -m bench.attack_child HTTP TRANSPORT``.
+
+With ``--yielding``, its session gets the lowest priority.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +9,15 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from threading import Thread
 
 from tests.attacks import ATTACKS, Attacker
 
 #: Seconds from one beginning of an attack to the next: without a pause the faster processor would win.
 PERIOD_S = 2.0
+#: The nice value of this session; writing to it needs a session of its own.
+_AUTOGROUP = Path("/proc/self/autogroup")
 
 
 def _repeat(attack: Callable[[Attacker], None], http: int, transport: int) -> None:
@@ -25,8 +31,10 @@ def _repeat(attack: Callable[[Attacker], None], http: int, transport: int) -> No
 
 def main() -> None:
     """Attack until killed; says so when the attacks begin."""
-    os.nice(19)  # elsewhere they would not take the processor from the host
-    http, transport = map(int, sys.argv[1:])
+    os.nice(19)  # without effect on other sessions, where Linux divides the processors among sessions
+    if "--yielding" in sys.argv[3:] and _AUTOGROUP.exists():
+        _AUTOGROUP.write_text("19")
+    http, transport = map(int, sys.argv[1:3])
     threads = [Thread(target=_repeat, args=(attack, http, transport)) for attack in ATTACKS]
     for thread in threads:
         thread.start()

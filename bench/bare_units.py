@@ -41,7 +41,7 @@ class BareMachine(PacedMachine):
         self.start_task(self._start(unit))
 
     async def _start(self, unit: str) -> None:
-        token_hash = 2 * self._ports.rng.token()
+        token_hash = self._ports.rng.token() + self._ports.rng.token()
         while (placement := self._placements.get(unit)) is not None:
             now = self._ports.clock.wall()
             try:

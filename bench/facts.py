@@ -19,6 +19,7 @@ _PACKAGES = ("uvloop", "httptools", "cbor2", "pykka", "sortedcontainers", "prome
 _PROGRAMS = (
     ("etcd", "--version", r"etcd Version: (\S+)"),
     ("wrk", "-v", r"wrk (\S+)"),
+    ("h2load", "--version", r"nghttp2/(\S+)"),
     ("dockerd", "--version", r"version ([^,]+)"),
     ("haproxy", "-v", r"version (\S+)"),
     ("caddy", "version", r"(\S+)"),

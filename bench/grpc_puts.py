@@ -1,64 +1,54 @@
-"""Writes over gRPC: Debian's ``etcdctl check perf``, 500 clients for a minute, at both leaders in turn."""
+"""Writes over gRPC by 500 clients, at the leaders of Argosy and of etcd 3.5 in turn."""
 
 from __future__ import annotations
 
-import os
-import re
-import shutil
-import subprocess
+import json
+import urllib.request
+from dataclasses import replace
 
-from bench.v2_api import PEER, leaders
+from gateway.grpc.framing import framed
+from gateway.grpc.protobuf import CLASSES
+from gateway.v3.encoding import b64
+from tests import real_etcd
 
-from .lab import Lab, in_turns, median
+from . import h2load
+from .lab import Lab, in_turns
+from .peers import EtcdCluster
 from .table import Row
+from .v2_api import compare
+from .wrk import VALUE_BYTES, Load
 
-#: What etcdctl calls 500 clients that try 8,000 writes a second, and how long it takes.
-LOAD, CHECK_S_MAX = "l", 120.0
+PEER = "etcd 3.5"
+CLIENTS = 500
+KEY = b"bench-v3"
 #: Of etcd's rate.
-RATE_GOAL = 1.5
+RATE_GOAL = 2.0
 
 
-def _check(url: str) -> tuple[float, float]:
-    """(writes a second, the slowest in ms)."""
-    program = next(path for path in ("/usr/bin/etcdctl", shutil.which("etcdctl")) if path and os.access(path, os.X_OK))
-    done = subprocess.run(
-        [program, "--endpoints", url, "check", "perf", "--load", LOAD],
-        env={**os.environ, "ETCDCTL_API": "3"},
-        capture_output=True,
-        text=True,
-        timeout=CHECK_S_MAX,
-        check=False,
-    )
-    rate = re.search(r"Throughput (?:is|too low:) (\d+) writes/s", done.stdout)
-    slowest = re.search(r"[Ss]lowest request took (?:too long: )?([\d.]+)s", done.stdout)
-    if rate is None or slowest is None:
-        raise RuntimeError(f"etcdctl check perf said {done.stdout[-300:]!r}{done.stderr[-300:]!r}")
-    return float(rate[1]), float(slowest[1]) * 1000
+def _version(url: str) -> int:
+    """How often the key was written."""
+    with urllib.request.urlopen(f"{url}/v3/kv/range", json.dumps({"key": b64(KEY)}).encode(), timeout=30) as answer:
+        return sum(int(pair["version"]) for pair in json.load(answer).get("kvs", []))
+
+
+def load(url: str, seconds: float, clients: int = CLIENTS) -> Load:
+    """Write the key for some seconds; answers beyond the writes that the store has are errors."""
+    message = framed(CLASSES["PutRequest"](key=KEY, value=b"v" * VALUE_BYTES).SerializeToString())
+    before = _version(url)
+    done = h2load.run(f"{url}/etcdserverpb.KV/Put", message, clients, seconds)
+    refused = max(0, done.requests - (_version(url) - before))
+    return replace(done, requests=done.requests - refused, status_errors=done.status_errors + refused)
 
 
 def puts(lab: Lab) -> list[Row]:
     """Writes over gRPC at the leader."""
-    lab.need("etcd", "etcdctl")
-    rounds = lab.effort.checks
-    lab.say(f"etcdctl check perf, {2 * rounds} minutes")
-    checks = in_turns(rounds, ("argosy", PEER), lambda name: _check(leaders(lab)[name]))
-    ours, theirs = checks["argosy"], checks[PEER]
-    ratio = median([a[0] / b[0] for a, b in zip(ours, theirs, strict=True)])
-    return [
-        Row(
-            "v3 Put over gRPC, 500 clients (etcdctl check perf)",
-            _figure(ours),
-            f"{PEER} {_figure(theirs)}",
-            f"{ratio:.2f}x",
-            f">= {RATE_GOAL:g}x",
-            ratio >= RATE_GOAL,
-            data={
-                name: {"rates": [c[0] for c in done], "slowest_ms": [c[1] for c in done]}
-                for name, done in checks.items()
-            },
-        )
-    ]
-
-
-def _figure(checks: list[tuple[float, float]]) -> str:
-    return f"{median([rate for rate, _ in checks]):,.0f}/s, slowest {max(slowest for _, slowest in checks):.0f} ms"
+    lab.need("h2load")
+    lab.say(f"starting three members of {PEER}")
+    etcd = EtcdCluster(lab.folder / "etcd-3.5", str(real_etcd.program("etcd")))
+    try:
+        etcd.start()
+        urls = {"argosy": lab.argosy.url(lab.argosy.leader()), PEER: etcd.url(etcd.leader())}
+        loads = in_turns(lab.effort.rounds, urls, lambda name: load(urls[name], lab.effort.load_s))
+    finally:
+        etcd.stop()
+    return [compare(f"v3 Put {VALUE_BYTES} B over gRPC, {CLIENTS} clients", loads, PEER, RATE_GOAL)]

@@ -2,7 +2,7 @@
 
 Each of them is the real code on real links; only what the units would run is simulated, as in Kubernetes'
 hollow nodes.  Every start and end of a workload is a line of the process's journal: the time, ``+`` or ``-``, the
-unit and the machine.
+unit and the machine.  Voters also note their elections and the ends of leases, with ``!``.
 
 ``python -m bench.hollow_child voter HOME JOURNAL`` or ``... machines FOLDER JOURNAL FIRST END``; the machines of
 the latter lose power when their numbers are written to its standard input, one a line.
@@ -21,22 +21,35 @@ import signal
 import ssl
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
 import uvloop
 
+import actors.figures.monitor
 import actors.host_actors
+import actors.local.lease
 import host.process
+from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.host_actors import Environment, boot_agent
+from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from actors.machine import Identity
 from actors.ports import Ports
+from actors.replica.messages import LeaderChanged
+from actors.store_client import StoreClient
+from brain.store import Item
 from cli.output.terminal import log_to_stderr
+from fleet.figures.board import interval_s
+from fleet.figures.port import Measurement, Target
+from fleet.figures.series import Grid, Part, Subject
+from fleet.figures.values import Disk, MachineFigures, UnitFigures
+from fleet.records import ALIVE, name_in
 from host.config import load
 from host.membership import Membership
-from kernel.actor import Ref
+from kernel.actor import Ref, handles
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
 from kernel.sim import SimMachine, SimTimer, World
 from runners.machine import descriptors, garbage_collector
@@ -57,15 +70,26 @@ PROFILE_VARIABLE = "BENCH_PROFILE"
 SLOWER = float(os.environ.get("BENCH_SLOWER", "1"))
 #: Whether the machines have no supervisors.
 IS_BARE = os.environ.get("BENCH_BARE") == "1"
+#: The machines of the whole fleet.
+FLEET = int(os.environ.get("BENCH_FLEET", "0"))
 #: Machines of a process that may be joining at a time: voters that are asked by all at once answer none in time.
 JOINING_MAX = 16
+#: What voters note in their journals.
+ELECTED, EXPIRED = "elected", "expired"
 #: Seconds between two writes of the journal.
 _FLUSH_S = 0.05
+_MACHINE_FIGURES = MachineFigures(0.0, 1.5, 8.0, 2**32, 2**35, 1.2, (Disk("/", ("data", "root"), 2**40, 2**39, 0.5),))
+_UNIT_FIGURES = UnitFigures(0.01, 2**24, None, 1000.0, 1000.0)
 
 
 def machine_id(number: int) -> str:
     """The id of a hollow machine."""
     return f"{number:032x}"
+
+
+def renewal_s(machines: int) -> float:
+    """Seconds between two renewals of a machine's lease, in a fleet of this size."""
+    return max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000) * KEEP_ALIVE_SHARE
 
 
 def slow_now() -> float:
@@ -148,6 +172,48 @@ class Journal(ProcessLedger):
         """A main process is gone."""
         self._file.write(f"{time.monotonic():.6f} - {unit} {machine}\n")
 
+    def note(self, what: str, machine: str) -> None:
+        """Something has happened to a machine."""
+        self._file.write(f"{time.monotonic():.6f} ! {what} {machine}\n")
+        self._file.flush()
+
+
+class Observer(StoreClient):
+    """Notes in a voter's journal when it is elected, and when it learns that the lease of a machine has ended."""
+
+    def __init__(self, raft_ref: Ref, name: str, journal: Journal) -> None:
+        super().__init__(raft_ref)
+        self._name = name
+        self._journal = journal
+
+    def on_start(self) -> None:
+        self.system.subscribe(LeaderChanged, self.actor_ref)
+        self.mirror(ALIVE, on_change=self._on_alive)
+
+    @handles(LeaderChanged)
+    def _on_leader(self, message: LeaderChanged) -> None:
+        if message.leading:
+            self._journal.note(ELECTED, self._name)
+
+    def _on_alive(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        if item is None:
+            self._journal.note(EXPIRED, name_in(ALIVE, key))
+
+
+class HollowMeter:
+    """Invents the figures of a machine and of its units, so that voters get reports of the real size."""
+
+    def __init__(self, units: Callable[[], Collection[str]]) -> None:
+        self._units = units
+
+    def measure(self, _: Sequence[Target], done: Callable[[Measurement | None, BaseException | None], None]) -> None:
+        """Take a sample."""
+        done(Measurement(_MACHINE_FIGURES, dict.fromkeys(self._units(), _UNIT_FIGURES), {}), None)
+
+    def read(self, subject: Subject, grid: Grid, done: Callable[[Part | None, BaseException | None], None]) -> None:
+        """It keeps no series."""
+        done(None, OSError("a hollow machine keeps no figures"))
+
 
 def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger) -> tuple[SimMachine, Workloads]:
     """What simulates the workloads of one machine."""
@@ -166,13 +232,15 @@ def voter(home: Path, journal: str) -> int:
         """A host whose units run nothing."""
 
         def _ports(self, rng: RealRng, keyring: Any) -> Ports:
-            books = Journal(RealTime(self._loop), self._loop, journal)
-            machine, place = _workplace(self._loop, self.config.name, books)
+            self._books = Journal(RealTime(self._loop), self._loop, journal)
+            machine, place = _workplace(self._loop, self.config.name, self._books)
             ports = super()._ports(rng, keyring)
             return replace(ports, clock=SlowClock(), processes=SimProcesses(machine, place), containers=None)
 
         async def start(self) -> None:
             await super().start()
+            if self.actors.scheduler is not None:
+                self.actors.system.spawn(Observer, self.actors.raft, self.config.name, self._books, name="observer")
             if PROFILE_VARIABLE in os.environ:
                 _profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
 
@@ -223,6 +291,9 @@ class Machines:
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
         actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
+        # A real machine also wakes between its messages, at no cost to the voters.
+        actors.local.lease.KEEP_ALIVE_S = renewal_s(FLEET)
+        actors.figures.monitor.SAMPLE_S = interval_s(FLEET)  # type: ignore[attr-defined]
 
     async def start(self, first: int, end: int) -> None:
         """Start machines one after another, each when few others are without a lease."""
@@ -240,7 +311,8 @@ class Machines:
         )
         place_machine, place = _workplace(self._loop, name, self._books)
         processes, volumes = SimProcesses(place_machine, place), SimVolumes(place_machine, {})
-        ports = Ports(SlowClock(), rng, place_machine.disk, net, processes, volumes=volumes)
+        meter = HollowMeter(partial(self._units_of, number))
+        ports = Ports(SlowClock(), rng, place_machine.disk, net, processes, volumes=volumes, meter=meter)
         ports, metadata = self.equip(number, ports)
         environment = Environment(self._cluster, ports, self._dispatcher, self._pool, None, self._fatal)
         identity = Identity(machine, name, "127.0.0.1:1", "", "127.0.0.1", metadata, AGENT, "hollow")
@@ -249,6 +321,10 @@ class Machines:
         self._running[number] = net, host_actors, place
         assert host_actors.machine is not None
         return host_actors.machine
+
+    def _units_of(self, number: int) -> Collection[str]:
+        machine = self._running[number][1].machine.actor_inbox.actor if number in self._running else None
+        return machine._units if machine is not None else ()
 
     def equip(self, number: int, ports: Ports) -> tuple[Ports, dict[str, str]]:
         """The ports and the labels of a machine."""

@@ -17,12 +17,12 @@ from .lab import Lab
 from .programs import ROOT, bound
 from .table import Row
 
-CONNECTIONS, TAIL_GOAL = 8, 3.0
+CONNECTIONS, TAIL_GOAL = 8, 2.0
 
 
 @contextmanager
-def _attacks(url: str) -> Iterator[None]:
-    """All of them against one host."""
+def _attacks(url: str, is_yielding: bool) -> Iterator[None]:
+    """All of them against one host, from a session with the priority of the others, or with the lowest."""
     http = urlsplit(url).port
     assert http is not None
     command = [
@@ -31,6 +31,7 @@ def _attacks(url: str) -> Iterator[None]:
         "bench.attack_child",
         str(http),
         str(http - local_cluster.HTTP + local_cluster.TRANSPORT),
+        *(["--yielding"] if is_yielding else []),
     ]
     process = subprocess.Popen([*bound("SIGKILL"), *command], stdout=subprocess.PIPE, cwd=ROOT, start_new_session=True)
     try:
@@ -57,10 +58,13 @@ def hostile(lab: Lab) -> list[Row]:
     url = lab.argosy.url(lab.argosy.leader())
     rounds, seconds = lab.effort.rounds, lab.effort.load_s
     alone = [_put(url, seconds) for _ in range(rounds)]  # first: the host works on what attacks leave for a while
-    with _attacks(url):
-        beside = [_put(url, seconds) for _ in range(rounds)]
-    loads = {"argosy": beside, "alone": alone}
-    row = compare(f"v2 PUT 256 B, c={CONNECTIONS}, beside hostile clients", loads, "alone", None, TAIL_GOAL)
-    if silent := sum(load.requests == 1 for load in beside):
-        row.met, row.note = False, f"hardly any answer in {silent} of {rounds} runs"
-    return [row]
+    rows = []
+    for priority, is_yielding, goal in (("equal", False, TAIL_GOAL), ("the lowest", True, None)):
+        with _attacks(url, is_yielding):
+            beside = [_put(url, seconds) for _ in range(rounds)]
+        work = f"v2 PUT 256 B, c={CONNECTIONS}, beside hostile clients of {priority} priority"
+        row = compare(work, {"argosy": beside, "alone": alone}, "alone", None, goal)
+        if silent := sum(load.requests == 1 for load in beside):
+            row.met, row.note = False, f"hardly any answer in {silent} of {rounds} runs"
+        rows.append(row)
+    return rows

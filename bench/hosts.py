@@ -34,6 +34,7 @@ class ArgosyCluster:
         self._store = ["--store", store, "--insecure"] if store else []
         self.offset = free_offset(machines)
         self._process: subprocess.Popen[bytes] | None = None
+        self._long_turns: dict[int, int] = {}  # by process id
 
     def start(self) -> None:
         """Start it and wait until all machines are ready."""
@@ -47,6 +48,7 @@ class ArgosyCluster:
         self._process = begin(command, self.folder / "bench-up.log", "SIGTERM")
         until("the context of the cluster", (self.folder / "context.toml").exists)
         self.await_whole()
+        self.take_long_turns()  # those of the start
 
     def url(self, machine: int) -> str:
         """The HTTP address of a machine."""
@@ -117,6 +119,13 @@ class ArgosyCluster:
                 if line.startswith(f"{name} "):
                     return float(line.rpartition(" ")[2])
         raise ValueError(f"no sample {name}")
+
+    def take_long_turns(self) -> dict[int, int]:
+        """By machine, the long turns of its event loop since the last call; none for a host that started since."""
+        before, pids = self._long_turns, self.pids()
+        counts = [int(self.metric(number, "argosy_loop_long_turn_seconds_count")) for number in range(self.machines)]
+        self._long_turns = dict(zip(pids, counts, strict=True))
+        return {number: counts[number] - before[pid] for number, pid in enumerate(pids) if pid in before}
 
     def stop(self) -> None:
         """End everything."""

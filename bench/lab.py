@@ -19,7 +19,7 @@ from .peers import EtcdCluster
 
 T = TypeVar("T")
 #: Debian packages of the programs that rows need.
-PACKAGES = {"etcd": "etcd-server", "etcdctl": "etcd-client", "perf": "linux-perf", "dnsmasq": "dnsmasq-base"}
+PACKAGES = {"etcd": "etcd-server", "h2load": "nghttp2-client", "perf": "linux-perf", "dnsmasq": "dnsmasq-base"}
 
 
 class MissingError(Exception):
@@ -59,20 +59,22 @@ class Effort:
     starts: int
     image_mib: int
     crowd_kills: int
-    checks: int  # interleaved runs of etcdctl check perf
     hollow: tuple[tuple[int, int], ...]  # machines and units of hollow fleets
     traffic: Traffic
     deployments: int  # interleaved turns of each kind of first deployment
+    churn: int  # units that are started and destroyed
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
-_FLEETS, _FLEET = ((1_000, 10_000), (1_000, 100_000), (5_000, 100_000)), ((100, 1_000),)
+_FLEETS, _FLEET = ((5_000, 1_000_000),), ((100, 1_000),)
 FULL = Effort(
-    5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, 5, _FLEETS, _TRAFFIC, 3
-)
+    5, 8.0, 5, 5, 100, 20.0, 200_000, 20_000, 2_000, 5, 20, 5, 6.0, 5.0, 1_000_000, 3, 300, 30, _FLEETS, _TRAFFIC, 3,
+    churn=1_000_000,
+)  # fmt: skip
 QUICK = Effort(
-    5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, 1, _FLEET, _LITTLE_TRAFFIC, 1
-)
+    5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
+    churn=8_000,
+)  # fmt: skip
 
 
 class Lab:
@@ -128,6 +130,11 @@ class Lab:
             cluster.start()
             self._argosy = cluster
             self._fill(cluster.url(cluster.leader()))
+        return self._argosy
+
+    @property
+    def running(self) -> ArgosyCluster | None:
+        """Those hosts, if a row has started them."""
         return self._argosy
 
     @property

@@ -1,4 +1,4 @@
-"""Three etcd 3.4 processes on loopback: the peer of the store, durable, at its defaults.
+"""Three etcd processes on loopback: the peer of the store, durable, at its defaults.
 
 Each has a session of its own, as each Argosy host has: the kernel divides a busy processor
 among sessions first (autogroups), so another arrangement would favour one side.
@@ -24,7 +24,9 @@ MEMBERS = 3
 class EtcdCluster:
     """Members are numbered from 0."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, program: str = "etcd") -> None:
+        """``program``: by default the installed one."""
+        self._program = program
         self.folder = folder
         self._ports = free_ports(2 * MEMBERS)
         self._processes: list[subprocess.Popen[bytes] | None] = [None] * MEMBERS
@@ -44,7 +46,7 @@ class EtcdCluster:
 
     def boot(self, member: int) -> None:
         """Start one member, with whatever its directory holds."""
-        program = shutil.which("etcd")
+        program = shutil.which(self._program)
         assert program is not None
         options = flags(
             name=f"e{member}",

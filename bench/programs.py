@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
 import subprocess
 import sys
@@ -40,6 +41,12 @@ def begin(command: list[str], log: Path, signal_name: str = "SIGKILL", **more: s
             stderr=out,
             start_new_session=True,
         )
+
+
+def children_cpu_s() -> float:
+    """The CPU time of all programs that have run to their end."""
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return used.ru_utime + used.ru_stime
 
 
 def run_module(name: str, *words: object, seconds: float = 180.0, **more: str) -> str:

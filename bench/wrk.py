@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from .programs import children_cpu_s
+
 _HERE = Path(__file__).resolve().parent
 #: Distinct keys, and bytes of a value.
 KEYS, VALUE_BYTES = 1_000, 256
@@ -29,6 +31,8 @@ class Load:
     max_ms: float
     status_errors: int
     socket_errors: int
+    #: the CPU time of the load generator; 0 if it was not measured
+    generator_s: float = 0.0
 
     @property
     def rate(self) -> float:
@@ -60,6 +64,7 @@ def run(
         "BENCH_VALUE_BYTES": str(value_bytes),
         "BENCH_QUERY": query,
     }
+    before_s = children_cpu_s()
     done = subprocess.run(
         [*before, "wrk", "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "10s", "-s", str(_HERE / script), url],
         env=environment,
@@ -70,5 +75,5 @@ def run(
     )
     for line in done.stdout.splitlines():
         if line.startswith("BENCH "):
-            return Load(**json.loads(line[len("BENCH ") :]))
+            return Load(**json.loads(line[len("BENCH ") :]), generator_s=children_cpu_s() - before_s)
     raise WrkError((done.stderr or done.stdout).strip() or f"exit status {done.returncode}")

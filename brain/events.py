@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from operator import attrgetter
 from typing import Final
 
-from .records import Event, Item
+from .records import Change, Event, Item, interpreted
 
 #: What a version costs beside its key and value, in bytes (measured; see docs/performance.md).
 VERSION_BYTES: Final = 160
@@ -22,6 +22,13 @@ REVISION_BYTES: Final = 300
 #: Changes, and bytes of superseded versions, at which a block is full.
 BLOCK_CHANGES, BLOCK_BYTES = 512, 4 * 1024 * 1024
 _AT_MS: Final = attrgetter("at_ms")
+#: Changes from which a loop over them lets other threads run.
+MANY_CHANGES: Final = 1_000
+
+
+def interruptible(changes: tuple[Change, ...]) -> Iterable[Change]:
+    """For loops over the changes of a revision: with millions, a compiled one would keep the stand-in from running."""
+    return changes if len(changes) < MANY_CHANGES else interpreted(changes)
 
 
 def weight(key: bytes, item: Item) -> int:
@@ -76,6 +83,11 @@ class EventLog:
 
     def __iter__(self) -> Iterator[Event]:
         return self.since(0)
+
+    @property
+    def changes(self) -> int:
+        """The number of changes in all events, or up to a block more."""
+        return sum([block.changes for block in self._blocks])
 
     @property
     def oldest(self) -> Event:

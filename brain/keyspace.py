@@ -23,9 +23,12 @@ from sortedcontainers import SortedDict, SortedList
 
 from kernel.errors import CodedError
 
-from .events import REVISION_BYTES, VERSION_BYTES, EventLog, weight
+from .events import REVISION_BYTES, VERSION_BYTES, EventLog, interruptible, weight
+from .live import Live
 from .past import Difference
 from .records import Change, Event, Item, TreeNote
+from .sets import TEXT_PREFIXES, Pair
+from .texts import Texts
 
 __all__ = ["VERSION_BYTES", "Change", "Event", "Item", "Keyspace", "StoreError", "TreeNote", "prefix_end", "weight"]
 
@@ -45,9 +48,15 @@ TREE_KEY_BYTES_MAX: Final = 4096
 TREE_DEPTH_MAX: Final = 100
 #: Argosy's own keys, which clients of the etcd APIs can neither read nor write.
 OWN_PREFIX: Final = b"/_argosy/"
-#: Keys whose values contain a unit file, and how many recent values are remembered to share them.
-SHARING_PREFIXES: Final = (OWN_PREFIX + b"units/", OWN_PREFIX + b"place/")
+#: Keys whose values contain a unit file, and how many of those values their readers keep decoded.
+SHARING_PREFIXES: Final = TEXT_PREFIXES
 SHARED_MAX: Final = 256
+#: The key that says in which format snapshots may be written, and its values; without it the format is plain.
+FORMAT: Final = OWN_PREFIX + b"format"
+COMPACT: Final = b"compact"
+PLAIN: Final = b"plain"
+#: Bytes by which shared texts and sets may lower the size of a store whose snapshots have every key in full.
+PLAIN_SAVED_MAX = 64 * 1024 * 1024
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -94,7 +103,7 @@ class Dir:
 
 
 class Lease:
-    """A lease: its keys are deleted when it is not renewed."""
+    """A lease: its keys are deleted when it is not renewed.  ``keys`` lacks those of Argosy's that are in sets."""
 
     __slots__ = ("keys", "ttl_ms")
 
@@ -130,12 +139,15 @@ class Keyspace:
         self.compact_revision = 0  # reads below are refused: the revision of the last explicit compaction
         self.log_time_ms = 0
         self.hash = 0
-        self.bytes_live = 0
-        self.bytes_history = 0
+        self.bytes_plain = 0  # of the live keys, each counted in full
+        self.bytes_history = 0  # of superseded versions, likewise; :meth:`trim` depends on it
         self.history_revisions = HISTORY_REVISIONS
         self.history_age_ms = HISTORY_AGE_MS
         self.expired = 0  # keys and directories that outlived their TTL, since this peer started
-        self.live: SortedDict[bytes, Item] = SortedDict()
+        self.live = Live()
+        self.texts = Texts()  # of live keys
+        self.old_texts = Texts()  # of superseded versions, until they are released
+        self.was_compact = False  # whether it was loaded from a snapshot in that format
         self.history: dict[bytes, Versions] = {}
         self.deleted: SortedList[bytes] = SortedList()  # the keys that have history and are not live
         self.events = EventLog()
@@ -145,7 +157,6 @@ class Keyspace:
         self.expiries: list[tuple[int, str]] = []  # heap of (log time ms, path); lazily pruned
         self.images: list[Reading] = []
         self.auth_cache: tuple[bytes, Any] | None = None  # the auth state (brain/auth.py), stored and parsed
-        self._shared: dict[bytes, bytes] = {}
         self._differences: dict[int, Difference] = {}  # by past revision, the most recently used one last
         self._changes: list[Change] = []
         self._superseded = 0  # bytes, by these changes
@@ -157,9 +168,12 @@ class Keyspace:
         """Roll back the changes of an unfinished revision."""
         for change in reversed(self._changes):
             key, item, prev = change.key, change.item, change.prev
+            has_text = key.startswith(TEXT_PREFIXES)
             if item is not None:
-                self.bytes_live -= weight(key, item)
-                del self.live[key]
+                self.bytes_plain -= weight(key, item)
+                del self.live.loose[key]
+                if has_text:
+                    self.texts.remove(item.value)
                 if item.lease in self.leases:
                     self.leases[item.lease].keys.discard(key)
             if prev is None and key in self.history:
@@ -167,13 +181,16 @@ class Keyspace:
             elif item is None:
                 self.deleted.remove(key)
             if prev is not None:
-                self.live[key] = prev
+                self.live.loose[key] = prev
+                if has_text:
+                    self.texts.add(prev.value)
+                    self.old_texts.remove(prev.value)
                 versions = self.history[key]
                 versions.pop()
                 if not versions:
                     del self.history[key]
                 moved = weight(key, prev)
-                self.bytes_live += moved
+                self.bytes_plain += moved
                 self.bytes_history -= moved
                 if prev.lease in self.leases:
                     self.leases[prev.lease].keys.add(key)
@@ -214,9 +231,28 @@ class Keyspace:
         return self.bytes_history + len(self.events) * REVISION_BYTES
 
     @property
+    def bytes_saved(self) -> int:
+        """By how much shared texts and sets make the live keys smaller."""
+        return self.texts.saved + self.live.sets.saved
+
+    @property
+    def is_compact(self) -> bool:
+        """Whether snapshots share texts and keep sets, too; earlier versions cannot read those."""
+        if self.bytes_saved <= PLAIN_SAVED_MAX:
+            return False
+        item = self.live.get(FORMAT)
+        return item is not None and item.value == COMPACT
+
+    @property
+    def bytes_live(self) -> int:
+        """Bytes of the live keys, as counted against the quota."""
+        saved = self.bytes_saved
+        return self.bytes_plain - (saved if saved <= PLAIN_SAVED_MAX or self.is_compact else PLAIN_SAVED_MAX)
+
+    @property
     def size(self) -> int:
         """Bytes of the keys and their history, as counted against the quota."""
-        return self.bytes_live + self.history_size
+        return self.bytes_live + self.history_size - min(self.old_texts.saved, self.bytes_history)
 
     def commit(self) -> int:
         """Close the revision that is being built; returns it."""
@@ -225,7 +261,7 @@ class Keyspace:
         if not changes and note is None:
             return self.revision
         self.revision += 1
-        hashed = [_hashed(change.key, change.item) for change in changes]
+        hashed = [_hashed(change.key, change.item) for change in interruptible(changes)]
         if note is not None and note.is_dir:
             hashed.append(f"{note.action} {note.path} {note.expires}".encode("utf-8", "replace"))
         hashed.append(b"%d" % self.revision)
@@ -237,19 +273,22 @@ class Keyspace:
     def write(self, key: bytes, value: bytes, lease: int = 0, expires: int = 0, renew: bool = False) -> Item:
         """Write a key in the revision being built; ``renew`` gives it a new creation revision (v2 set)."""
         revision = self.revision + 1
-        value = self.shared(key, value)
-        prev: Item | None = self.live.get(key)
+        loose = self.live.loose
+        if key.startswith(OWN_PREFIX):
+            self._unpack(key)
+            value = self.shared(key, value)
+        prev: Item | None = loose.get(key)
         if prev is None or renew:
             item = Item(value, revision, revision, 1, lease, expires)
         else:
             item = Item(value, prev.create, revision, prev.version + 1, lease, expires)
         if prev is None:
-            self.live[key] = item
+            loose[key] = item
             if key in self.history:
                 self.deleted.remove(key)
         else:
-            dict.__setitem__(self.live, key, item)  # the order of the keys stays
-        self.bytes_live += weight(key, item)
+            dict.__setitem__(loose, key, item)  # the order of the keys stays
+        self.bytes_plain += weight(key, item)
         if prev is not None:
             self._supersede(key, prev, revision)
             if prev.lease and prev.lease != lease:
@@ -264,17 +303,34 @@ class Keyspace:
         return item
 
     def shared(self, key: bytes, value: bytes) -> bytes:
-        """One object for equal records of units: instances of a template and their placements share its text."""
-        if not key.startswith(OWN_PREFIX) or not key.startswith(SHARING_PREFIXES):
-            return value
-        if len(self._shared) >= SHARED_MAX:
-            self._shared.clear()
-        return self._shared.setdefault(value, value)
+        """The object to keep for the value of a new live version: records with the same unit file share one."""
+        return self.texts.add(self.old_texts.find(value)) if key.startswith(TEXT_PREFIXES) else value
+
+    def _unpack(self, key: bytes) -> None:
+        """Make a key loose, so that it can be changed."""
+        if self.live.sets.count:
+            self.loosen(self.live.sets.take(key))
+
+    def loosen(self, pairs: list[Pair]) -> None:
+        """Keep keys that have left their set."""
+        for key, item in pairs:
+            self.live.loose[key] = item
+            if item.lease in self.leases:
+                self.leases[item.lease].keys.add(key)
+
+    def forget_loose(self, pairs: list[Pair]) -> None:
+        """Drop keys with the same lease that are about to join a set."""
+        keys = [key for key, _ in pairs]
+        for key in keys:
+            del self.live.loose[key]
+        if lease := pairs[0][1].lease:
+            self.leases[lease].keys.difference_update(keys)  # unlike discard, it shrinks the table
 
     def erase(self, key: bytes) -> Item:
         """Delete a key in the revision being built; returns its last version."""
         revision = self.revision + 1
-        prev = self.live.pop(key)
+        self._unpack(key)
+        prev: Item = self.live.loose.pop(key)
         self.deleted.add(key)
         for image in self.images:
             image.keep(key, self.version_at(key, image.revision) or prev)
@@ -282,7 +338,7 @@ class Keyspace:
         if prev.lease and prev.lease in self.leases:
             self.leases[prev.lease].keys.discard(key)
         self._changes.append(Change(key, None, prev))
-        return prev  # type: ignore[no-any-return]
+        return prev
 
     def _supersede(self, key: bytes, prev: Item, revision: int) -> None:
         versions = self.history.get(key)
@@ -290,8 +346,11 @@ class Keyspace:
             self.history[key] = [(revision, prev)]
         else:
             versions.append((revision, prev))
+        if key.startswith(OWN_PREFIX) and key.startswith(TEXT_PREFIXES):
+            self.texts.remove(prev.value)
+            self.old_texts.add(prev.value)
         moved = weight(key, prev)
-        self.bytes_live -= moved
+        self.bytes_plain -= moved
         self.bytes_history += moved
         self._superseded += moved
 
@@ -340,6 +399,9 @@ class Keyspace:
             at = bisect_right(versions, image.revision, key=_UNTIL)
             if at < count:
                 image.keep(key, versions[at][1])
+        if key.startswith(OWN_PREFIX) and key.startswith(TEXT_PREFIXES):
+            for _, item in versions[:count]:
+                self.old_texts.remove(item.value)
         del versions[:count]
         if not versions:
             del self.history[key]
@@ -382,13 +444,7 @@ class Keyspace:
         if end is None:
             item = self.live.get(key)
             return [(key, item)] if item is not None else []
-        out: list[tuple[bytes, Item]] = []
-        live = self.live
-        for found in live.irange(key, end or None, inclusive=(True, False)):
-            out.append((found, live[found]))
-            if limit and len(out) >= limit:
-                break
-        return out
+        return list(islice(self.live.pairs(key, end), max(limit, 1) if limit else None))
 
     def _range_at(self, key: bytes, end: bytes | None, revision: int, limit: int) -> list[tuple[bytes, Item]]:
         self.check_revision(revision)
@@ -424,7 +480,7 @@ class Keyspace:
         """The version of a key at a revision; None if it was compacted."""
         current = self.live.get(key)
         if current is not None and current.mod <= revision:
-            return current  # type: ignore[no-any-return]
+            return current
         versions = self.history.get(key)
         if versions is None or versions[-1][0] <= revision:
             return None
@@ -463,7 +519,7 @@ class Keyspace:
     def _expires(self, path: str) -> int:
         item = self.live.get(path.encode())
         if item is not None and item.expires:
-            return item.expires  # type: ignore[no-any-return]
+            return item.expires
         directory = self.dirs.get(path)
         return directory.expires if directory is not None else 0
 
@@ -475,7 +531,19 @@ class Keyspace:
     def is_own_lease(self, lease: int) -> bool:
         """Whether a lease holds Argosy's own keys, so that clients of the etcd APIs may not use it."""
         held = self.leases.get(lease)
-        return held is not None and any(key.startswith(OWN_PREFIX) for key in held.keys)
+        if held is None:
+            return False
+        return self.live.sets.count_leased(lease) > 0 or any(key.startswith(OWN_PREFIX) for key in held.keys)
+
+    def count_leased(self, lease: int) -> int:
+        """The number of keys with a lease."""
+        held = self.leases.get(lease)
+        return len(held.keys) + self.live.sets.count_leased(lease) if held is not None else 0
+
+    def unpack_leased(self, lease: int) -> None:
+        """Make the keys with a lease loose, so that :attr:`Lease.keys` has them all."""
+        for one in self.live.sets.leased(lease):
+            self.loosen(self.live.sets.remove(one))
 
 
 def with_live(store: Keyspace, deleted: Any, key: bytes, end: bytes) -> Iterable[bytes]:

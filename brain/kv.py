@@ -81,10 +81,17 @@ def find(store: Keyspace, key: bytes, end: bytes | None, options: Options) -> Fo
             return Found([], total, False)
         pairs = _first(store, key, end, options, min(total, options.limit or total))
         return Found(pairs, total, len(pairs) < total)
-    pairs = store.range(key, end, options.revision)
-    if options.outer:
-        pairs = [pair for pair in pairs if not pair[0].startswith(OWN_PREFIX)]
+    store.check_revision(0 if store.is_now(options.revision) else options.revision)
+    pairs = [pair for low, high in _spans(key, end, options.outer) for pair in store.range(low, high, options.revision)]
     return pick(pairs, len(pairs), options)
+
+
+def _spans(key: bytes, end: bytes, outer: bool) -> list[tuple[bytes, bytes]]:
+    """A range, for a client without Argosy's own keys: they may be millions."""
+    if not outer or key >= OWN_END or (end and end <= OWN_PREFIX):
+        return [(key, end)]
+    before = [(key, OWN_PREFIX)] if key < OWN_PREFIX else []
+    return before + ([(OWN_END, end)] if not end or end > OWN_END else [])
 
 
 def is_large(store: Keyspace, key: bytes, end: bytes | None, options: Options) -> bool:
@@ -140,21 +147,20 @@ def _count(keys: Any, key: bytes, end: bytes, outer: bool) -> int:
 
 def _first(store: Keyspace, key: bytes, end: bytes, options: Options, wanted: int) -> list[Pair]:
     """The first keys of a range that has at least so many."""
-    live, revision, outer = store.live, options.revision, options.outer
+    revision = options.revision
     pairs: list[Pair] = []
-    if not wanted:
-        return pairs
-    is_now = store.is_now(revision)
-    if is_now:
-        keys = live.irange(key, end or None, inclusive=(True, False))
-    else:
-        keys = with_live(store, store.difference(revision).deleted, key, end)
-    for found in keys:
-        item: Item | None = live[found] if is_now else store.version_at(found, revision)
-        if item is not None and not (outer and found.startswith(OWN_PREFIX)):
-            pairs.append((found, item))
-            if len(pairs) == wanted:
-                break
+    for low, high in _spans(key, end, options.outer):
+        if len(pairs) == wanted:
+            break
+        if store.is_now(revision):
+            pairs += store.range(low, high, 0, wanted - len(pairs))
+            continue
+        for found in with_live(store, store.difference(revision).deleted, low, high):
+            item = store.version_at(found, revision)
+            if item is not None:
+                pairs.append((found, item))
+                if len(pairs) == wanted:
+                    break
     return pairs
 
 
@@ -344,10 +350,13 @@ def _compare(store: Keyspace, outer: bool, compare: CompareView) -> bool:
     key = compare.key
     if compare.end is None:
         return _holds(None if outer and key.startswith(OWN_PREFIX) else store.live.get(key), compare)
-    pairs = find(store, key, compare.end, Options(outer=outer)).items
-    if not pairs:  # an empty range compares like a missing key
+    spans, operand = _spans(key, compare.end, outer), compare.operand
+    if compare.target == "mod" and compare.operator == "<" and type(operand) is int and operand > 0:
+        return not any(store.live.has_changed(low, high, operand) for low, high in spans)  # may span a whole fleet
+    items = [item for low, high in spans for _, item in store.live.pairs(low, high)]
+    if not items:  # an empty range compares like a missing key
         return _holds(None, compare)
-    return all(_holds(item, compare) for _, item in pairs)
+    return all(_holds(item, compare) for item in items)
 
 
 def _holds(item: Item | None, compare: CompareView) -> bool:
@@ -537,6 +546,7 @@ def revoke_leases(store: Keyspace, leases: list[int], outer: bool = False) -> di
     for lease in leases:
         if outer and store.is_own_lease(lease):
             continue
+        store.unpack_leased(lease)
         held = store.leases.pop(lease, None)
         if held is None:
             continue

@@ -14,32 +14,43 @@ SLEW: Final = 0.001
 
 
 class LeaseKeeper:
-    """Deadlines of leases on the leader, in monotonic seconds; empty on everybody else."""
+    """Deadlines of leases in monotonic seconds, for one term of a leader; empty on everybody else."""
 
-    def __init__(self) -> None:
+    def __init__(self, term: int = 0) -> None:
+        self.term = term
         self._deadlines: dict[int, float] = {}
+        self._promised: dict[int, float] = {}  # deadlines that another thread has set
         self._earliest = math.inf  # no deadline is before it
         self._ending: set[int] = set()
+        self._proposed: set[int] = set()  # of those, the ones whose revocation has no outcome yet
 
     def lead(self, leases: Iterable[tuple[int, int]], now: float) -> None:
         """Start leading: every ``(lease, ttl_ms)`` gets its full TTL again."""
-        self.stand_down()
         for lease, ttl_ms in leases:
             self.arm(lease, ttl_ms, now)
 
-    def stand_down(self) -> None:
-        """Stop leading: drop all deadlines."""
-        self._deadlines.clear()
-        self._ending.clear()
-
     def arm(self, lease: int, ttl_ms: int, now: float) -> None:
         """Note that a lease was granted or renewed."""
-        self._deadlines[lease] = now + ttl_ms / 1000
-        self._earliest = min(self._earliest, self._deadlines[lease])
+        self._ending.discard(lease)
+        self._set(lease, now + ttl_ms / 1000)
+
+    def _set(self, lease: int, deadline: float) -> None:
+        self._deadlines[lease] = deadline
+        self._earliest = min(self._earliest, deadline)
+
+    def promise(self, lease: int, ttl_ms: int, now: float) -> bool:
+        """Renew a lease from another thread; False if it is too late for that.
+
+        This writes the promise, then reads whether the lease is ending; :meth:`due` does the opposite.  So at least
+        one of them sees the other, however they interleave.
+        """
+        self._promised[lease] = max(self._promised.get(lease, 0.0), now + ttl_ms / 1000)
+        return lease not in self._ending
 
     def left_ms(self, lease: int, now: float) -> int:
         """Milliseconds until a lease expires; 0 if it is overdue."""
-        return max(0, int((self._deadlines.get(lease, now) - now) * 1000))
+        deadline = max(self._deadlines.get(lease, now), self._promised.get(lease, now))
+        return max(0, int((deadline - now) * 1000))
 
     def is_ending(self, lease: int) -> bool:
         """Whether a lease's revocation has been proposed, so that it can no longer be renewed."""
@@ -55,16 +66,32 @@ class LeaseKeeper:
         if now < self._earliest:
             return []
         self._earliest = min(self._deadlines.values(), default=math.inf)
-        found = [lease for lease, deadline in self._deadlines.items() if deadline <= now and lease not in self._ending]
-        self._ending.update(found)
+        overdue = [lease for lease, until in self._deadlines.items() if until <= now and lease not in self._proposed]
+        found = [lease for lease in overdue if lease in self._ending or self._end(lease, now)]
+        self._proposed.update(found)
         return sorted(found)
 
-    def settled(self, leases: Iterable[int], alive: Iterable[int]) -> None:
-        """Note that the proposal to revoke ``leases`` has finished; ``alive`` are the leases that still exist."""
-        for lease in leases:
+    def _end(self, lease: int, now: float) -> bool:
+        """Refuse further renewals of a lease, unless it was promised more time."""
+        if self._promised.get(lease, now) <= now:
+            self._ending.add(lease)
+        promised = self._promised.get(lease, now)  # again: another thread may have missed that
+        if promised > now:
             self._ending.discard(lease)
+            self._set(lease, promised)
+        return promised <= now
+
+    def settled(self, leases: Iterable[int], alive: Iterable[int]) -> None:
+        """Note that the proposal to revoke ``leases`` has finished; ``alive`` are the leases that still exist.
+
+        Those keep ending: a proposal that has timed out may still be committed.
+        """
+        for lease in leases:
+            self._proposed.discard(lease)
             if lease not in alive:
+                self._ending.discard(lease)
                 self._deadlines.pop(lease, None)
+                self._promised.pop(lease, None)
 
 
 class LogClock:

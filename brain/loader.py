@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from .keyspace import Change, Dir, Event, Item, Lease, TreeNote, weight
+from .sets import TEXT_PREFIXES, KeySet, check_set
 from .store import Store
 
 
@@ -18,7 +19,8 @@ class Loader:
 
     def __init__(self) -> None:
         self._store = Store()
-        self._keys: dict[bytes, Item] = {}
+        self._keys: dict[bytes, Item] = {}  # those in no set
+        self._texts: list[bytes] = []
         #: what a key was before the oldest event that was read so far
         self._before: dict[bytes, Item | None] = {}
         self._event: Event | None = None  # the oldest so far, whose changes may not all be read
@@ -38,22 +40,47 @@ class Loader:
                 store.dirs[path] = Dir(created, modified, expires)
                 if expires:
                     self._expiry(expires, path)
+        elif kind == "texts":
+            self._texts += [row[0] for row in record[1]]
+        elif kind == "sets":
+            for row in record[1]:
+                self._set(*row)
         elif kind == "keys":
             for row in record[1]:
-                self._key(row[0], Item(store.shared(row[0], row[1]), *row[2:]))
+                self._key(row[0], Item(store.shared(row[0], self._value(row[1])), *row[2:]))
         elif kind == "events":
             for row in record[1]:
                 self._part(*row)
         else:
             raise ValueError(f"unknown record {kind!r}")
 
+    def _value(self, stored: Any) -> bytes:
+        """A value, which in the compact format may be the number of a text."""
+        value: bytes = self._texts[stored] if type(stored) is int else stored
+        return value
+
+    def _set(self, prefix: bytes, names: bytes, suffix: bytes, lease: int, rows: list[Any], data: bytes) -> None:
+        store = self._store
+        items = [Item(self._value(row[0]), row[1], row[2], row[3], lease, 0) for row in rows]
+        one = KeySet(prefix, names, suffix, lease, items, data)
+        pairs = check_set(one)
+        self._check_lease(lease)
+        store.live.sets.add(one, pairs)
+        for key, item in pairs:
+            store.bytes_plain += weight(key, item)
+            if items:
+                store.texts.add(item.value)
+
+    def _check_lease(self, lease: int) -> None:
+        if lease and lease not in self._store.leases:
+            raise ValueError(f"lease {lease:x} does not fit what came before it")
+
     def _key(self, key: bytes, item: Item) -> None:
         store = self._store
         self._keys[key] = item
-        store.bytes_live += weight(key, item)
+        store.bytes_plain += weight(key, item)
         if item.lease:
-            if item.lease not in store.leases:
-                raise ValueError(f"lease {item.lease:x} does not fit what came before it")
+            self._check_lease(item.lease)
             store.leases[item.lease].keys.add(key)
         if item.expires:
             self._expiry(item.expires, key.decode("utf-8"))
@@ -71,16 +98,20 @@ class Loader:
                 note[4] = tuple(note[4])
             self._event = Event(revision, (), TreeNote(*note) if note else None, digest, at_ms)
         for key, written, plain in rows:
-            item = self._before[key] if key in self._before else self._keys.get(key)
+            item = self._before[key] if key in self._before else self._keys.get(key) or self._store.live.get(key)
             if not written:
                 item = None
             elif item is None:
                 raise ValueError(f"revision {revision} does not fit what came after it")
-            prev = Item(*plain) if plain is not None else None
+            prev = Item(self._old_value(key, plain[0]), *plain[1:]) if plain is not None else None
             self._before[key] = prev
             self._changes.appendleft(Change(key, item, prev))
             if prev is not None:
                 self._superseded(key, prev, revision)
+
+    def _old_value(self, key: bytes, stored: Any) -> bytes:
+        store, value = self._store, self._value(stored)
+        return store.old_texts.add(store.texts.find(value)) if key.startswith(TEXT_PREFIXES) else value
 
     def _superseded(self, key: bytes, prev: Item, revision: int) -> None:
         store = self._store
@@ -106,7 +137,7 @@ class Loader:
         self._store.live.update(self._keys)
         for versions in self._store.history.values():
             versions.reverse()
-        self._store.deleted.update([key for key in self._store.history if key not in self._keys])
+        self._store.deleted.update([key for key in self._store.history if key not in self._store.live])
         heapq.heapify(self._store.expiries)
         return self._store
 

@@ -15,7 +15,6 @@ class Progress:
     __slots__ = (
         "active",
         "commit_sent",
-        "counted",
         "durable",
         "inflight",
         "inflight_at_heartbeat",
@@ -34,7 +33,6 @@ class Progress:
         self.inflight: deque[int] = deque()  # last indexes of appends that are not acknowledged
         self.inflight_at_heartbeat = 0
         self.durable = 0  # the last index that it reports to be on disk; not an acknowledgement
-        self.counted = (0, 0, 0)  # bytes of entries between two indexes, as last asked for
         self.commit_sent = 0  # the latest commit index that was sent to it
         self.is_idle = False  # it serves no clients
         self.active = True  # it has answered since the last check of the quorum

@@ -96,6 +96,7 @@ class Raft:
         self._reads_waiting: list[int] = []
         self._reads_done: list[tuple[int, int]] = []
         self.is_batching = False  # see begin_batch
+        self._batch_commit = 0  # the commit index when the batch began
         self._write_quick: list[str] = []  # followers that the last commit needed
         self._idle_ticks = 0
         self.elections = 0
@@ -133,6 +134,15 @@ class Raft:
             self._elapsed = max(self._elapsed, self.election_ticks)
             self._timeout = self._elapsed + 1 + self._draw(self.settings.lost_link_ticks)
 
+    def heard_from(self, peer: str, term: int) -> None:
+        """A heartbeat or its reply has arrived, and waits to be handled: the peer counts as reachable."""
+        if term != self.term:
+            return
+        if self.role is Role.FOLLOWER and peer == self.leader:
+            self._elapsed = 0
+        elif peer in self.progress:
+            self.progress[peer].active = True
+
     def step(self, m: Message) -> None:
         """Handle one message from a peer (or from itself, after a sync)."""
         if m.term > self.term:
@@ -162,10 +172,11 @@ class Raft:
     def begin_batch(self) -> None:
         """Until :meth:`end_batch`, send followers without clients only what is needed to commit.
 
-        The quorum that answered first gets entries at once, and the commit index with the next entries.  This only
-        delays messages, which Raft tolerates in any case.
+        The quorum that answered first gets entries at once, but no later commit index: it only stores them, and
+        applies the whole batch afterwards.  This only delays information, which Raft tolerates in any case.
         """
         self.is_batching = True
+        self._batch_commit = self.log.commit
 
     def end_batch(self) -> None:
         """Send everything that was held back."""
@@ -602,14 +613,7 @@ class Raft:
         self._send_append(to, even_empty=True)
 
     def _unsynced_bytes(self, progress: Progress) -> int:
-        low, high = max(progress.match, progress.durable), progress.next - 1
-        counted_low, counted_high, size = progress.counted
-        if self.log.snapshot_index <= counted_low <= low and counted_high <= high:
-            size += self.log.bytes_between(counted_high, high) - self.log.bytes_between(counted_low, low)
-        else:
-            size = self.log.bytes_between(low, high)
-        progress.counted = (low, high, size)
-        return size
+        return self.log.bytes_between(max(progress.match, progress.durable), progress.next - 1)
 
     def _append(self, entries: list[Entry], bounded: bool = True) -> int:
         if self.role is not Role.LEADER:
@@ -698,8 +702,10 @@ class Raft:
             progress.inflight.append(progress.next - 1)
 
     def _send_entries(self, to: str, before: int, entries: tuple[Entry, ...], context: int = 0) -> None:
-        term_before, commit = self.log.term(before), self.log.commit
-        self.progress[to].commit_sent = commit
+        progress, term_before, commit = self.progress[to], self.log.term(before), self.log.commit
+        if self.is_batching and progress.is_idle:
+            commit = max(progress.commit_sent, self._batch_commit)
+        progress.commit_sent = commit
         self._messages.append(
             Message(Kind.APPEND, self.id, to, self.term, before, term_before, commit, entries, context=context)
         )

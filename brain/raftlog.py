@@ -8,6 +8,8 @@ so a peer may apply entries that are not on its own disk yet; it does not acknow
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 #: (term, kind, data); the index is its position in the log
@@ -28,7 +30,11 @@ class RaftLog:
     def __init__(self, snapshot_index: int = 0, snapshot_term: int = 0, entries: list[Entry] | None = None) -> None:
         self.snapshot_index = snapshot_index
         self.snapshot_term = snapshot_term
-        self._entries: list[Entry] = list(entries or ())
+        self._entries: list[Entry] = []
+        #: The running total of the data's size before each entry, and after the last.  With it, a batch is measured
+        #: and cut without a look at its entries.
+        self._offsets = [0]
+        self.append(entries or [])
         self.stable = self.last_index
         self.commit = snapshot_index
         self.applied = snapshot_index
@@ -78,27 +84,20 @@ class RaftLog:
 
     def entries_from(self, index: int, bytes_max: int) -> tuple[Entry, ...]:
         """Entries from ``index`` on: at least one if there is one, then up to a size."""
-        out: list[Entry] = []
-        size = 0
-        for at in range(index - self.snapshot_index - 1, len(self._entries)):
-            entry = self._entries[at]
-            size += len(entry[2])
-            if out and size > bytes_max:
-                break
-            out.append(entry)
-        return tuple(out)
+        return tuple(self._slice(index, self.last_index + 1, bytes_max))
 
     def slice_bounded(self, low: int, high: int, bytes_max: int) -> list[tuple[int, Entry]]:
         """``(index, entry)`` for low <= index < high, cut after ``bytes_max``."""
-        out: list[tuple[int, Entry]] = []
-        size = 0
-        for index in range(low, high):
-            entry = self._entries[index - self.snapshot_index - 1]
-            size += len(entry[2])
-            if out and size > bytes_max:
-                break
-            out.append((index, entry))
-        return out
+        return list(enumerate(self._slice(low, high, bytes_max), low)) if low < high else []
+
+    def _slice(self, low: int, high: int, bytes_max: int) -> list[Entry]:
+        start, stop = low - self.snapshot_index - 1, high - self.snapshot_index - 1
+        if start >= stop:
+            return []
+        limit = self._offsets[start] + bytes_max
+        if self._offsets[stop] > limit:
+            stop = max(bisect_right(self._offsets, limit, start) - 1, start + 1)
+        return self._entries[start:stop]
 
     def configs_from(self, index: int) -> list[tuple[int, bytes]]:
         """(index, data) of the configuration entries from ``index`` on."""
@@ -111,8 +110,8 @@ class RaftLog:
 
     def bytes_between(self, low: int, high: int) -> int:
         """Size of the data of entries low < index <= high."""
-        start = max(low - self.snapshot_index, 0)
-        return sum(len(e[2]) for e in self._entries[start : max(high - self.snapshot_index, 0)])
+        start, stop = max(low - self.snapshot_index, 0), min(high - self.snapshot_index, len(self._entries))
+        return self._offsets[stop] - self._offsets[start] if start < stop else 0
 
     def conflict_hint(self, index: int, term: int) -> int:
         """The highest index at or below ``index`` whose term is at most ``term`` (5.3)."""
@@ -121,8 +120,13 @@ class RaftLog:
             index -= 1
         return index
 
-    def append(self, entries: list[Entry]) -> None:
-        """Add entries at the end (leader)."""
+    def append(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end."""
+        offsets = self._offsets
+        offset = offsets[-1]
+        for entry in entries:
+            offset += len(entry[2])
+            offsets.append(offset)
         self._entries.extend(entries)
 
     def merge(self, before: int, entries: tuple[Entry, ...]) -> int:
@@ -137,7 +141,7 @@ class RaftLog:
                 continue
             if index <= self.last_index:
                 self._truncate(index)
-            self._entries.extend(entries[position:])
+            self.append(entries[position:])
             break
         return before + len(entries)
 
@@ -145,6 +149,7 @@ class RaftLog:
         if index <= self.commit:
             raise AssertionError(f"entry {index} conflicts, but {self.commit} is committed")
         del self._entries[index - self.snapshot_index - 1 :]
+        del self._offsets[index - self.snapshot_index :]
         self.stable = min(self.stable, index - 1)
         self._written = min(self._written, index - 1)
 
@@ -176,6 +181,7 @@ class RaftLog:
         if index > self.applied:
             raise AssertionError(f"cannot compact to {index}: only {self.applied} is applied")
         del self._entries[: index - self.snapshot_index]
+        del self._offsets[: index - self.snapshot_index]
         self.snapshot_index, self.snapshot_term = index, term
 
     def restore(self, index: int, term: int) -> None:
@@ -185,7 +191,7 @@ class RaftLog:
             self.applied = index
             self.compact(index, term)
         else:
-            self._entries = []
+            self._entries, self._offsets = [], [0]
             self.snapshot_index, self.snapshot_term = index, term
             self.stable = self._written = index
             self.commit = self.applied = index

@@ -6,6 +6,8 @@ named tuple, and the garbage collector does not track it.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec import Struct
 
 
@@ -68,3 +70,8 @@ class Outcome(Struct, frozen=True, gc=False):
     node: Node
     prev: Node | None
     index: int
+
+
+def interpreted(changes: tuple[Change, ...]) -> Iterable[Change]:
+    """The changes, from code that is never compiled: only such code passes the interpreter's lock to other threads."""
+    return (change for change in changes)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import zlib
 
 from . import snapshot
-from .codec import decode
+from .codec import decode, decode_own
 from .journal import Opened
 from .raft import Config
 from .raftlog import EntryKind
@@ -30,7 +30,7 @@ def replay(opened: Opened) -> tuple[Store, Config]:
     for _, kind, data in opened.log.entries_from(opened.log.snapshot_index + 1, _ALL):
         if kind == EntryKind.COMMAND:
             stamp = int.from_bytes(data[:STAMP_BYTES], "little")
-            store.apply(stamp, decode(data[STAMP_BYTES:])[2:])
+            store.apply(stamp, decode_own(data[STAMP_BYTES:])[2:])
         elif kind == EntryKind.CONFIG:
             config = Config.load(decode(data))
     return store, config

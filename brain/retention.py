@@ -12,14 +12,21 @@ from typing import Final, NamedTuple
 from . import commands
 from .commands import Command
 from .events import REVISION_BYTES, superseded_bytes
-from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, UNLIMITED, Keyspace
-from .kv import HISTORY_REVISIONS_MAX
+from .keyspace import HISTORY_AGE_MS, HISTORY_REVISIONS, OWN_PREFIX, UNLIMITED, Keyspace, count_between
+from .kv import HISTORY_REVISIONS_MAX, OWN_END
 
 #: A host keeps at least this much history (ms), unless that takes more than so many bytes.
 KEPT_MS = 600_000
 KEPT_BYTES_MAX = 256 * 1024 * 1024
 #: Beyond that age it keeps as many revisions as a new store does.
 KEPT_REVISIONS = HISTORY_REVISIONS
+#: Argosy's own keys from which a fleet is large.
+OWN_KEYS_MIN = 100_000
+#: It keeps revisions that change only such keys for so long (ms), apart from the last so many changes.  An
+#: agent continues its watches at another voter from a revision that is up to 20 s old.
+OWN_KEPT_MS, OWN_KEPT_CHANGES = 30_000, 5_000
+#: Changes that one compaction of those drops: at least, and about at most.
+OWN_DROPPED_MIN, OWN_DROPPED_MAX = 2_000, 20_000
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.
 EXTEND_FROM = 2_000
 #: etcd's intervals of automatic compactions, in seconds: the longest periodic one, and that by revisions.
@@ -103,6 +110,27 @@ def allows_long_txns(store: Keyspace) -> bool:
 def target_by_age(store: Keyspace, now_ms: int) -> int:
     """The revision at which hosts compact what is too old, and beyond the limit of a new store; 0 for none."""
     return _if_new(store, min(store.events.revision_at(now_ms - KEPT_MS), store.revision - KEPT_REVISIONS))
+
+
+def target_of_own(store: Keyspace, now_ms: int) -> int:
+    """The revision at which hosts compact the history of a large fleet; 0 for none.
+
+    Events keep every key and version that they have written, so these could not be packed into sets.  The compaction
+    ends before the first change that a client may watch.  Clients that hold an earlier revision still have to read
+    their keys again, so smaller fleets, which would gain little, keep their history.
+    """
+    if count_between(store.live, OWN_PREFIX, OWN_END) < OWN_KEYS_MIN:
+        return 0
+    most = min(store.events.changes - OWN_KEPT_CHANGES, OWN_DROPPED_MAX)
+    dropped, revision = 0, 0
+    for event in store.events:
+        revision = event.revision
+        if dropped >= most or event.at_ms > now_ms - OWN_KEPT_MS or event.note is not None:
+            break
+        if not all(change.key.startswith(OWN_PREFIX) for change in event.changes):
+            break
+        dropped += len(event.changes)
+    return _if_new(store, revision) if dropped >= OWN_DROPPED_MIN else 0
 
 
 def within_quota(store: Keyspace, quota: int) -> Command | None:

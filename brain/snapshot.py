@@ -18,12 +18,15 @@ from .raft import Config
 from .store import Store
 from .wal import RECORD_BYTES_MAX, DamagedLogError
 
-MAGIC = b"argosy-snapshot-3\n"
+#: What a file begins with: in the plain format, and in the compact one (``brain/image.py``).
+MAGIC, COMPACT_MAGIC = b"argosy-snapshot-3\n", b"argosy-snapshot-4\n"
 _RECORD = struct.Struct("<II")
 #: The length of a sealed file is a multiple of the first number, plus the second.
 _SEAL_BLOCK, _SEAL_SUM = 512, 32
 #: Bytes of one piece on its way to disk or to another peer.
 CHUNK_BYTES = 256 * 1024
+#: Records in such a piece of the compact format: its bytes would hold more keys than can be loaded in one turn.
+CHUNK_RECORDS = 8
 
 
 class Meta(NamedTuple):
@@ -52,7 +55,8 @@ def _record(body: bytes) -> bytes:
 
 def pieces(meta: Meta, image: Image) -> Iterator[bytes]:
     """The file, piece by piece; the state is the image's, however long it takes."""
-    yield MAGIC + _record(encode(["meta", meta.index, meta.term, meta.config.dump()]))
+    magic = COMPACT_MAGIC if image.is_compact else MAGIC
+    yield magic + _record(encode(["meta", meta.index, meta.term, meta.config.dump()]))
     count = 0
     for record in image.records():
         yield _record(record)
@@ -61,9 +65,12 @@ def pieces(meta: Meta, image: Image) -> Iterator[bytes]:
 
 
 def chunks(meta: Meta, image: Image) -> Generator[tuple[bytes, bool]]:
-    """The file in chunks of :data:`CHUNK_BYTES`, each with whether it is the last."""
+    """The file in chunks of at most :data:`CHUNK_BYTES`, each with whether it is the last."""
     waiting = bytearray()
-    for piece in pieces(meta, image):
+    for count, piece in enumerate(pieces(meta, image)):
+        if image.is_compact and waiting and count % CHUNK_RECORDS == 0:
+            yield bytes(waiting), False
+            waiting = bytearray()
         waiting += piece
         while len(waiting) > CHUNK_BYTES:
             yield bytes(memoryview(waiting)[:CHUNK_BYTES]), False
@@ -127,6 +134,7 @@ class Reader:
         self.meta: Meta | None = None
         self._loader = Loader()
         self._ended = False
+        self._is_compact = False
 
     def feed(self, data: bytes) -> None:
         """Read the next piece."""
@@ -134,7 +142,8 @@ class Reader:
         if not self._offset:
             if len(self._rest) < len(MAGIC):
                 return
-            if not self._rest.startswith(MAGIC):
+            self._is_compact = self._rest.startswith(COMPACT_MAGIC)
+            if not self._is_compact and not self._rest.startswith(MAGIC):
                 raise DamagedLogError(self._path, 0, "this is not a snapshot, or one of another version")
             self._skip(len(MAGIC))
         while self._rest:
@@ -170,7 +179,7 @@ class Reader:
                 self._ended = True
             else:
                 self._loader.take(record)
-        except (ValueError, TypeError, LookupError) as error:
+        except (ValueError, TypeError, LookupError, AttributeError) as error:
             raise DamagedLogError(self._path, self._offset, str(error)) from None
         self._count += 1
 
@@ -178,4 +187,6 @@ class Reader:
         """What the file holds, once all of it was fed."""
         if self._rest or not self._ended or self.meta is None:
             raise DamagedLogError(self._path, self._offset, "the snapshot ends early")
-        return self.meta, self._loader.finish()
+        store = self._loader.finish()
+        store.was_compact = self._is_compact
+        return self.meta, store

@@ -29,6 +29,11 @@ _ENTRY: Final = struct.Struct("<BQQB")  # type, index, term, kind
 _STATE: Final = struct.Struct("<BQ")  # type, term; then the vote
 _MARK: Final = struct.Struct("<BQ")  # type, durable offset
 _T_ENTRY, _T_STATE, _T_MARK = 1, 2, 3
+# Looked up once: they are needed for each entry.
+_pack_entry: Final = _ENTRY.pack
+_pack_record: Final = _RECORD.pack
+_crc32: Final = zlib.crc32
+_RECORD_BYTES: Final = _RECORD.size
 
 SECTOR: Final = 512
 #: Size of a segment in bytes; a batch larger than what is left opens the next one.
@@ -79,22 +84,20 @@ def header(sequence: int, first_index: int, fresh: bool = False) -> bytes:
 HEADER_BYTES: Final = len(header(0, 0))
 
 
-def _record(body: bytes, offset: int) -> bytes:
-    return _RECORD.pack(len(body), zlib.crc32(body, offset & 0xFFFFFFFF)) + body
-
-
 def batch(offset: int, durable: int, state: HardState | None, first_index: int, entries: list[Entry]) -> bytes:
     """The bytes of one batch that starts at ``offset`` of its segment."""
     bodies = [_MARK.pack(_T_MARK, durable)]
     if state is not None:
         bodies.append(_STATE.pack(_T_STATE, state.term) + state.vote.encode())
     for position, (term, kind, data) in enumerate(entries):
-        bodies.append(_ENTRY.pack(_T_ENTRY, first_index + position, term, kind) + data)
-    records = []
+        bodies.append(_pack_entry(_T_ENTRY, first_index + position, term, kind) + data)
+    parts: list[bytes] = []
     for body in bodies:
-        records.append(_record(body, offset))
-        offset += len(records[-1])
-    return b"".join(records)
+        length = len(body)
+        parts.append(_pack_record(length, _crc32(body, offset & 0xFFFFFFFF)))
+        parts.append(body)
+        offset += _RECORD_BYTES + length
+    return b"".join(parts)
 
 
 _ZEROS: Final = bytes(64 * 1024)

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from msgspec.structs import replace
 from sortedcontainers import SortedDict, SortedList
 
+from .events import interruptible
 from .keyspace import Change, Event, Keyspace, StoreError, TreeNote, prefix_end
 from .ranges import Ranges, lengths_within
 
@@ -20,6 +22,14 @@ WATCHES_MAX = 100_000
 INDEX_DEPTH = 4
 #: The most recent revisions that are indexed: indexing them holds up all other work.
 INDEXED_REVISIONS = 10_000
+#: Length of a key's head: its first bytes, by which most keys are known not to be watched.
+HEAD_BYTES: Final = 4
+
+
+def _head_of(key: bytes, end: bytes | None) -> bytes | None:
+    """The head that all keys of a watch have; None if they may have several."""
+    head = key[:HEAD_BYTES]
+    return head if end is None or (len(head) == HEAD_BYTES and b"" < end <= prefix_end(head)) else None
 
 
 class WatchHub:
@@ -32,6 +42,7 @@ class WatchHub:
         self._by_key: dict[bytes, dict[int, None]] = {}
         self._watches: dict[int, tuple[bytes, bytes | None]] = {}
         self._starts = SortedList()  # (first key, watch) of all
+        self._heads: dict[bytes | None, int] = {}  # the number of watches with each head
 
     def __len__(self) -> int:
         return len(self._watches)
@@ -42,6 +53,8 @@ class WatchHub:
             raise StoreError("watches_max", f"watches_max: this peer serves {WATCHES_MAX} watches already")
         self._watches[watch] = (key, end)
         self._starts.add((key, watch))
+        head = _head_of(key, end)
+        self._heads[head] = self._heads.get(head, 0) + 1
         if end is None:
             self._by_key.setdefault(key, {})[watch] = None
         elif key and end == prefix_end(key):
@@ -58,6 +71,10 @@ class WatchHub:
             return
         key, end = self._watches.pop(watch)
         self._starts.remove((key, watch))
+        head = _head_of(key, end)
+        self._heads[head] -= 1
+        if not self._heads[head]:
+            del self._heads[head]
         if end is None:
             del self._by_key[key][watch]
             if not self._by_key[key]:
@@ -75,9 +92,9 @@ class WatchHub:
     def match(self, events: Iterable[Event]) -> dict[int, list[Event]]:
         """The events for each watch, with only the changes in its range."""
         out: dict[int, list[Event]] = {}
-        for event in events:
+        for event in events if None in self._heads else self._candidates(events):
             hit: dict[int, list[Change]] = {}
-            for change in event.changes:
+            for change in interruptible(event.changes):
                 for watch in self._by_key.get(change.key, ()):
                     hit.setdefault(watch, []).append(change)
                 for watch in self._on_ranges(change.key):
@@ -89,6 +106,19 @@ class WatchHub:
                 whole = len(changes) == len(event.changes)
                 out.setdefault(watch, []).append(event if whole else replace(event, changes=tuple(changes)))
         return out
+
+    def _candidates(self, events: Iterable[Event]) -> list[Event]:
+        """The events that may concern a watch.  A voter always watches its own keys, and most writes are to others."""
+        found: list[Event] = []
+        for event in events:
+            if event.note is not None and event.note.is_dir:
+                found.append(event)
+                continue
+            for change in interruptible(event.changes):
+                if change.key[:HEAD_BYTES] in self._heads:
+                    found.append(event)
+                    break
+        return found
 
     def _on_ranges(self, key: bytes) -> list[int]:
         found: list[int] = []

@@ -141,6 +141,16 @@ groups:
           description: >-
             Every write waits for a quorum of such syncs: give the log a disk of its own, or a faster one.
 
+      - alert: ArgosyEventLoopHeld
+        expr: argosy_loop_longest_turn_seconds > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The event loop of {{ $labels.instance }} is held for {{ $value | humanizeDuration }} at a time"
+          description: >-
+            All requests to this host wait meanwhile. Search its log for "a turn of the event loop", which names what
+            was running. A turn with little CPU time means that the machine is overloaded, or that a disk stalls.
+
       - alert: ArgosyProposalsFailing
         expr: sum by (cluster, instance) (rate(argosy_raft_proposals_total{outcome="failed"}[5m])) > 0
         for: 2m

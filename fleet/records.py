@@ -455,6 +455,7 @@ class MachineRecord(Record, frozen=True):
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
     cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
     manages_network: bool = False  # its host may change its network, and so take part in the private one
+    reads_compact: bool = False  # its version reads the compact format of snapshots
 
 
 class AliveRecord(Record, frozen=True):

@@ -379,8 +379,11 @@ class Processes(Runner, Protocol):
     boot_id: str
     credentials: Credentials  # secrets of units as files
 
-    def set_lease(self, stop_in: float, kill_in: float) -> None:
-        """The machine's lease: fenced units get SIGTERM and SIGKILL after so many seconds unless it is renewed."""
+    def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
+        """The machine's lease: fenced units get SIGTERM and SIGKILL after so many seconds unless it is renewed.
+
+        ``passed``: how many of these seconds are over already.  Any thread may call.
+        """
 
     def free_port(self) -> int:
         """A TCP port that is not in use."""

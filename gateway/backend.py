@@ -20,16 +20,16 @@ from kernel.address import Address
 
 from .auth.unit_tokens import UnitTokens
 from .auth.users import Access
+from .http.backlog import Backlog
 from .http.budget import Bytes
 from .http.caller import Caller
 from .http.request import Request
 from .large_reads import Gateway, LargeReads
-from .members import Member, number_of, urls_for
+from .members import Member, urls_for
 from .policy import FleetAccess, Policy
 from .settings import ApiSettings
 from .status import CORS
 from .subscriptions import Turns, WatchSubscriptions
-from .v3.encoding import Form, lean
 from .v3.leaderless import LeaderlessStreams
 from .v3.queues import Queues
 
@@ -53,10 +53,12 @@ class Backend:
         secure: bool,
         fleet: FleetAccess | None,
         held: Bytes,
+        backlog: Backlog,
         settings: ApiSettings = ApiSettings(),
     ) -> None:
         """``gateway``: the actor whose timers handlers use; ``fleet``: None if only the store runs."""
         self.settings = settings
+        self.backlog = backlog
         self._loop = loop
         self._has_fleet = fleet is not None
         self._password_threads = ThreadPoolExecutor(PASSWORD_THREADS, "passwords")
@@ -73,7 +75,7 @@ class Backend:
         self.access = Access(self.store, self._run_password_check, time.time, settings.token_s)
         self.unit_tokens = UnitTokens(self.store)
         self.policy = Policy(fleet, self.access, self.unit_tokens)
-        self.turns = Turns(self.after, loop.time)
+        self.turns = Turns(self.after, time.monotonic)  # the loop's clock counts whole milliseconds
         self.subscriptions: WatchSubscriptions = WatchSubscriptions(self)
         self.large_reads = LargeReads(Gateway(self.turns, self.store, loop.time, self.after, held.cut_off))
         self.queues = Queues(self)
@@ -171,13 +173,3 @@ class Backend:
         if raft is not None:
             out["X-Raft-Index"], out["X-Raft-Term"] = str(raft[0]), str(raft[1])
         return out
-
-    def v3_header(self, revision: int | None, form: Form = lean) -> dict[str, Any]:
-        """etcd v3's header of an answer; ``revision``: None for the store's current one."""
-        replica = self.replica()
-        return form(
-            cluster_id=number_of(self.cluster_id),
-            member_id=number_of(replica.machine),
-            revision=replica.store.revision if revision is None else revision,
-            raft_term=replica.raft.term,
-        )

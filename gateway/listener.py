@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from kernel.actor import Actor
@@ -48,7 +49,7 @@ class ListeningActor(Actor):
         self.server = HttpServer(self._receive, STREAMED)
         self.grpc = GrpcServer(self.serve_call, settings)
         self.server.streams_of_http2 = self.grpc
-        self._requests: dict[str, int] = {}  # of HTTP/1.1, by method
+        self._requests: defaultdict[str, int] = defaultdict(int)  # of HTTP/1.1, by method
 
     def on_start(self) -> None:
         """Open the sockets."""
@@ -95,7 +96,7 @@ class ListeningActor(Actor):
             if policy.is_command(request):
                 command_api.answer(self.fleet.control, request)
                 return
-        self._requests[request.method] = self._requests.get(request.method, 0) + 1
+        self._requests[request.method] += 1
         self._answer(request)
 
     def serve_call(self, call: GrpcCall) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
+from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -46,6 +47,7 @@ class MemberError(HttpError):
         self.v3 = V3Error(grpc, text)
 
 
+@lru_cache(maxsize=64)  # the header of each answer has two
 def number_of(ident: str) -> int:
     """A member's or cluster's id as v3 shows it."""
     try:

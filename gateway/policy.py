@@ -164,10 +164,11 @@ def cross_site_refusal(fleet: FleetAccess, request: Request) -> str:
 
     Prometheus calls a host by whatever name its service discovery has, so metrics are served under any name.
     """
-    if request.caller.administrator or is_scrape(request):
-        return ""
-    names = None if request.caller.has_tls else fleet.names
-    return foreign(request.method, request.header("host"), request.header("origin"), names)
+    caller = request.caller
+    refusal = foreign(
+        request.method, request.header("host"), request.header("origin"), None if caller.has_tls else fleet.names
+    )
+    return "" if refusal and (caller.administrator or is_scrape(request)) else refusal
 
 
 def is_command(request: Request) -> bool:

@@ -282,8 +282,7 @@ class Relay(Actor):
         self.forget(relayed)
         if relayed.asker is not None:
             relayed.asker.fail(RelayError("the answer was not fetched in time"))
-        if relayed.request.on_close is not None:
-            relayed.request.on_close()
+        relayed.request.abandon()
 
     def forget(self, relayed: _RelayedConnection) -> None:
         """Release a finished request."""

@@ -52,7 +52,9 @@ class Gateway(ListeningActor):
         super().__init__(loop, addresses, fleet, on_open, admitting(settings, self._dispatch), tls, settings)
         self._status_headers = status.CORS if settings.origins is None else {}
         self._exporter = exporter
-        self.backend = Backend(self, loop, raft_ref, cluster, secure, fleet, self.server.bytes, settings)
+        self.backend = Backend(
+            self, loop, raft_ref, cluster, secure, fleet, self.server.bytes, self.server.backlog, settings
+        )
         self._v2_keys = Keys(self.backend, raft_ref)
         self._v3_json = JsonGateway(self.backend)
         self._fleet_api: fleet_api.FleetApi | None = None
@@ -96,7 +98,7 @@ class Gateway(ListeningActor):
 
     def _dispatch(self, request: Request) -> None:
         path = request.path
-        if path == "/v2/keys" or path.startswith("/v2/keys/"):
+        if path.startswith("/v2/keys/") or path == "/v2/keys":
             self._v2_keys.answer(request)
         elif path in ("/v3", "/v3beta") or (path.startswith("/v3") and "//" in path):
             clean = "/".join(["", *filter(None, path.split("/"))]) if "//" in path else path + "/"

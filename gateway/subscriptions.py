@@ -21,8 +21,8 @@ from kernel.errors import ArgosyError
 
 T = TypeVar("T")
 
-#: Steps of jobs in one turn of the loop, and seconds that they may take.
-STEPS_PER_TURN, TURN_S = 200, 0.005
+#: Steps of jobs in one turn of the loop, and the least and the most seconds that they get.
+STEPS_PER_TURN, TURN_S_MIN, TURN_S = 200, 0.001, 0.005
 #: Bytes of history that are delivered to a reader at a time, and events that are searched for them.
 PIECE_BYTES, EVENTS_SEARCHED_MAX = 1024 * 1024, 500
 #: Bytes of events that wait to be matched with watchers; beyond that, events are read from history.
@@ -43,7 +43,7 @@ class Job(Protocol):
 
 
 class Turns:
-    """Jobs take turns, one step each, for a few milliseconds; then the loop does other work."""
+    """Jobs take turns, one step each, for as long as other work has taken since the last time."""
 
     def __init__(self, after: Callable[[float, Callable[[], None]], object], now: Callable[[], float]) -> None:
         """``after(seconds, action)``: sets a timer; ``now``: monotonic seconds."""
@@ -51,16 +51,18 @@ class Turns:
         self._now = now
         self._jobs: OrderedDict[Job, None] = OrderedDict()
         self._due = False
+        self._since = 0.0  # when other work began
 
     def add(self, job: Job) -> None:
         """Queue a job; one that is queued already keeps its position."""
         self._jobs[job] = None
         if not self._due:
-            self._due = True
+            self._due, self._since = True, self._now()
             self._after(0, self._next)
 
     def _next(self) -> None:
-        until = self._now() + TURN_S
+        now = self._now()
+        until = now + min(max(now - self._since, TURN_S_MIN), TURN_S)
         for _ in range(STEPS_PER_TURN):
             if not self._jobs:
                 break
@@ -69,7 +71,7 @@ class Turns:
                 self._jobs[job] = None
             if self._now() >= until:
                 break
-        self._due = bool(self._jobs)
+        self._due, self._since = bool(self._jobs), self._now()
         if self._due:
             self._after(0, self._next)
 
@@ -101,6 +103,23 @@ class Reader(Protocol):
 
     def lost(self, error: BaseException) -> None:
         """The subscription has ended; with code ``compacted`` if history does not reach back far enough."""
+
+
+class _Nobody:
+    """The reader of a subscription that has ended."""
+
+    def watching(self, revision: int) -> None:
+        """Ignored."""
+
+    def take(self, batch: Batch) -> bool:
+        """Ignored."""
+        return False
+
+    def lost(self, error: BaseException) -> None:
+        """Ignored."""
+
+
+_NOBODY = _Nobody()
 
 
 class EventSource(Protocol):
@@ -350,8 +369,9 @@ class WatchSubscription:
             self._source.subscriptions.wait(self)
 
     def _end_with(self, error: BaseException) -> None:
+        reader = self._reader
         self.close()
-        self._reader.lost(error)
+        reader.lost(error)
 
     def resume(self) -> None:
         """The reader has room again."""
@@ -362,6 +382,7 @@ class WatchSubscription:
     def close(self) -> None:
         """End the subscription."""
         self.closed = True
+        self._reader = _NOBODY  # readers refer to their subscriptions, and old cycles are never collected
         self._source.subscriptions.remove(self)
         self._leave()
 

@@ -24,6 +24,7 @@ from actors.operator.command import Command
 from actors.ports import Ports
 from actors.replica.messages import Status
 from actors.replica.state import PeerSettings
+from actors.stand_in.stand_in import StandIn
 from gateway.http.tls import ClientTls
 from gateway.metrics_server import MetricsServer
 from kernel.dispatch import LoopDispatcher, PoolDispatcher
@@ -32,6 +33,7 @@ from metrics.exporter import Exporter
 from runners.boot import REBOOT
 from runners.machine import descriptors, garbage_collector, priority
 from runners.machine.clock import RealRng
+from runners.machine.turn_meter import TurnMeter
 from runners.storage.sealing import SealedFile
 from transport import tls
 from transport.handshake import AGENT, MACHINE
@@ -53,6 +55,7 @@ from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, transfer_leadership
 from .store_only import StoreOnly, announce_readiness
 from .system_check import SystemCheck
+from .watchdog import Watchdog
 
 logger = logging.getLogger("argosy.host")
 
@@ -64,6 +67,7 @@ class HostProcess:
     net: TcpNet
     actors: HostActors
     _host_ports: HostPorts
+    _watchdog: Watchdog
 
     def __init__(
         self, config: HostConfig, folder: Path, membership: Membership, store_only: StoreOnly | None = None
@@ -117,6 +121,7 @@ class HostProcess:
             await transfer_leadership(self.actors.raft)
         if self._metrics is not None:
             self._metrics.http.close()
+        self._watchdog.close()
         self.actors.system.stop()
         await asyncio.sleep(0.05)
         self._host_ports.close()
@@ -139,7 +144,10 @@ class HostProcess:
         ports = self._ports(rng, keyring)
         if unsealing is not None and keyring_path(self.folder).exists():  # a new host does not wait
             await unsealing
-        self.actors = self._boot(ports, addresses)
+        dispatcher = LoopDispatcher(self._loop)
+        self.actors = self._boot(ports, addresses, dispatcher)
+        stand_in = StandIn(self.actors, self.net.send_now, dispatcher.clock)
+        self._watchdog = Watchdog(stand_in, self.net, TurnMeter(self._loop, dispatcher))
         self.net.on_link(self.actors.router.link_changed)
         self.actors.router.client_of = self.net.client_of
         if self._keeper is not None:
@@ -203,10 +211,10 @@ class HostProcess:
             return self._host_ports.for_store(rng, self.net)
         return self._host_ports.for_actors(rng, self.net, keyring)
 
-    def _boot(self, ports: Ports, addresses: list[tuple[str, int]]) -> HostActors:
+    def _boot(self, ports: Ports, addresses: list[tuple[str, int]], dispatcher: LoopDispatcher) -> HostActors:
         """Start the actors."""
         config, member = self.config, self.membership
-        dispatcher, pool = LoopDispatcher(self._loop), PoolDispatcher(config.name)
+        pool = PoolDispatcher(config.name)
         authority = IdentityFolder(self.folder / "identity") if member.secure else None
         environment = Environment(member.cluster, ports, dispatcher, pool, authority, self.end, config.store_prefix)
         if self._store_only is not None:
@@ -255,7 +263,7 @@ class HostProcess:
         await api.serve(self.actors, self._exporter())
 
     def _exporter(self) -> Exporter:
-        sources = [part.metrics for part in (self._keeper, self._self_check) if part is not None]
+        sources = [part.metrics for part in (self._keeper, self._self_check, self._watchdog) if part is not None]
         certificates = {"client": self._client_tls.files} if self._client_tls is not None else {}
         certificates |= {"peer": self._peer_tls.server} if self._peer_tls is not None else {}
         sources.append(partial(expiry_metrics, certificates))

@@ -66,6 +66,9 @@ class Actor(pykka.Actor):
     reported_as: ClassVar[str] = ""
     #: What a full mailbox does: ``reject`` the new message or ``drop_oldest``.
     mailbox_overflow: ClassVar[str] = "reject"
+    #: Whether :meth:`dismantle` is called on an incarnation that has ended or was replaced.  For actors on the loop
+    #: that are numerous or large: a host never collects old cycles.
+    is_dismantled: ClassVar[bool] = False
     _handlers: ClassVar[dict[type, Callable[[Any, Any], Any]]] = {}
 
     # Both are set before the constructor runs, so that it can use them.
@@ -236,6 +239,10 @@ class Actor(pykka.Actor):
                 inbox.post(lambda: run(arguments))
 
         return callback
+
+    def dismantle(self) -> None:
+        """Drop all attributes, so that the cycles between this actor and its parts are broken."""
+        self.__dict__ = {"actor_inbox": self.actor_inbox, "system": self.system}
 
     def show(self, view: Any) -> None:
         """Let others on this actor's thread read ``view`` through ``ref.view``, until another is shown.

@@ -31,6 +31,11 @@ def encode(value: Any) -> bytes:
     return cbor2.dumps(value)
 
 
+def encode_sharing(value: Any) -> bytes:
+    """As :func:`encode`, but a repeated string is a reference to the first; only :func:`decode_trusted` reads it."""
+    return cbor2.dumps(value, string_referencing=True)
+
+
 def check_plain(value: Any, depth: int) -> None:
     """Raise ``ValueError`` for what :func:`decode` with this ``depth`` would refuse.
 

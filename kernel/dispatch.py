@@ -151,6 +151,7 @@ class LoopDispatcher:
         self._turn = Turn()
         self.clock = time.monotonic
         self.turns = 0
+        self._longest_run_s, self._longest_run_of = 0.0, ""
 
     def adopt_thread(self) -> None:
         """Call once from the thread that runs the loop."""
@@ -179,16 +180,23 @@ class LoopDispatcher:
             for _ in range(RUNS_PER_TURN_MAX):
                 if not ready or turn.now >= end:
                     break
-                mailbox = ready.popleft()
+                mailbox, began = ready.popleft(), turn.now
                 try:
                     mailbox.run(MAILBOX_BUDGET, turn)
                 except Exception:  # a fault of the kernel itself must not end everybody's thread
                     logger.exception("running mailbox %s failed", mailbox.path)
+                if turn.now - began > self._longest_run_s:
+                    self._longest_run_s, self._longest_run_of = turn.now - began, mailbox.path
         finally:  # whatever escapes, the others must get their turn
             self._armed = False
             if ready and not self._armed:
                 self._armed = True
                 self._loop.call_soon(self._drain)
+
+    def take_longest_run(self) -> tuple[float, str]:
+        """The seconds and the path of the longest run of a mailbox since the last call."""
+        seconds, self._longest_run_s = self._longest_run_s, 0.0
+        return seconds, self._longest_run_of
 
     def call_later(self, delay: float, action: Callable[[], None]) -> Cancellable:
         """Call on the loop's thread; from another thread it is handed over first."""

@@ -30,6 +30,7 @@ class ActorClass(Protocol):
     __name__: str
     mailbox_messages_max: int
     mailbox_overflow: str
+    is_dismantled: bool
     _handlers: dict[type, Callable[[Any, Any], Any]]
 
 
@@ -193,7 +194,9 @@ class Inbox:
         return item.reply_to if type(item) is Envelope else None
 
     def bury_all(self) -> None:
-        """The actor has ended: count queued messages as dead letters."""
+        """The actor has ended: count queued messages as dead letters, and drop the actions."""
+        if self.actions:
+            self.actions.clear()
         while True:
             try:
                 self._bury(self.user.popleft(), "dead")
@@ -206,7 +209,7 @@ class Inbox:
             if isinstance(item.message, _ActorStop):
                 asker.set(None)
                 return
-            error: Exception = ActorDeadError(f"{self.ref} stopped before handling the message")
+            error: Exception = ActorDeadError(f"{self.ref or self.path} stopped before handling the message")
             if why == "overflow":
                 error = MailboxFullError(
                     f"mailbox of {self.path or self.ref} was full: {self.room} newer messages came"

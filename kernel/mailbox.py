@@ -25,6 +25,8 @@ logger = logging.getLogger("argosy.actor")
 
 #: Seconds between checks whether the children of a failed actor have ended.
 CHILDREN_S: Final = 0.005
+#: Seconds after which a run soon ends, although its budget of messages is not used up.
+RUN_S_MAX: Final = 0.005
 
 #: Whether a type is one of coroutines; asking the abstract class each time costs more than many handlers.
 _coroutine_types: dict[type, bool] = {}
@@ -125,7 +127,7 @@ class Mailbox(Inbox):
         try:
             if not self.started:
                 self._start()
-            count = self._handle(budget)
+            count = self._handle(budget, begun + RUN_S_MAX)
         finally:
             turn.mailbox = previous
         now = turn.now = self.dispatcher.clock()
@@ -143,11 +145,13 @@ class Mailbox(Inbox):
             if self.actions or (self.user and not self._suspended):
                 self.wake()
 
-    def _handle(self, budget: int) -> int:
+    def _handle(self, budget: int, until: float) -> int:
         """Handle messages until there are no more of them, or something else comes first; how many."""
         queue, take = self.user, self.take
         actor, handlers = self.actor, self.actor_class._handlers
         for count in range(budget):
+            if count & 7 == 2 and self.dispatcher.clock() >= until:  # the clock costs as much as a short handler
+                return count
             try:
                 if self.urgent:
                     if not self._act():
@@ -289,11 +293,14 @@ class Mailbox(Inbox):
         assert self.supervision is not None
         self.suspended = False
         self.broken = False
+        previous = self.actor
         try:
             self.actor = self.supervision.create(self)
         except Exception:
             self._fail(sys.exc_info(), during="constructor")
             return
+        if self.actor_class.is_dismantled:
+            previous.dismantle()
         self._start()
 
     def _discard_life(self) -> None:
@@ -341,6 +348,9 @@ class Mailbox(Inbox):
         watchers, self.watchers = self.watchers, None
         for watcher in watchers or ():
             watcher.push(Terminated(self.path, self.incarnation, reason))
+        if self.actor_class.is_dismantled:
+            self.actor.dismantle()
+            self.actor = self.ref = None  # both refer to this mailbox
         if not was_awake:  # closed outside of :meth:`run`, which would do this otherwise
             self.bury_all()
 

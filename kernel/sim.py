@@ -28,6 +28,8 @@ from .dispatch import Turn
 from .mailbox import Mailbox
 from .ports import Disk, DiskError, Net, Operations
 
+_Done = Callable[[DiskError | None], None]
+
 SECTOR = 512
 
 
@@ -49,6 +51,10 @@ class Faults:
     clock_offset_s_max: float = 0.0
 
 
+def _nothing() -> None:
+    """What a timer that is over would do."""
+
+
 class SimTimer:
     """A pending callback; cancelling is lazy."""
 
@@ -59,8 +65,13 @@ class SimTimer:
         self.cancelled = False
 
     def cancel(self) -> None:
-        """Do not call."""
+        """Do not call, and free what would have been called."""
         self.cancelled = True
+        self.action = _nothing
+
+    def fire(self) -> None:
+        """Call now, unless it was cancelled."""
+        self.action()
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -210,10 +221,13 @@ class World:
             return
         machine = self.machines.get(target)
         if machine is not None and machine.net is not None and machine.alive:
+            sender = self.machines[source].sender if source in self.machines else source
+            if machine.tap is not None:
+                machine.tap(sender, frame)
             if machine.paused:
                 machine.held.append(lambda: self._arrive(source, target, frame))
             else:
-                machine.net.on_frame(self.machines[source].sender if source in self.machines else source, frame)
+                machine.net.on_frame(sender, frame)
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -228,6 +242,8 @@ class SimMachine:
         self.alive = False
         self.paused = False
         self.held: list[Callable[[], None]] = []
+        #: sees each frame as it arrives, also while the machine is paused
+        self.tap: Callable[[str, bytes], None] | None = None
         self.life = 0
         self.disk = SimDisk(self)
         self.net: SimNet | None = None
@@ -261,6 +277,7 @@ class SimMachine:
         self.alive = False
         self.paused = False
         self.held.clear()
+        self.tap = None
         self.host.system.crash()
         if power:
             self.disk.crash()
@@ -312,16 +329,13 @@ class SimMachine:
         incarnation = self.life
 
         def due() -> None:
-            if self.life != incarnation or not self.alive:
+            is_current = self.life == incarnation and self.alive
+            if is_current and self.paused:
+                self.held.append(timer.fire)
                 return
-            if self.paused:
-                self.held.append(fire)
-            else:
+            timer.cancel()  # it forms a cycle with this function
+            if is_current:
                 action()
-
-        def fire() -> None:
-            if not timer.cancelled:
-                due()
 
         timer = self.world.call_later(delay_s / self.rate, due)
         return timer
@@ -421,7 +435,7 @@ class SimDisk(Disk):
         self._machine = machine
         self._files: dict[str, _File] = {}
         self._directory: Changes = []  # unsynced directory changes
-        self._queue: deque[tuple[Operations, Callable[[DiskError | None], None]]] = deque()
+        self._queue: deque[tuple[Operations, _Done]] = deque()
         self._busy = False
 
     def install(self, name: str, data: bytes) -> None:
@@ -466,28 +480,27 @@ class SimDisk(Disk):
         delay = world.random.random() * world.faults.disk_s_max
         if not world.healed and world.random.random() < world.faults.disk_stall:
             delay += world.random.random() * world.faults.disk_stall_s_max
-        # the first writes reach the cache at some moment before the rest is done
-        incarnation = self._machine.life
+        world.call_later(delay / 2, partial(self._begin, operations, done, self._machine.life, delay / 2))
+
+    def _begin(self, operations: Operations, done: _Done, life: int, rest_s: float) -> None:
+        """The first writes reach the cache at some moment before the rest is done."""
+        if self._machine.life != life or not self._machine.alive:
+            return
         rest = next((n for n, op in enumerate(operations) if op[0] not in ("write", "create")), len(operations))
+        for operation in operations[:rest]:
+            self._execute(operation)
+        self._machine.world.call_later(rest_s, partial(self._finish, operations[rest:], done, life))
 
-        def begin() -> None:
-            if self._machine.life == incarnation and self._machine.alive:
-                for operation in operations[:rest]:
-                    self._execute(operation)
-                world.call_later(delay / 2, finish)
-
-        def finish() -> None:
-            if self._machine.life != incarnation or not self._machine.alive:
-                return
-            for operation in operations[rest:]:
-                self._execute(operation)
-            if self._machine.paused:
-                self._machine.held.append(lambda: done(None))
-            else:
-                done(None)
-            self._start()
-
-        world.call_later(delay / 2, begin)
+    def _finish(self, operations: Operations, done: _Done, life: int) -> None:
+        if self._machine.life != life or not self._machine.alive:
+            return
+        for operation in operations:
+            self._execute(operation)
+        if self._machine.paused:
+            self._machine.held.append(partial(done, None))
+        else:
+            done(None)
+        self._start()
 
     def _execute(self, operation: tuple[Any, ...]) -> None:
         verb = operation[0]

@@ -28,6 +28,13 @@ CATALOGUE = {
         Metric("counter", "argosy_actor_dead_letters", "Messages that no actor took.", ("class", "reason")),
         Metric("histogram", "argosy_actor_handling_seconds", "Time to handle a message.", ("class",)),
         Metric("histogram", "argosy_actor_mailbox_seconds", "Time that messages wait in mailboxes.", ("class",)),
+        Metric("gauge", "argosy_loop_longest_turn_seconds", "The longest turn of the event loop in the last minute."),
+        Metric("histogram", "argosy_loop_long_turn_seconds", "Turns of the event loop that took more than 50 ms."),
+        Metric(
+            "counter",
+            "argosy_loop_stand_in_seconds",
+            "Time in which the actors were behind, and a thread kept up heartbeats and leases.",
+        ),
         Metric("gauge", "argosy_raft_term", "Current term of Raft."),
         Metric("gauge", "argosy_raft_is_leader", "1 while this voter leads."),
         Metric("gauge", "argosy_raft_has_leader", "1 while a leader is known."),

@@ -12,6 +12,7 @@ import os
 import signal
 import struct
 import time
+from collections.abc import Callable
 from enum import IntEnum
 
 #: The lease file: when to stop and when to kill, in seconds of :func:`boottime`.
@@ -44,9 +45,13 @@ class LeaseFile:
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = path
 
-    def renew(self, stop_in: float, kill_in: float) -> None:
-        """Set the deadlines, in seconds from now.  The file is overwritten in place, which works on a full disk."""
-        now = boottime()
+    def renew(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
+        """Set the deadlines, in seconds from now less those that have ``passed``.
+
+        That is asked after the clock was read, so a pause of this thread cannot postpone the deadlines.  The file is
+        overwritten in place, which works on a full disk.
+        """
+        now = boottime() - passed()
         handle = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in), 0)

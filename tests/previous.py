@@ -20,6 +20,8 @@ LAST_OF_0_1 = "957ea6accf9893bbedf3725f8be601ef95cdc012"
 FORMAT_0_1 = "77778e60e7ece050c7b283c5dd467f9dc5e295a8"
 #: A build of version 0.2.0 from before its stored records had types: what it left on disks is read, too.
 UNTYPED = "abdd20a91024603fafe6fd4ca586f93ad9ea32d4"
+#: A build of version 0.3.0 whose store has neither sets nor the compact format.
+BEFORE_SETS = "286e3dcafefab5a7b1c22a6814e6dc49219c7940"
 
 
 def unpack_previous(folder: Path, commit: str = PREVIOUS) -> Path:

@@ -38,6 +38,7 @@ ADAPTERS = {
     "kernel/dispatch.py",
     "kernel/future.py",
     "kernel/inbox.py",
+    "kernel/mutex.py",
     "kernel/registry.py",
     "kernel/current.py",
     "kernel/sim.py",

@@ -29,7 +29,8 @@ from .errors import LinkLostError, RemoteError
 from .frames import FRAME_BYTES_MAX
 from .handshake import AGENT, GUEST
 
-_TELL, _ASK, _REPLY = 0, 1, 2
+#: The kinds of frames.
+TELL, ASK, REPLY = 0, 1, 2
 CONTROL, BULK = 0, 1
 _AGENT: Final = AGENT + "-"
 #: Actors that agents may reach: their server, the relay of HTTP requests, the source of releases, and the collector
@@ -37,6 +38,8 @@ _AGENT: Final = AGENT + "-"
 AGENTS_REACH: Final = frozenset({"desk", "relay", "control", "figures"})
 #: Asks of one host that may wait for answers.
 ASKS_MAX = 100_000
+#: Items from which on the size of a list is checked in parts, before it is encoded whole.
+LONG_LIST: Final = 20_000
 #: Seconds that an ask waits by default.
 ASK_S_DEFAULT: Final = 10.0
 
@@ -95,7 +98,8 @@ class Router:
         self._net = net
         self._dispatcher = dispatcher
         self.machine = machine
-        self._numbers = itertools.count(1)
+        # A late answer to the previous host process must not match an ask of this one.
+        self._numbers = itertools.count(first_number(dispatcher.clock()))
         self._asks: dict[int, tuple[Future[Any], str, Any]] = {}
         self.bad_frames = 0
         self.dead_letters = 0
@@ -113,7 +117,7 @@ class Router:
 
     def tell(self, machine: str, lane: int, path: str, message: Any) -> None:
         """Send one message."""
-        self._net.send(machine, lane, encode([_TELL, path, pack(message)]))
+        self._net.send(machine, lane, encode([TELL, path, pack(message)]))
 
     def ask(self, machine: str, lane: int, path: str, message: Any, timeout: float | None) -> Future[Any]:
         """Send a request; the future fails at the deadline or when the link is lost."""
@@ -123,7 +127,7 @@ class Router:
             return future
         seconds = ASK_S_DEFAULT if timeout is None else timeout
         number = next(self._numbers)
-        frame = encode([_ASK, path, pack(message), number, int(seconds * 1000)])
+        frame = encode([ASK, path, pack(message), number, int(seconds * 1000)])
         timer = self._dispatcher.call_later(
             seconds, lambda: self._finish(number, None, AskTimeout(f"no answer from {machine}/{path}"))
         )
@@ -161,11 +165,11 @@ class Router:
             parts = decode(frame)
             if type(parts) is not list or not parts:
                 raise FrameError("a frame is an array")
-            if parts[0] == _REPLY and len(parts) == 4:
+            if parts[0] == REPLY and len(parts) == 4:
                 self._on_reply(sender, *parts[1:])
-            elif parts[0] == _TELL and len(parts) == 3:
+            elif parts[0] == TELL and len(parts) == 3:
                 self._on_tell(sender, parts[1], unpack(parts[2]), is_agent)
-            elif parts[0] == _ASK and len(parts) == 5:
+            elif parts[0] == ASK and len(parts) == 5:
                 self._on_ask(sender, parts[1], unpack(parts[2]), parts[3], parts[4], is_agent)
             else:
                 raise FrameError(f"no frame has the form [{parts[0]!r}, ...] of {len(parts)}")
@@ -217,7 +221,9 @@ class Router:
     def _reply(self, sender: str, number: int, value: Any, error: BaseException | None) -> None:
         if error is None:
             try:
-                answer = encode([_REPLY, number, True, pack(value)])
+                if type(value) is list and len(value) > LONG_LIST:
+                    _check_size(value)
+                answer = encode([REPLY, number, True, pack(value)])
                 if len(answer) > FRAME_BYTES_MAX:
                     raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, this has {len(answer)}")
                 self._net.send(sender, CONTROL, answer)
@@ -228,7 +234,7 @@ class Router:
         self._reply_error(sender, number, code, str(error))
 
     def _reply_error(self, sender: str, number: int, code: str, text: str) -> None:
-        self._net.send(sender, CONTROL, encode([_REPLY, number, False, [0, [code, text]]]))
+        self._net.send(sender, CONTROL, encode([REPLY, number, False, [0, [code, text]]]))
 
     def _on_reply(self, sender: str, number: Any, ok: Any, packed: Any) -> None:
         if type(number) is not int or type(ok) is not bool:
@@ -275,9 +281,23 @@ class FromAgent:
         self.message = message
 
 
+def first_number(now: float) -> int:
+    """Where the numbers of asks begin: the monotonic clock in microseconds, which no earlier process has reached."""
+    return int(now * 1_000_000) + 1
+
+
 def agent_sender(machine: str) -> str:
     """How the net port names an agent as the sender of a frame."""
     return _AGENT + machine
+
+
+def _check_size(items: list[Any]) -> None:
+    """Encoding a million rows only to refuse them would stop all threads for seconds."""
+    size = 0
+    for start in range(0, len(items), 1_000):
+        size += len(encode(items[start : start + 1_000]))
+        if size > FRAME_BYTES_MAX:
+            raise FrameError(f"frame_bytes_max: {FRAME_BYTES_MAX} bytes, these {len(items)} rows have more")
 
 
 def _clients_reach_control(sender: str, path: str) -> bool:

@@ -1,7 +1,8 @@
 """The net port over TCP and TLS: one outgoing link per machine and lane, and links of clients.
 
 A machine sends on links that it opened and receives on links that others opened; a client gets its
-answers on its own link.  Frames of one turn of the event loop leave in one write.
+answers on its own link.  Frames of one turn of the event loop leave in one write.  While the loop is busy, another
+thread can read and write the control links (:meth:`TcpNet.attend`); the loop gets their frames later.
 
 Unauthenticated peers are limited to few links, small frames and little time.  If there are too many,
 the oldest is closed, so they never keep a machine out.
@@ -12,12 +13,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import resource
+import select
 import socket
 import ssl
 import struct
-from collections import OrderedDict
+import threading
+import time
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
 
 from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
@@ -27,8 +30,10 @@ from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
+from .stream import Stream, accept, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
+from .tls_thread import TlsThread
 from .user_tls import describe
 
 logger = logging.getLogger("argosy.transport")
@@ -38,6 +43,8 @@ CONTROL, BULK = 0, 1
 LANES = (CONTROL, BULK)
 #: Bytes that may wait on one link; beyond it frames are dropped and counted.
 SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
+#: Bytes of frames from all links that may wait for a busy loop; beyond it frames are dropped and counted.
+HELD_BYTES_MAX = 64 * 1024 * 1024
 #: Frames that may wait for an agent's first bulk link to a voter.
 EARLY_FRAMES_MAX = 100
 #: Links that others may open to this host, and the share of this process's file descriptors that they may use.
@@ -75,7 +82,7 @@ class Counters:
         return False
 
 
-class _Link(asyncio.Protocol):
+class _Link:
     """One TCP connection, either direction."""
 
     def __init__(self, net: TcpNet, outgoing_to: str | None, lane: int, dialed: str = "") -> None:
@@ -84,31 +91,38 @@ class _Link(asyncio.Protocol):
         self.subject: Subject | None = None  # of a certificate that the user has supplied
         self.outgoing_to = outgoing_to
         self.lane = lane
-        self.transport: Any = None
+        self.stream: Stream | None = None
         self.reader = FrameReader(first_bytes_max=HELLO_BYTES_MAX)
         self.handshake: Handshake | None = None
         self.peer: Hello | None = None
         self.name = ""
+        self.sender = ""  # of its frames, once it is a control link of a machine
+        self.attended_at = 0.0  # when another thread last served it
         self.client = ClientIdentity()
+        self._held: deque[bytes] = deque()  # received, and not delivered yet
+        self._held_bytes = 0  # counted against HELD_BYTES_MAX
+        self._fault = ""  # follows the held frames
         self.waiting: list[bytes] = []
         self.waiting_bytes = 0
         self.deadline: asyncio.TimerHandle | None = None
-        self.frames = 0  # after the hello
+        self.frames = 0  # of a guest, after the hello
         self.closed = False
 
-    def connection_made(self, transport: Any) -> None:
-        self.transport = transport
-        tls = transport.get_extra_info("ssl_object")
+    async def open(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
+        """Take over a socket, and complete the TLS handshake; raises ``OSError``."""
+        stream = Stream(self.net.loop, connection, self.net.lock)
+        await stream.begin(self, tls, self.dialed, self.net.tls_thread)
+        self.stream = stream
+        certificate = stream.session.getpeercert() if stream.session is not None else None
         if self.net.peer_tls is not None:
-            self._check_certificate(self.net.peer_tls, subject_of(tls.getpeercert()))
+            self._check_certificate(self.net.peer_tls, subject_of(certificate))
             return
-        identity = identity_of(tls.getpeercert()) if tls is not None else None
+        identity = identity_of(certificate)
         self.say_hello(identity, guest_only=tls is not None and identity is None)
 
     def _check_certificate(self, tls: PeerTls, subject: Subject | None) -> None:
         if self.outgoing_to is None:  # names may have to be looked up first
             self.subject = subject
-            self.transport.pause_reading()
         elif refusal := tls.refusal_of_server(subject, self.dialed):
             self.net.refuse(self, refusal)
         else:
@@ -118,33 +132,70 @@ class _Link(asyncio.Protocol):
         """Begin the handshake; ``identity``: the peer's name and role in a certificate of the cluster's authority."""
         self.handshake = Handshake(self.net.cluster, identity, may_guest=True)
         self.guest_only = guest_only
-        host, port = (self.transport.get_extra_info("peername") or ("", 0))[:2]
+        assert self.stream is not None
+        try:
+            host, port = self.stream.socket.getpeername()[:2]
+        except OSError:  # reset already, which the first read reports
+            host, port = "", 0
         self.client = ClientIdentity(identity[0] if identity is not None else "", join_host_port(host, port))
         self.deadline = self.net.loop.call_later(HANDSHAKE_S_MAX, self._hello_overdue)
-        self._write(self.net.hello(self.lane).encode())
+        self.stream.write(frame(self.net.hello(self.lane).encode()))
+        self.stream.resume_reading()
 
     def _hello_overdue(self) -> None:
         if self.peer is None:
             self.net.refuse(self, f"no hello within {HANDSHAKE_S_MAX:g} s")
 
-    def data_received(self, data: bytes) -> None:
-        self.net.counters.bytes_received += len(data)
+    def take(self, data: bytes) -> None:
+        """Cut bytes into frames, which wait for :meth:`deliver`."""
+        net = self.net
+        net.counters.bytes_received += len(data)
         try:
-            for payload in self.reader.feed(data):
+            payloads = [] if self._fault else self.reader.feed(data)
+        except FrameError as error:
+            self._fault = str(error)
+            return
+        if net.tap is None or not self.sender:
+            self._held.extend(payloads)
+            return
+        for payload in payloads:
+            net.tap(self.sender, payload)
+            if net.held_bytes > HELD_BYTES_MAX:
+                net.counters.drop("queue_full")
+                continue
+            self._held.append(payload)
+            self._held_bytes += len(payload)
+            net.held_bytes += len(payload)
+
+    def deliver(self) -> None:
+        """Handle the frames that have arrived."""
+        held, stream, net = self._held, self.stream, self.net
+        assert stream is not None
+        try:
+            while held and not stream.is_closed:
+                payload = held.popleft()
                 if self.peer is None:
                     self._greet(payload)
-                else:
+                    continue
+                if self.peer.role == GUEST:
                     self._count()
-                    self.net.counters.frames_received += 1
-                    self.net.received(self, payload)
-                if self.closed:
-                    return
+                net.counters.frames_received += 1
+                net.received(self, payload)
+            if self._fault:
+                raise FrameError(self._fault)
         except FrameError as error:
-            self.net.refuse(self, str(error))
+            net.refuse(self, str(error))
+        if self._held_bytes:
+            self._release()
+
+    def _release(self) -> None:
+        with self.net.lock:
+            self.net.held_bytes -= self._held_bytes
+            self._held_bytes = 0
 
     def _count(self) -> None:
         self.frames += 1
-        if self.frames > GUEST_FRAMES_MAX and self.peer is not None and self.peer.role == GUEST:
+        if self.frames > GUEST_FRAMES_MAX:
             raise FrameError(f"guest_frames_max: a guest sends at most {GUEST_FRAMES_MAX} frames")
 
     def _greet(self, payload: bytes) -> None:
@@ -165,9 +216,9 @@ class _Link(asyncio.Protocol):
 
     def send(self, payload: bytes) -> bool:
         """Queue a frame for the write at the end of this turn."""
-        if self.closed or self.transport is None:
+        if self.closed or self.stream is None:
             return self.net.counters.drop("no_link")
-        queued = self.waiting_bytes + self.transport.get_write_buffer_size()
+        queued = self.waiting_bytes + self.stream.unsent_bytes
         if queued > SEND_QUEUE_BYTES_MAX:
             return self.net.counters.drop("queue_full")
         self._write(payload)
@@ -183,32 +234,45 @@ class _Link(asyncio.Protocol):
 
     def _flush(self) -> None:
         waiting, self.waiting = self.waiting, []
-        if self.closed or not waiting:
+        if self.closed or self.stream is None or not waiting:
             return
         self.net.counters.bytes_sent += self.waiting_bytes
         self.waiting_bytes = 0
-        self.transport.write(b"".join(waiting) if len(waiting) > 1 else waiting[0])
+        self.stream.write(b"".join(waiting) if len(waiting) > 1 else waiting[0])
 
     def round_trips_s(self) -> list[float]:
         """The kernel's smoothed and shortest round trip (``TCP_INFO``); empty if the link is not open."""
-        connection = self.transport.get_extra_info("socket") if self.peer is not None and not self.closed else None
-        if connection is None:  # a TLS transport forgets it before the link is told that it is lost
+        if self.peer is None or self.stream is None:
             return []
         try:
-            answer = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_ROUND_TRIPS.size)
+            answer = self.stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_ROUND_TRIPS.size)
             return [microseconds / 1e6 for microseconds in _TCP_ROUND_TRIPS.unpack(answer)]
         except (OSError, struct.error):  # closed just now, or the kernel's struct is shorter
             return []
 
-    def connection_lost(self, exc: Exception | None) -> None:
+    def connection_lost(self) -> None:
         if not self.closed:
             self.closed = True
-            self.net.lost(self, exc)
+            self._release()
+            self.net.lost(self)
 
     def close(self) -> None:
         """Abort the connection."""
-        if self.transport is not None:
-            self.transport.abort()
+        if self.stream is not None:
+            self.stream.abort()
+
+
+def _sender_of(link: _Link) -> str:
+    """How the net port names the peer of a link, after its hello."""
+    assert link.peer is not None
+    if link.peer.role == AGENT:
+        return agent_sender(link.peer.machine)
+    return link.peer.machine if link.peer.role == MACHINE else link.name
+
+
+def _turn_of(link: _Link) -> tuple[bool, float]:
+    """Voters come first, because their heartbeats cannot wait; then whoever has waited longest."""
+    return link.peer is not None and link.peer.role == AGENT, link.attended_at
 
 
 class _Peer:
@@ -234,14 +298,10 @@ class _Peer:
                 host, port = split_host_port(self.address)
                 link = _Link(self.net, self.machine, self.lane, host)
                 tls = self.net.peer_tls.client.context() if self.net.peer_tls is not None else self.net.client_tls
-                await asyncio.wait_for(
-                    self.net.loop.create_connection(lambda link=link: link, host, port, ssl=tls), HANDSHAKE_S_MAX
-                )
+                async with asyncio.timeout(HANDSHAKE_S_MAX):
+                    await link.open(await connect(self.net.loop, host, port), tls)
             except (TimeoutError, OSError, ssl.SSLError, ValueError) as error:
                 self._log_failure(error)
-                await self._wait_to_retry()
-                continue
-            if self.wanted and link.closed:  # lost before this task went on
                 await self._wait_to_retry()
                 continue
             if self.wanted:
@@ -320,6 +380,12 @@ class TcpNet:
         self.client_tls = client_tls
         self.peer_tls = peer_tls
         self.counters = Counters()
+        self.tls_thread = TlsThread()
+        #: guards the sockets of all links, and is held while ``tap`` runs
+        self.lock = threading.RLock()
+        #: sees each frame of a control link as it is read, on whichever thread: ``tap(sender, frame)``
+        self.tap: Callable[[str, bytes], None] | None = None
+        self.held_bytes = 0
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
         self._inbound: set[_Link] = set()
@@ -395,6 +461,41 @@ class TcpNet:
         link = self._clients.get(client)
         return link.client if link is not None else ClientIdentity()
 
+    # -- for another thread -----------------------------------------------------------
+
+    def send_now(self, machine: str, payload: bytes) -> None:
+        """Write a frame to a machine's control link, ahead of those that wait for the end of the loop's turn."""
+        peer = self._peers.get((machine, CONTROL))
+        link = (peer.link if peer is not None else None) or self._callers.get((machine, CONTROL))
+        stream = link.stream if link is not None and link.sender else None
+        if stream is not None and stream.unsent_bytes <= SEND_QUEUE_BYTES_MAX:
+            stream.write(frame(payload))
+
+    def attend(self, seconds: float) -> None:
+        """Serve the control links for this time, in place of the loop; no longer, however many have frames."""
+        until, poll = time.monotonic() + seconds, select.poll()
+        watched: dict[int, tuple[_Link, Stream]] = {}
+
+        def watch(link: _Link, stream: Stream) -> None:
+            watched[stream.descriptor] = link, stream
+            poll.register(stream.descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
+
+        for link in [*self._callers.copy().values(), *(peer.link for peer in self._peers.copy().values())]:
+            if link is not None and link.sender and link.stream is not None:
+                watch(link, link.stream)
+        while True:
+            ready = [watched[descriptor] for descriptor, _ in poll.poll(max(0.0, until - time.monotonic()) * 1000)]
+            for link, stream in sorted(ready, key=lambda pair: _turn_of(pair[0])):
+                if stream.serve():
+                    watch(link, stream)
+                else:
+                    poll.unregister(stream.descriptor)
+                link.attended_at = time.monotonic()
+                if link.attended_at >= until:
+                    return
+            if not ready:
+                return
+
     # -- serving ------------------------------------------------------------------------
 
     async def serve(self, host: str, port: int) -> None:
@@ -411,8 +512,9 @@ class TcpNet:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
+            await self.tls_thread.take_turn()  # links that were accepted faster would only push each other out
             try:
-                connection, _ = await self.loop.sock_accept(listener)
+                connection = await accept(self.loop, listener)
             except OSError as error:
                 logger.warning("no link can be accepted: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_AGAIN_S)
@@ -427,13 +529,12 @@ class TcpNet:
 
     async def _meet(self, link: _Link, connection: socket.socket) -> None:
         """Accept TLS; the hello has a deadline of its own."""
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             if self.peer_tls is not None:
                 await self._meet_peer(link, connection, self.peer_tls)
                 return
             async with asyncio.timeout(HANDSHAKE_S_MAX):
-                await self.loop.connect_accepted_socket(lambda: link, connection, ssl=self.server_tls)
+                await link.open(connection, self.server_tls)
         except (TimeoutError, OSError):  # ssl.SSLError is one, too
             self._strangers.pop(link, None)
 
@@ -446,7 +547,7 @@ class TcpNet:
             raise
         try:
             async with asyncio.timeout(HANDSHAKE_S_MAX):
-                await self.loop.connect_accepted_socket(lambda: link, connection, ssl=tls.server.context())
+                await link.open(connection, tls.server.context())
                 refusal = await tls.refusal_of_client(link.subject, address)
         except ssl.SSLError as error:
             refusal = f"TLS with {address} failed: {describe(error)}"
@@ -459,7 +560,6 @@ class TcpNet:
             self.refuse(link, refusal)
         elif not link.closed:
             link.say_hello()
-            link.transport.resume_reading()
 
     def hello(self, lane: int) -> Hello:
         """The first message on a link."""
@@ -469,6 +569,8 @@ class TcpNet:
         """A handshake is complete."""
         self.counters.connects += 1
         assert link.peer is not None
+        if link.peer.role in (MACHINE, AGENT) and (link.lane if link.outgoing_to else link.peer.lane) == CONTROL:
+            link.sender = _sender_of(link)
         if link.outgoing_to is not None:
             peer = self._peers.get((link.outgoing_to, link.lane))
             if peer is not None:
@@ -510,9 +612,7 @@ class TcpNet:
 
     def received(self, link: _Link, payload: bytes) -> None:
         """A frame after the handshake."""
-        sender = link.name or link.outgoing_to or ""
-        is_agent = link.peer is not None and link.peer.role == AGENT
-        self._on_frame(agent_sender(sender) if is_agent else sender, payload)
+        self._on_frame(link.sender or _sender_of(link), payload)
 
     def refuse(self, link: _Link, why: str) -> None:
         """Close a link that broke a rule; each reason is logged once."""
@@ -524,7 +624,7 @@ class TcpNet:
             logger.warning("link refused: %s", why)
         link.close()
 
-    def lost(self, link: _Link, error: Exception | None) -> None:
+    def lost(self, link: _Link, error: Exception | None = None) -> None:
         """A connection ended."""
         if link.deadline is not None:
             link.deadline.cancel()
@@ -579,6 +679,7 @@ class TcpNet:
         for link in list(self._inbound):
             link.close()
         self._peers.clear()
+        self.tls_thread.close()
 
 
 __all__ = ["BULK", "CLIENT", "CONTROL", "GUEST", "Counters", "TcpNet"]

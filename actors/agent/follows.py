@@ -10,10 +10,9 @@ from functools import partial
 from typing import Any
 
 from brain.store import Event
-from kernel.actor import Timer
 from kernel.mailbox import Promise
 
-from ..replica.messages import OVERLOADED, ReplicaError, Watch, WatchProgress
+from ..replica.messages import OVERLOADED, ReplicaError, Watch, WatchesProgress
 from ..replica.watches import bytes_of
 from ..store_client import StoreClient
 from .errors import NotAllowed
@@ -29,6 +28,9 @@ FOLLOWS_MAX = 50_000
 EVENTS_MAX, UNUSED_S = 2_000, 60.0
 #: Seconds to wait for the progress of a watch.
 PROGRESS_S = 1.0
+#: Requests whose waits end within so many seconds are answered together, up to so many: those of one agent then share
+#: a write, and its next ones a read.
+TOGETHER_S, TOGETHER_MAX = 0.25, 100
 #: Past events that are read for one request; an agent that lacks more reads its range again.
 BEHIND_MAX = 1_000
 
@@ -44,7 +46,7 @@ class _Follow:
     watch: int = 0  # 0 while it is being created
     events: list[Event] = field(default_factory=list)  # that the agent has not confirmed yet
     asker: Promise | None = None
-    timer: Timer | None = None
+    group: dict[tuple[str, int], _Follow] | None = None  # of the requests whose waits end with its own
 
 
 class Follows:
@@ -53,6 +55,7 @@ class Follows:
     def __init__(self, owner: StoreClient) -> None:
         self._owner = owner
         self._follows: dict[tuple[str, int], _Follow] = {}  # by agent and its number for the watch
+        self._groups: dict[float, dict[tuple[str, int], _Follow]] = {}  # those with room, by the end of their wait
 
     def ask(self, agent: str, message: AgentFollow) -> Promise:
         """The next events of a range."""
@@ -66,17 +69,28 @@ class Follows:
                 raise NotAllowed(f"follows_max: agents follow {FOLLOWS_MAX} ranges here already")
             follow = self._follows[key] = _Follow(agent, (message.key, message.end), message.start, now)
             self._owner.start_task(self._begin(key, follow))
-        self._answer(follow)  # of two requests only the later counts
+        self._answer(key, follow)  # of two requests only the later counts
         follow.used = now
         promise = follow.asker = Promise()
         follow.since = message.start
         follow.events = [event for event in follow.events if event.revision >= message.start]
         if follow.events:
-            self._answer(follow)
+            self._answer(key, follow)
         else:
-            wait = min(max(message.wait_ms, 0) / 1000, WAIT_S_MAX)
-            follow.timer = self._owner.after(wait, partial(self._report_progress, key, follow))
+            self._wait(key, follow, now + min(max(message.wait_ms, 0) / 1000, WAIT_S_MAX))
         return promise
+
+    def _wait(self, key: tuple[str, int], follow: _Follow, until: float) -> None:
+        """Answer at that time, or a moment earlier."""
+        due = until - until % TOGETHER_S
+        if due <= follow.used:
+            due = until
+        group = self._groups.get(due)
+        if group is None or len(group) >= TOGETHER_MAX:
+            group = self._groups[due] = {}
+            self._owner.after(due - follow.used, partial(self._report_progress, due, group))
+        group[key] = follow
+        follow.group = group
 
     async def _begin(self, key: tuple[str, int], follow: _Follow) -> None:
         owner = self._owner
@@ -92,34 +106,37 @@ class Follows:
         else:
             owner.unwatch(follow.watch)
 
-    async def _report_progress(self, key: tuple[str, int], follow: _Follow) -> None:
+    async def _report_progress(self, due: float, group: dict[tuple[str, int], _Follow]) -> None:
         """Answer with an empty event, so that another voter can continue a quiet range from a recent revision."""
-        owner, watch = self._owner, follow.watch
+        self._groups.pop(due, None)
+        if not group:
+            return
+        owner, asked = self._owner, [(key, follow, follow.watch) for key, follow in group.items()]
         try:
-            revision = await owner.ask(owner.raft_ref, WatchProgress(watch), PROGRESS_S)
+            revisions = await owner.ask(owner.raft_ref, WatchesProgress([one[2] for one in asked]), PROGRESS_S)
         except Exception:  # the peer is busy or starting
-            self._answer(follow)
+            for key, follow in list(group.items()):
+                self._answer(key, follow)
             return
         await owner.events_taken()
-        if self._follows.get(key) is not follow:
-            return
-        if revision and revision >= follow.since and not follow.events:
-            follow.events.append(Event(revision, (), None))
-        self._answer(follow)
-        if watch and not revision:  # the peer dropped the watch; the next request begins another
-            self._end(key)
+        for (key, follow, watch), revision in zip(asked, revisions, strict=True):
+            if follow.group is not group:  # it has been answered, or has ended
+                continue
+            if revision and revision >= follow.since and not follow.events:
+                follow.events.append(Event(revision, (), None))
+            self._answer(key, follow)
+            if watch and not revision:  # the peer dropped the watch; the next request begins another
+                self._end(key)
 
     def _add(self, key: tuple[str, int], follow: _Follow, events: list[Event]) -> None:
         follow.events += events
         if follow.events:
-            self._answer(follow)
+            self._answer(key, follow)
         if len(follow.events) > EVENTS_MAX:  # the agent has stopped asking
             self._end(key)
 
-    def _answer(self, follow: _Follow) -> None:
-        if follow.timer is not None:
-            follow.timer.cancel()
-            follow.timer = None
+    def _answer(self, key: tuple[str, int], follow: _Follow) -> None:
+        _leave_group(key, follow)
         asker, follow.asker = follow.asker, None
         if asker is not None:
             asker.reply(_answer_of(follow.agent, follow.events))
@@ -128,8 +145,7 @@ class Follows:
         follow = self._follows.pop(key)
         if follow.watch:
             self._owner.unwatch(follow.watch)
-        if follow.timer is not None:
-            follow.timer.cancel()
+        _leave_group(key, follow)
         if follow.asker is not None:
             asker, follow.asker = follow.asker, None
             asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
@@ -144,6 +160,12 @@ class Follows:
         """The Raft peer has restarted: agents that wait ask again."""
         for key in list(self._follows):
             self._end(key, ReplicaError(OVERLOADED, "the voter's Raft peer has restarted; ask again"))
+
+
+def _leave_group(key: tuple[str, int], follow: _Follow) -> None:
+    if follow.group is not None:
+        del follow.group[key]
+        follow.group = None
 
 
 def _answer_of(agent: str, events: list[Event]) -> list[Any]:

@@ -5,7 +5,8 @@ Thousands of machines renew a lease twice a second; unbatched, each renewal woul
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
 
 from brain.store import Store
 from kernel.mailbox import Promise
@@ -14,12 +15,13 @@ from ..replica.messages import KeepAlive, Query
 from ..store_client import StoreClient
 from . import rights
 
-#: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.
-COLLECT_S = 0.02
+#: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
+#: longer leases of a large fleet allow this share of their TTL.
+COLLECT_S, COLLECT_SHARE = 0.02, 0.01
 
 
 class _Renewal(NamedTuple):
-    """An agent renews a lease; ``answer`` gets its new time in milliseconds, or None if it is not the agent's."""
+    """An agent renews a lease."""
 
     agent: str
     lease: int
@@ -30,18 +32,25 @@ class _Renewal(NamedTuple):
 class Renewals:
     """Collects renewals for a moment, then sends them to the leader in one request."""
 
-    def __init__(self, owner: StoreClient) -> None:
+    def __init__(
+        self, owner: StoreClient, lease_ms: Callable[[], int], alone: Callable[[str, int], Awaitable[Any]]
+    ) -> None:
+        """``lease_ms``: how long the lease of an agent lasts at least.
+
+        ``alone(agent, lease)`` renews or refuses a lease that is not known here as the agent's.
+        """
         self._owner = owner
+        self._lease_ms = lease_ms
+        self._alone = alone
         self._waiting: list[_Renewal] = []
 
-    async def renew(self, agent: str, lease: int, granted: int) -> int | None:
-        """Renew a lease: its TTL in ms, 0 if it has expired, or None if it is not known here as the agent's."""
+    def renew(self, agent: str, lease: int, granted: int) -> Promise:
+        """Renew a lease; the answer is that to :class:`KeepAlive`."""
         renewal = _Renewal(agent, lease, granted, Promise())
         self._waiting.append(renewal)
         if len(self._waiting) == 1:
-            self._owner.after(COLLECT_S, self._send)
-        milliseconds: int | None = await renewal.answer
-        return milliseconds
+            self._owner.after(max(COLLECT_S, COLLECT_SHARE * self._lease_ms() / 1000), self._send)
+        return renewal.answer
 
     async def _send(self) -> None:
         batch, self._waiting = self._waiting, []
@@ -55,7 +64,17 @@ class Renewals:
                 one.answer.fail(error)
             return
         for one, is_own in zip(batch, own, strict=True):
-            one.answer.reply(times.get(str(one.lease), 0) if is_own else None)
+            if is_own:
+                name = str(one.lease)
+                one.answer.reply({name: times.get(name, 0)})
+            else:
+                owner.start_task(self._send_alone(one))
+
+    async def _send_alone(self, one: _Renewal) -> None:
+        try:
+            one.answer.reply(await self._alone(one.agent, one.lease))
+        except Exception as error:
+            one.answer.fail(error)
 
 
 def _is_own(store: Store, one: _Renewal) -> bool:

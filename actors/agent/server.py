@@ -70,7 +70,7 @@ class AgentServer(StoreClient):
         self._known: Any = None
         self._follows = Follows(self)
         self._shared = SharedWrites(self)
-        self._renewals = Renewals(self)
+        self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}
 
@@ -90,19 +90,24 @@ class AgentServer(StoreClient):
         self._follows.end_all()
 
     @handles(FromAgent)
-    async def _from_agent(self, envelope: FromAgent) -> Any:
+    def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
+        """No coroutine: the requests of an idle fleet need none."""
         agent, message = envelope.agent, envelope.message
         kind = type(message).__name__
         serve = _SERVES.get(type(message))
         if serve is None:
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
-        key = AGENTS + agent.encode()
-        if key not in self._known.items:  # it may have joined a moment ago
-            _, found = await self.ask(self.raft_ref, Range(key, linearizable=True), 6.0)
-            if not found:
-                raise UnknownAgent(f"machine {agent} is not an agent of this cluster")
-        return await serve(self, agent, message)
+        if AGENTS + agent.encode() in self._known.items:
+            return serve(self, agent, message)
+        return self._from_newcomer(agent, message)
+
+    async def _from_newcomer(self, agent: str, message: Any) -> Any:
+        """It may have joined a moment ago."""
+        _, found = await self.ask(self.raft_ref, Range(AGENTS + agent.encode(), linearizable=True), 6.0)
+        if not found:
+            raise UnknownAgent(f"machine {agent} is not an agent of this cluster")
+        return await _SERVES[type(message)](self, agent, message)
 
     async def _propose(self, agent: str, message: AgentPropose) -> dict[str, Any]:
         asked = rights.check_command(agent, self._name_of(agent), message.command)
@@ -168,12 +173,13 @@ class AgentServer(StoreClient):
             items = [packed(agent, key, replace(item, value=values[secret]))]
         return [revision, items, more]
 
-    async def _keep_alive(self, agent: str, message: KeepAlive) -> Any:
+    def _keep_alive(self, agent: str, message: KeepAlive) -> Awaitable[Any]:
         if len(message.leases) == 1 and type(lease := message.leases[0]) is int:
-            milliseconds = await self._renewals.renew(agent, lease, self._granted.get(agent, 0))
-            if milliseconds is not None:
-                return {str(lease): milliseconds}
-        return await self._of_leases(agent, message.leases, message)
+            return self._renewals.renew(agent, lease, self._granted.get(agent, 0))
+        return self._of_leases(agent, message.leases, message)
+
+    async def _renew_alone(self, agent: str, lease: int) -> Any:
+        return await self._of_leases(agent, [lease], KeepAlive([lease]))
 
     async def _time_to_live(self, agent: str, message: TimeToLive) -> Any:
         return await self._of_leases(agent, [message.lease], message)

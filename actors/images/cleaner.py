@@ -119,7 +119,7 @@ class ImageCleaner(StoreClient):
         own = {digest for digest, image in known.images.items() if self._machine in image.holders}
         if not own:
             return False
-        unused = known.unused(await stored.usage_of(self, await self._read(stored.image_users)))
+        unused = known.unused(await stored.usage_of(self, self._read))
         unused = {digest: image for digest, image in unused.items() if digest in own}
         expired = copies.expired(unused, known.tags, self._clock.wall(), shortage)[: stored.DELETIONS_MAX]
         if not expired or not (await self.change(commands.txn(*known.deletion(expired))))["succeeded"]:

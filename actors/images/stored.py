@@ -29,6 +29,7 @@ from kernel.turns import Turns
 
 from ..operator.pace import Pace
 from ..replica.messages import ReplicaStatus
+from ..replica.parts import Read, in_parts
 
 #: The maximum number of images that one transaction deletes.
 DELETIONS_MAX = 50
@@ -39,12 +40,13 @@ def _of_unit(value: bytes) -> list[str]:
     return [record.content, record.next.content] if record.next else [record.content]
 
 
-#: The records that keep images in use, each with what reads its unit files.
+#: The records that keep images in use, each with what reads its unit files.  They are read in this order, in which
+#: a file passes from one to the next.
 _USERS: dict[bytes, Callable[[bytes], list[str]]] = {
+    RELEASES: lambda value: Contents.load(value).texts(),
+    VERSIONS: lambda value: [version.content for version in load_versions(value)],
     UNITS: _of_unit,
     PLACES: lambda value: [PlaceRecord.load(value).content],
-    VERSIONS: lambda value: [version.content for version in load_versions(value)],
-    RELEASES: lambda value: Contents.load(value).texts(),
 }
 
 
@@ -104,19 +106,19 @@ class StoredImages:
         return sorted(guards), steps
 
 
-def image_users(store: Store) -> set[tuple[bytes, bytes]]:
-    """The prefixes and values of the records that may name images, for :func:`usage_of`."""
-    found = ((prefix, item.value) for prefix in _USERS for _, item in store.range(prefix, prefix_end(prefix)))
-    return {(prefix, value) for prefix, value in found if b"Image" in value}
+def _with_images(store: Store, low: bytes, high: bytes) -> list[bytes]:
+    return [value for value in store.live.distinct_values(low, high) if b"Image" in value]
 
 
-async def usage_of(turns: Turns, users: Iterable[tuple[bytes, bytes]]) -> Usage:
-    """The images that these records name; they are read in short turns."""
+async def usage_of(turns: Turns, read: Read) -> Usage:
+    """The images that the stored records name; they are read in short turns."""
     usage, pace, seen = Usage(), Pace(turns), set[str]()
-    for prefix, value in users:
-        for text in _USERS[prefix](value):
-            if text not in seen:
-                seen.add(text)
-                usage.add(text)
-                await pace.spend(len(text))
+    for prefix, texts_of in _USERS.items():
+        for value in await in_parts(turns, read, prefix, _with_images):
+            await pace.count()
+            for text in texts_of(value):
+                if text not in seen:
+                    seen.add(text)
+                    usage.add(text)
+                    await pace.spend(len(text))
     return usage

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import islice
 from typing import ClassVar
 
 from brain import commands
@@ -13,10 +15,12 @@ from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
 from fleet.records import UNITS, key_of, name_in
 from kernel.actor import Ref
 
+from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..operator.pace import Pace
 from ..ports import Ports
+from ..replica.window import scan_items
 
 #: Seconds before a failed write is repeated.
 RETRY_S = 0.5
@@ -46,6 +50,7 @@ class RouteKeeper(LeaderActor):
         self._by_unit: dict[str, list[Claim]] = {}
         self._by_route: dict[str, set[Claim]] = {}
         self._created: dict[str, int] = {}  # the revision that created each unit with a claim
+        self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
         self._units: set[str] = set()  # that have changed
         self._routes: set[str] = set()  # whose records may be wrong
         self._is_stale = True  # everything must be compared
@@ -77,6 +82,9 @@ class RouteKeeper(LeaderActor):
                 break
             if self._is_stale:
                 self._note_all()
+            elif self._unread is not None:
+                self._search(self._unread)
+                await self.sleep(0.0)
             elif self._units:
                 await pace.spend(self._read(self._units.pop()))
             elif self._routes:
@@ -86,9 +94,16 @@ class RouteKeeper(LeaderActor):
         self._is_working = False
 
     def _note_all(self) -> None:
-        self._is_stale, mark = False, MARK.encode()
-        self._units = {*self._by_unit, *(name_in(UNITS, k) for k, i in self.items(UNITS).items() if mark in i.value)}
+        self._is_stale, self._unread = False, scan_items(self.items(UNITS))
+        self._units = set(self._by_unit)
         self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
+
+    def _search(self, unread: Iterator[tuple[bytes, Item]]) -> None:
+        """Look for claims in the next units."""
+        some, mark = list(islice(unread, TURN_KEYS)), MARK.encode()
+        self._units.update(name_in(UNITS, key) for key, item in some if mark in item.value)
+        if len(some) < TURN_KEYS:
+            self._unread = None
 
     def _read(self, unit: str) -> int:
         """Bring the claims of a unit up to date; returns the bytes of its record."""

@@ -97,6 +97,8 @@ class Pass:
         self.refused: list[str] = []
         #: units that were placed after the loss of a machine, and how many seconds ago that was lost
         self.recovering: dict[str, float] = {}
+        #: placed units that the next pass need not check, unless something else changes first
+        self.final: set[str] = set()
         self.placed = 0
         self.moved = Counter[Reason]()  # units that left machines, by reason
 

@@ -72,8 +72,8 @@ class FileCollector(LeaderActor):
 
 
 def _records_with_versions(store: Store) -> list[bytes]:
-    values = (item.value for prefix in _WITH_TEXTS for _, item in store.range(prefix, prefix_end(prefix)))
-    return [value for value in values if _FILE_MARK in value or _SECRET_MARK in value]
+    values = (value for prefix in _WITH_TEXTS for value in store.live.distinct_values(prefix, prefix_end(prefix)))
+    return sorted(value for value in values if _FILE_MARK in value or _SECRET_MARK in value)
 
 
 def _mention(offer: bytes) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
+from sys import intern
 
 from brain.store import Item
 from fleet.records import (
@@ -60,7 +61,7 @@ class Setbacks:
     """The losses and failures among the stored moves; each record is read once."""
 
     def __init__(self, moves: Mapping[bytes, Item]) -> None:
-        self._items: dict[bytes, Item] = {}
+        self._lost: dict[str, tuple[tuple[str, float], ...]] = {}  # by unit: the machines that it lost, and when
         self._losses = Counter[tuple[str, float]]()  # the number of moves, by machine and time
         self._failures: dict[str, list[Move]] = {}  # by unit
         for key, item in moves.items():
@@ -68,20 +69,18 @@ class Setbacks:
 
     def update(self, key: bytes, item: Item | None) -> None:
         """Update the moves of a unit; None: they were deleted."""
-        unit = name_in(MOVES, key)
+        unit, moves = name_in(MOVES, key), moves_of(item)
         self._failures.pop(unit, None)
-        for move in moves_of(self._items.pop(key, None)):
-            if move.why == LOST:
-                self._losses[move.source, move.time] -= 1
-                if not self._losses[move.source, move.time]:
-                    del self._losses[move.source, move.time]
-        if item is not None:
-            self._items[key] = item
-        for move in moves_of(item):
-            if move.why == LOST:
-                self._losses[move.source, move.time] += 1
-            elif move.why.startswith(FAILED_THERE):
-                self._failures.setdefault(unit, []).append(move)
+        for loss in self._lost.pop(unit, ()):
+            self._losses[loss] -= 1
+            if not self._losses[loss]:
+                del self._losses[loss]
+        if lost := tuple([(intern(move.source), move.time) for move in moves if move.why == LOST]):
+            self._lost[unit] = lost
+            for loss in lost:
+                self._losses[loss] += 1
+        if failures := [move for move in moves if move.why.startswith(FAILED_THERE)]:
+            self._failures[unit] = failures
 
     def flapping(self, now: float) -> set[str]:
         """Machines that were lost repeatedly in the last minutes."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from msgspec.structs import replace
 
 from brain import commands
@@ -59,12 +61,14 @@ def drain(turn: Pass) -> None:
 
 def must_stay(view: View, unit: str, machine: str) -> str:
     """Why a unit cannot leave a machine yet; empty if it can."""
-    spec = view.specs[unit]
+    spec = view.specs.get(unit)
     assert spec is not None
-    if view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
-        down = [other for other in view.kin(unit) if other != unit and not view.is_well(other)]
-        if len(down) >= spec.max_unavailable and spec.name.template:
-            return f"MaxUnavailable={spec.max_unavailable}: {', '.join(down[:3])} must run first"
+    if spec.name.template and view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
+        down = view.unavailable(spec.name.template)
+        if down is None:
+            return f"MaxUnavailable={spec.max_unavailable}: the other instances are being checked"
+        if len(down) >= spec.max_unavailable:
+            return f"MaxUnavailable={spec.max_unavailable}: {', '.join(islice(down, 3))} must run first"
     view.unassume(unit, machine)
     target, refusals = placement.choose(spec, view.placements)
     view.assume(unit, target if target and target != machine else machine)

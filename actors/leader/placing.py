@@ -47,7 +47,7 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
     ``stuck``: the number of units that earlier passes could not place.
     """
     view = turn.view
-    series = placement.Series(view.placements)
+    series, is_replacing = placement.Series(view.placements), False
     for unit, spec in view.wanted(turn.units).items():
         if spec.is_global:
             continue
@@ -80,6 +80,11 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             turn.recovering[unit] = turn.losses.age(places[0])
         view.keep_data(unit, target)
         _replace(turn, unit, spec, target)
+        is_replacing = is_replacing or bool(spec.replaces)
+        if not spec.volumes:
+            turn.final.add(unit)
+    if is_replacing:  # a unit that was placed in this pass leaves only in the next
+        turn.final.clear()
 
 
 def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) -> str:

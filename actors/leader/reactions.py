@@ -80,7 +80,7 @@ def finish_jobs(turn: Pass) -> None:
     """Store the completion of a oneshot, so that it does not run again; RemoveAfter= destroys it."""
     view = turn.view
     for unit in sorted(view.watched.intersection(turn.units)):
-        spec, wanted = view.specs[unit], view.units[unit]
+        spec, wanted = view.specs.get(unit), view.units[unit]
         if spec is None or not spec.is_job or wanted.desired is not Desired.LAUNCHED:
             continue
         end = view.job_end(unit)

@@ -10,12 +10,13 @@ from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Phase
 
 from . import sidecars
+from .stored_units import dumped
 from .view import View
 
 
 def phase_of(view: View, unit: str, near: str = "") -> Phase:
     """The phase of a unit; of a global one, its phase on the machine ``near``, if it is placed there."""
-    wanted, spec = view.units[unit], view.specs[unit]
+    wanted, spec = view.units[unit], view.specs.get(unit)
     if wanted.desired is Desired.LAUNCHED and view.job_end(unit) is not None:  # even if its machine is lost
         return Phase.UP if spec is not None and spec.remain_after_exit else Phase.DONE
     machines, states = view.placed.get(unit, set()), view.states(unit)
@@ -29,7 +30,7 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
 
 def place_value(view: View, unit: str, machine: str, item: Item | None = None) -> bytes:
     """The value of a unit's placement on a machine; ``item`` is the stored one."""
-    wanted, spec = view.units[unit].on(machine), view.specs[unit]
+    wanted, spec = view.units[unit].on(machine), view.specs.get(unit)
     hold, end = None, view.job_end(unit)
     is_skipped = end is not None and not end.machine
     if unit in view.involved and not is_skipped:
@@ -45,7 +46,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
-    return PlaceRecord(
+    record = PlaceRecord(
         wanted.content,
         wanted.hash,
         wanted.desired is Desired.LAUNCHED and hold is None and not is_skipped,
@@ -53,7 +54,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         "keep" if keeps_running else None,
         hold.reason if hold is not None else None,
         hold.blocked if hold is not None else None,
-    ).dump()
+    )
+    return dumped(record)
 
 
 def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:

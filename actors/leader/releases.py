@@ -30,7 +30,6 @@ from fleet.records import (
     StateRecord,
     key_of,
     name_in,
-    names_in,
 )
 from transport.router import Router
 
@@ -38,9 +37,9 @@ from ..operator.commands.versions import StoredVersions
 from ..ports import Ports
 from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
-from .leader_actor import LeaderActor, NotWritten, Transaction
+from .indexed import IndexedActor
+from .leader_actor import NotWritten, Transaction
 from .scheduler import Unplaced
-from .stored_units import StoredUnits
 
 logger = logging.getLogger("argosy.releases")
 
@@ -54,7 +53,7 @@ _WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
 _contents = lru_cache(16)(Contents.load)
 
 
-class Releases(LeaderActor):
+class Releases(IndexedActor):
     """Advances the deployments of all applications, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (APPS,)
@@ -68,41 +67,26 @@ class Releases(LeaderActor):
 
     def on_lead(self) -> None:
         """Forget what another term has observed."""
+        super().on_lead()
         self._busy: dict[str, AppRecord] = {}  # the applications that have a deployment
         self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
-        self._stored: StoredUnits | None = None
-        self._by_unit: dict[bytes, dict[str, dict[str, Item]]] = {}  # states and placements, by unit and machine
 
     def on_mirror_ready(self) -> None:
-        """Index the records again."""
+        """Find the applications that have a deployment."""
         records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
         self._busy = {name: record for name, record in records.items() if record.deployment is not None}
-        self._stored, self._by_unit = None, {}
         self._arm()
 
-    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Keep the indexes up to date, and poll soon."""
+    def on_indexed(self, key: bytes, item: Item | None) -> None:
+        """Note which applications have a deployment, and poll soon."""
         if key.startswith(APPS):
             name, record = name_in(APPS, key), AppRecord.load(item.value) if item is not None else None
             self._busy.pop(name, None)
             if record is not None and record.deployment is not None:
                 self._busy[name] = record
-        elif key.startswith(UNITS) and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
-            self._stored = None
-        for prefix in self._by_unit:
-            if key.startswith(prefix):
-                self._index(prefix, key, item)
         self._arm()
-
-    def _index(self, prefix: bytes, key: bytes, item: Item | None) -> None:
-        machine, unit = names_in(prefix, key)
-        of_unit = self._by_unit[prefix].setdefault(unit, {})
-        if item is not None:
-            of_unit[machine] = item
-        elif of_unit.pop(machine, None) is not None and not of_unit:
-            del self._by_unit[prefix][unit]
 
     def _arm(self) -> None:
         if not self._armed:
@@ -131,7 +115,6 @@ class Releases(LeaderActor):
         self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
         self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
         if not self._busy:
-            self._stored, self._by_unit = None, {}
             return
         if not self._is_ticking:
             self.start_task(self._tick())
@@ -148,22 +131,15 @@ class Releases(LeaderActor):
                 self._arm()
 
     def _units(self) -> UnitStates:
-        if self._stored is None:
-            self._stored = StoredUnits(self.items(UNITS))
-        for prefix in (STATES, PLACES):
-            if prefix not in self._by_unit:
-                self._by_unit[prefix] = {}
-                for key, item in self.items(prefix).items():
-                    self._index(prefix, key, item)
         return UnitStates(
-            self._stored,
+            self.stored,
             self.items,
             lambda unit: self._records(StateRecord, STATES, unit),
             lambda unit: self._records(PlaceRecord, PLACES, unit),
         )
 
     def _records(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
-        return {machine: kind.load(item.value) for machine, item in self._by_unit[prefix].get(unit, {}).items()}
+        return {machine: kind.load(item.value) for machine, item in self.items_of(prefix, unit).items()}
 
     # -- one application ---------------------------------------------------------------------------
 
@@ -196,11 +172,11 @@ class Releases(LeaderActor):
 
     def _is_stopping(self, name: str) -> bool:
         """Whether a unit with the application's prefix is still on a machine that it has to leave."""
-        states, places, stored = self._by_unit[STATES], self._by_unit[PLACES], self.items(UNITS)
+        prefix = f"{name}-"
         return any(
-            key_of(UNITS, unit) not in stored or not machines.keys() <= places.get(unit, {}).keys()
-            for unit, machines in states.items()
-            if unit.startswith(f"{name}-")
+            unit not in self.stored or not {*self.machines_of(STATES, unit)} <= {*self.machines_of(PLACES, unit)}
+            for unit in self.units_with(STATES)
+            if unit.startswith(prefix)
         )
 
     def _judged(self, name: str, seen: dict[str, Seen], is_stopping: bool) -> dict[str, Seen]:
@@ -237,7 +213,7 @@ class Releases(LeaderActor):
                 continue
             if part.is_job and part.units and newest.restores:
                 continue  # it does not run
-            homes = {unit: list(self._by_unit[PLACES].get(unit, ())) for unit in seen[part_name].runs}
+            homes = {unit: self.machines_of(PLACES, unit) for unit in seen[part_name].runs}
             if not any(homes.values()) and (machine := record.deployment.fetch_on.get(part_name)):
                 homes = {part.units[0] if part.units else part_name.replace("@.", "@1."): [machine]}
             for unit, machines in homes.items():

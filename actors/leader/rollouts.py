@@ -8,7 +8,7 @@ leader continues.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container, Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, ClassVar
 
@@ -42,7 +42,6 @@ from fleet.records import (
     key_of,
     load_versions,
     name_in,
-    names_in,
 )
 from fleet.troubles.units import RESULTS
 from fleet.unitfile import names
@@ -52,7 +51,8 @@ from transport.router import Router
 from ..ports import Ports
 from . import restarts
 from .fetches import Fetch, Fetches
-from .leader_actor import LeaderActor, NotWritten, Transaction
+from .indexed import IndexedActor
+from .leader_actor import NotWritten, Transaction
 from .scheduler import Unplaced
 from .stored_units import StoredUnits, new_record, skip
 
@@ -66,7 +66,7 @@ CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
 _restart_record = lru_cache(64)(RestartRecord.load)
 
 
-class Rollouts(LeaderActor):
+class Rollouts(IndexedActor):
     """Advances the stored rollouts, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, RESTARTS, UNITS, VERSIONS, ALIVE)
@@ -87,13 +87,14 @@ class Rollouts(LeaderActor):
 
     def on_lead(self) -> None:
         """Forget which machines have pulled their images."""
+        super().on_lead()
         self._fetches = {}
 
     def on_mirror_ready(self) -> None:
         """Check whether a rollout is in progress."""
         self._arm()
 
-    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
+    def on_indexed(self, key: bytes, item: Item | None) -> None:
         """Poll soon if a rollout is in progress, or if a unit was destroyed."""
         if self._is_busy() or (item is None and key.startswith(UNITS)):
             self._arm()
@@ -189,10 +190,10 @@ class Rollouts(LeaderActor):
                 return [commands.modified_at(key, item.mod)], [commands.delete(key)]
         if not (active := self._restarts()):
             return None
-        stored, states, updated = StoredUnits(units), self._states(), self._under_way()
+        stored, updated = self.stored, self._under_way()
 
         def state_of(unit: str) -> Target:
-            return self._instance(unit, stored[unit].record, states)
+            return self._instance(unit, stored[unit].record)
 
         now = self._ports.clock.wall()
         steps = (
@@ -204,19 +205,17 @@ class Rollouts(LeaderActor):
 
     def _advance(self, name: str, record: RolloutRecord) -> Transaction | None:
         """The next step of a rollout; None while there is nothing to write."""
-        stored = StoredUnits(self.items(UNITS))
-        states = self._states()
+        stored = self.stored
         if record.jobs and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING):
-            return self._pass_gate(name, record, stored, states)
+            return self._pass_gate(name, record, stored)
         if record.kind is RolloutKind.GLOBAL:
-            machines = [machine for machine, unit in self._places() if unit == name]
-            own = _decoded(states.get(name, {}))
+            machines, own = self.machines_of(PLACES, name), self._states(name)
             targets = {m: target_of(stored[name].record.on(m), own, m) for m in machines}
         else:
             units = stored.instances(name) if record.kind is RolloutKind.TEMPLATE else [name]
-            targets = {unit: self._instance(unit, stored[unit].record, states) for unit in units}
+            targets = {unit: self._instance(unit, stored[unit].record) for unit in units}
         surge = [unit for unit in surge_names(name, record) if unit in stored]
-        beside = {unit: self._instance(unit, stored[unit].record, states) for unit in surge}
+        beside = {unit: self._instance(unit, stored[unit].record) for unit in surge}
         is_fetching = record.fetch and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING)
         contents = self._contents(stored, name)
         images = self._images(name, record, targets, contents[record.new]) if is_fetching else {}
@@ -235,14 +234,12 @@ class Rollouts(LeaderActor):
             logger.info("rollout of %s: %s: %s", name, step.record.phase, step.record.reason)
         return [commands.modified_at(key, item.mod), *guards], [commands.put(key, value), *edits]
 
-    def _pass_gate(
-        self, name: str, record: RolloutRecord, stored: StoredUnits, states: dict[str, dict[str, Item]]
-    ) -> Transaction | None:
+    def _pass_gate(self, name: str, record: RolloutRecord, stored: StoredUnits) -> Transaction | None:
         """The next step of a rollout that waits for jobs."""
         jobs, rollouts = {}, self.items(ROLLOUTS)
         for unit in stored.launched(list(record.jobs)):
             last = rollouts.get(key_of(ROLLOUTS, unit)) or rollouts.get(key_of(ROLLOUTS, names.parse(unit).template))
-            state = self._instance(unit, stored[unit].record, states)
+            state = self._instance(unit, stored[unit].record)
             jobs[unit] = gates.Job(state, RolloutRecord.load(last.value) if last is not None else None)
         after, key = gates.step(record, jobs, self._ports.clock.wall()), key_of(ROLLOUTS, name)
         if after == record:
@@ -255,26 +252,19 @@ class Rollouts(LeaderActor):
             steps[u] for u in some
         ]
 
-    def _instance(self, unit: str, wanted: UnitRecord, states: dict[str, dict[str, Item]]) -> Target:
+    def _instance(self, unit: str, wanted: UnitRecord) -> Target:
         """The state of a unit that runs on one machine."""
         end = self.items(DONE).get(key_of(DONE, unit))
         if end is not None and (done := JobEnd.load(end.value)).run_id == wanted.run_id:
             return Target(wanted.hash, True, since=done.at)
-        if wanted.desired is Desired.LAUNCHED and unit not in states and unit in self._unplaced:
+        states = self._states(unit)
+        if wanted.desired is Desired.LAUNCHED and not states and unit in self._unplaced:
             return Target(wanted.hash, False, reason=f"no machine can take it: {self._unplaced[unit]}", unplaced=True)
-        return target_of(wanted, _decoded(states.get(unit, {})))
+        return target_of(wanted, states)
 
-    def _states(self) -> dict[str, dict[str, Item]]:
-        """The stored states by unit and machine."""
-        found: dict[str, dict[str, Item]] = {}
-        for key, item in self.items(STATES).items():
-            machine, unit = names_in(STATES, key)
-            found.setdefault(unit, {})[machine] = item
-        return found
-
-    def _places(self) -> list[tuple[str, str]]:
-        """(machine, unit) of each placement."""
-        return [names_in(PLACES, key) for key in self.items(PLACES)]
+    def _states(self, unit: str) -> dict[str, StateRecord]:
+        """The states of a unit by machine."""
+        return {machine: StateRecord.load(item.value) for machine, item in self.items_of(STATES, unit).items()}
 
     def _contents(self, stored: StoredUnits, name: str) -> dict[str, str]:
         """The stored versions of a unit's file, by hash."""
@@ -287,17 +277,15 @@ class Rollouts(LeaderActor):
 
     # -- images --------------------------------------------------------------------------------
 
-    def _images(self, name: str, record: RolloutRecord, targets: Container[str], content: str) -> dict[str, str | None]:
+    def _images(self, name: str, record: RolloutRecord, targets: Iterable[str], content: str) -> dict[str, str | None]:
         """Ask the targets' machines to pull the new image.  The result is ``images`` of :func:`rollout.step`."""
         found: dict[str, str | None] = {}
         is_global = record.kind is RolloutKind.GLOBAL
         fetches = self._fetches.setdefault(name, Fetches(self, self._machine, self._router, self._arm))
-        for machine, unit in self._places():
-            target = machine if is_global else unit
-            if (is_global and unit != name) or target not in targets:
-                continue
-            if key_of(ALIVE, machine) in self.items(ALIVE):  # else it will run somewhere else
-                found[target] = fetches.outcome(Fetch(machine, unit, record.new), content)
+        for unit in [name] if is_global else targets:
+            for machine in self.machines_of(PLACES, unit):
+                if key_of(ALIVE, machine) in self.items(ALIVE):  # else it will run somewhere else
+                    found[machine if is_global else unit] = fetches.outcome(Fetch(machine, unit, record.new), content)
         return found
 
     # -- what a step changes -----------------------------------------------------------------------
@@ -336,10 +324,6 @@ class Rollouts(LeaderActor):
             versions = [replace(v, verdict=verdict) if v.hash == record.new else v for v in self._versions(name)]
             edits.append(commands.put(key_of(VERSIONS, name), dump_list(versions)))
         return guards, edits
-
-
-def _decoded(states: Mapping[str, Item]) -> dict[str, StateRecord]:
-    return {machine: StateRecord.load(item.value) for machine, item in states.items()}
 
 
 def target_of(wanted: UnitRecord, states: Mapping[str, StateRecord], machine: str = "") -> Target:

@@ -1,6 +1,6 @@
 """The scheduler: decides which machine each unit runs on.
 
-Every host has one, and only the one on the Raft leader's host acts.  It compares the units that
+Every voter has one, which keeps its view up to date; only the one on the Raft leader acts.  It compares the units that
 are wanted with the machines, placements and states that are stored, and writes placements until they
 agree.  A pass starts from what is stored, not from events, so a lost event does no harm.  It examines
 only units that have changed and those that wait: its cost does not grow with the fleet.
@@ -13,7 +13,7 @@ unit has ended; the state of a lost machine ends with its lease.
 from __future__ import annotations
 
 import logging
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
@@ -34,14 +34,11 @@ from fleet.records import (
     VOLUME_OPERATIONS,
     VOLUMES,
     StateRecord,
-    UnitRecord,
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
 from fleet.version import KEEPS_VOLUMES, older_voters
-from kernel.actor import handles
+from kernel.actor import Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
@@ -54,7 +51,7 @@ from .leaving import drain, drop_unwanted, leave_failed, rebalance
 from .losses import Losses
 from .placing import keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
-from .view import View
+from .view import View, spec_of
 
 logger = logging.getLogger("argosy.scheduler")
 
@@ -72,8 +69,10 @@ RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 PASS_UNITS_MAX = 500
 #: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
 UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
-#: Keys that a new leader reads at a time: all of a large fleet would take longer than the election timeout.
-READ_KEYS_MAX = 5_000
+#: Units of the last changes that every voter remembers: the previous leader may not have acted on these.
+RECENT_MAX = 20_000
+#: Keys that are read into a new view in one turn.
+READ_KEYS_MAX = 200
 #: The budget of a pass for retrying unplaced units, as units times machines, and bounds on the number of units.
 RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
 
@@ -102,16 +101,19 @@ class Scheduler(LeaderActor):
         VOLUMES,
         VOLUME_OPERATIONS,
     )
+    STANDS_BY: ClassVar[bool] = True
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
-        self._armed = False
+        self._next: Timer | None = None  # the next pass; it is kept while that pass asks for silent machines
         self._view: View | None = None
-        self._is_view_new = False  # no pass has used it
-        self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # by unit: the hash of its file, and the parsed file
+        self._is_reading = False  # the view is not complete yet
+        self._is_view_new = False  # no pass of this term has used it
         self._losses = Losses()
         self._due = Backlog()
+        self._recent: deque[str] = deque(maxlen=RECENT_MAX)
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
+        self._final: set[str] = set()  # those that need no check, unless something else changes first
         self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
         self._waiting: set[str] = set()  # units to examine again after a delay
         self._is_pending = False  # another pass is due after a delay
@@ -119,7 +121,7 @@ class Scheduler(LeaderActor):
         self._room_changed = False  # units that found no machine may find one
         self._first_retried = 0
         self._is_draining = False  # a machine is drained: any state may matter
-        self._involved: set[str] = set()  # units whose states matter to the next decision
+        self._involved: set[str] = set()  # units whose states matter to the next decision, beside the view's watched
         self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
         self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
         self._refused: set[str] = set()  # units that every machine refuses, and that have been logged
@@ -158,18 +160,30 @@ class Scheduler(LeaderActor):
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
-        self._view, self._due, self._waiting = None, Backlog(), set()
+        self._due, self._waiting, self._just_placed = Backlog(), set(), set()
+        self._final, self._refused, self._upheld = set(), set(), {}
+        self._unconfirmed.clear()
+        self._is_view_new = True
 
-    def on_mirror_ready(self) -> None:
-        """Rebuild the view, and examine all units."""
-        self._view = None
+    def on_current(self) -> None:
+        """Continue the work of the previous leader."""
         self._arm()
 
+    def on_mirror_ready(self) -> None:
+        """Build the view once all mirrors are complete."""
+        self._view = None
+        if self.is_mirrored:
+            view = self._view = View(self.items, spec_of, self._ports.clock.wall(), True)
+            self._is_view_new = True
+            self.start_task(self._read_view(view))
+
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Examine the units that a change affects."""
+        """Keep the view up to date; the leader examines the units that a change affects."""
         touched = self._view.update(key) if self._view is not None else set()
-        if touched is None:
-            self._view = None
+        self._recent.extend(touched)
+        if not self.active:
+            self._arm()
+            return
         if key.startswith(STATES):
             self._on_state(names_in(STATES, key)[1], item)
             return
@@ -177,18 +191,31 @@ class Scheduler(LeaderActor):
             self._machines_changed = self._room_changed = True
         elif key.startswith(VOLUME_OPERATIONS) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
-        if item is not None and key.startswith(PLACES):
-            self._just_placed.update(touched or ())
-            if before is None:
-                self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
+        is_own = self._is_own(key, item, touched)
+        if self._final and not is_own and not (before is None and key.startswith(UNITS)):
+            self._final = set()
+        is_placed = item is not None and key.startswith(PLACES)
+        if is_placed and before is None:
+            self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
+        if is_placed or is_own:
+            self._just_placed.update(touched)
         else:
-            self._due.add(touched or ())
+            self._due.add(touched)
         self._arm()
+
+    def _is_own(self, key: bytes, item: Item | None, units: set[str]) -> bool:
+        """Whether a change is a part of a final placement of the last pass."""
+        if self._view is None or not units <= self._final:
+            return False
+        if item is None:
+            return key.startswith(PLACES) and names_in(PLACES, key)[0] not in self._view.alive
+        return key.startswith((PLACES, MOVES))
 
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
         self._unconfirmed.pop(unit, None)
-        if item is None or self._is_draining or unit in self._involved:
+        is_watched = self._view is not None and unit in self._view.watched
+        if item is None or self._is_draining or is_watched or unit in self._involved:
             self._room_changed = self._room_changed or item is None
             self._due.add([unit])
             self._arm()
@@ -198,19 +225,29 @@ class Scheduler(LeaderActor):
                 self.recovery_seconds.observe(self.now() - self._recovering.pop(unit))
 
     def _retry(self) -> None:
-        if self.active and (self.unplaced or self._is_pending or self._waiting or not self._pictures):
+        if self.active and (self.unplaced or self._is_pending or self._waiting):
             self._room_changed = True
             self._arm()
 
     def _arm(self) -> None:
-        if not self._armed:
-            self._armed = True
-            self.after(DEBOUNCE_S, self._pass)
+        if self._next is None:
+            self._next = self.after(DEBOUNCE_S, self._pass)
+
+    def _hurry(self) -> None:
+        """Begin the next pass at once: there is no need to collect changes."""
+        if self._next is not None:
+            self._next.cancel()
+        self._next = self.after(0, self._pass)
 
     # -- one pass ------------------------------------------------------------------------
 
     async def _pass(self) -> None:
         """Decide and write; soon after a loss, only once it is known which other machines are silent."""
+        if not self.active:
+            self._next = None
+            if self._view is not None:
+                self._view.begin(self._ports.clock.wall())
+            return
         silent: set[int] = set()
         was_ready = self._is_ready()
         if was_ready:
@@ -219,23 +256,27 @@ class Scheduler(LeaderActor):
                 try:
                     silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
                 except Exception:  # the Raft peer is restarting, or is no longer the leader
-                    self._armed = False
+                    self._next = None
                     self._arm()
                     return
-        self._armed = False
+        self._next = None
         if was_ready and self._is_ready() and not self._is_ahead():
             await self._write(self._decide(silent))
-        elif self.may_decide:
+        elif self._is_ready():
             self._arm()
 
     def _is_ready(self) -> bool:
-        """Whether decisions can be made now; otherwise it builds more of the view, if it can."""
-        if not self.may_decide:
-            return False
-        if self._view is None:
-            is_large = len(self.items(UNITS)) + len(self.items(PLACES)) > READ_KEYS_MAX
-            self._view, self._is_view_new = View(self.items, self._spec, self._ports.clock.wall(), is_large), True
-        return self._view.read_more(READ_KEYS_MAX)
+        """Whether decisions can be made now."""
+        return self.may_decide and self._view is not None and not self._is_reading
+
+    async def _read_view(self, view: View) -> None:
+        """Complete a view in short turns."""
+        self._is_reading = True
+        while self._view is view and not view.read_more(READ_KEYS_MAX):
+            await self.sleep(0)
+        if self._view is view:
+            self._is_reading = False
+            self._arm()
 
     def _is_ahead(self) -> bool:
         """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
@@ -268,18 +309,16 @@ class Scheduler(LeaderActor):
 
     def _current_view(self) -> View:
         """The view of what is stored now."""
-        now = self._ports.clock.wall()
-        assert self._view is not None
+        view = self._view
+        assert view is not None
+        view.begin(self._ports.clock.wall())
         if self._is_view_new:
             self._is_view_new = False
-            units = self._view.units
-            gone = {u for u in chain(self._view.placed, self._view.remembered(), self._specs) if u not in units}
-            self._due = Backlog(idle=units)
-            self._due.add(sorted(gone.union(*self._view.missing.values())))
+            self._due.set_idle(chain(dict.fromkeys(reversed(self._recent)), view.all_names()))
+            self._due.add(sorted(view.outdated.union(*view.missing.values())))
             self.unplaced = {}
             self._machines_changed = self._room_changed = True
-        self._view.begin(now)
-        return self._view
+        return view
 
     def _next_units(self, view: View) -> list[str]:
         """The units to examine: those that are due, and those with rules about others."""
@@ -290,30 +329,20 @@ class Scheduler(LeaderActor):
         units = self._due.take(PASS_UNITS_MAX, view.importance)
         for unit in units:
             if unit not in view.units:
-                self._specs.pop(unit, None)
-        placed, self._just_placed = self._just_placed, set()
+                self._recovering.pop(unit, None)
+                self._upheld.pop(unit, None)
+        placed, self._just_placed = self._just_placed - self._final, set()
         return sorted(view.involved.union(units, placed, view.followers))
 
     def _unplaced_again(self, view: View) -> list[str]:
         """Units to try again that found no machine: the most important ones, and some of the others in turn."""
-        again = [unit for unit in view.wanted(self.unplaced) if unit not in self._due]
+        again = [unit for unit in view.ranked(self.unplaced) if unit not in self._due]
         most = min(max(RETRY_COMPARISONS // max(1, len(view.alive)), RETRY_MIN), RETRY_MAX)
         if len(again) <= most:
             return again
         first = self._first_retried % len(again)
         self._first_retried += most // 2
         return again[: most // 2] + (again[first:] + again[:first])[: most // 2]
-
-    def _spec(self, unit: str, wanted: UnitRecord) -> UnitSpec | None:
-        """The parsed file of a unit; None for one that this version cannot read."""
-        known = self._specs.get(unit)
-        if known is None or known[0] != wanted.hash:
-            try:
-                spec: UnitSpec | None = parser.load_shared(unit, wanted.content)
-            except ValueError:
-                spec = None
-            known = self._specs[unit] = wanted.hash, spec
-        return known[1]
 
     def _store_data(self, turn: Pass) -> None:
         """Store where volumes are, once no earlier version can lead: it would move their units regardless."""
@@ -327,10 +356,14 @@ class Scheduler(LeaderActor):
 
     def _keep_results(self, turn: Pass) -> None:
         """Keep what later passes and the metrics need."""
+        self._final = turn.final
         self._waiting |= turn.waiting
         self._is_pending = turn.is_pending
+        if turn.view.is_checking:
+            self._room_changed = True
+            self._arm()
         self._is_draining = bool(turn.view.draining)
-        self._involved = turn.view.involved | turn.view.watched
+        self._involved = turn.view.involved
         self.placements += turn.placed
         self.reschedules += turn.moved
         for unit, seconds in turn.recovering.items():
@@ -355,6 +388,7 @@ class Scheduler(LeaderActor):
             except NotWritten as error:
                 logger.info("placements were not written: %s", error)
                 pause = WRITE_RETRY_S
+            self._final = set()
             self._due.add(turn.units)
             self._machines_changed = self._room_changed = True
             if pause:
@@ -362,5 +396,7 @@ class Scheduler(LeaderActor):
             else:
                 self._arm()
             return
-        if rounds or self._due:
+        if rounds and self._due.has_queued:
+            self._hurry()
+        elif rounds or self._due:
             self._arm()

@@ -12,12 +12,12 @@ from .view import View
 def of(view: View, main: str, machine: str) -> list[str]:
     """The sidecars of a unit on a machine."""
     units = view.followers.intersection(view.by_machine.get(machine, ()))
-    return [unit for unit in units if (spec := view.specs[unit]) is not None and withdrawal.is_sidecar(spec, main)]
+    return [unit for unit in units if (spec := view.specs.get(unit)) is not None and withdrawal.is_sidecar(spec, main)]
 
 
 def must_wait(view: View, unit: str, machine: str) -> bool:
     """Whether a unit is the sidecar of one whose withdrawal is due or in progress."""
-    spec = view.specs[unit]
+    spec = view.specs.get(unit)
     return spec is not None and any(
         _is_withdrawing(view, main, machine) or is_about_to_withdraw(view, main, machine)
         for main in spec.machine_of
@@ -27,7 +27,7 @@ def must_wait(view: View, unit: str, machine: str) -> bool:
 
 def is_about_to_withdraw(view: View, unit: str, machine: str) -> bool:
     """Whether a unit that is to stop or restart is still in the traffic."""
-    spec, state, wanted = view.specs[unit], view.states(unit).get(machine), view.units[unit].on(machine)
+    spec, state, wanted = view.specs.get(unit), view.states(unit).get(machine), view.units[unit].on(machine)
     if spec is None or state is None or state.active not in ("active", "reloading"):
         return False
     ends = wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.run_id

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,17 +14,21 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.keyspace import SHARED_MAX
 from brain.store import Item
-from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, key_of, name_in
+from fleet.records import DONE, UNITS, Desired, JobEnd, PlaceRecord, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
 from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
+from ..replica.window import Window, scan, scan_items
+
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
+#: The number of records whose stored form is kept.
+DUMPED_MAX = 16
 
 
 @lru_cache(SHARED_MAX)
@@ -38,6 +43,19 @@ def _may_relate(value: bytes) -> bool:
     return _RELATED.search(value) is not None
 
 
+@lru_cache(SHARED_MAX)
+def _has_alias(value: bytes) -> bool:
+    """Whether the file in a record may have an alias."""
+    return b"Alias=" in value
+
+
+def template_of(unit: str) -> str:
+    """The template of a stored instance, whose name is valid: parsing it takes five times as long."""
+    prefix, at, rest = unit.partition("@")
+    dot = rest.rfind(".")
+    return f"{prefix}@{rest[dot:]}" if at and dot else ""
+
+
 def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
     """The record of a new unit, or of a new instance of ``template``.
 
@@ -45,6 +63,18 @@ def new_record(content: str, template: UnitRecord | None = None) -> UnitRecord:
     """
     default = "keep" if template is None else template.on_partition
     return UnitRecord(content, parser.content_hash(content), Desired.INACTIVE, on_partition=default)
+
+
+@lru_cache(DUMPED_MAX)
+def _of_instance(template: UnitRecord, desired: Desired, again: bool) -> bytes:
+    """The stored form of a new instance's record; the instances of one command share it."""
+    return replace(new_record(template.content, template), desired=desired, run=int(again)).dump()
+
+
+@lru_cache(DUMPED_MAX)
+def dumped(record: UnitRecord | PlaceRecord) -> bytes:
+    """The stored form of a record, which instances that change alike share."""
+    return record.dump()
 
 
 def skip(unit: str, record: UnitRecord, now: float) -> Operation:
@@ -60,70 +90,102 @@ class StoredUnit(NamedTuple):
 
 
 class StoredUnits(Mapping[str, StoredUnit]):
-    """The stored units, decoded on demand."""
+    """The stored units, decoded on demand.  Whoever changes ``items`` calls :meth:`update`."""
 
     def __init__(self, items: Mapping[bytes, Item]) -> None:
-        self._items = {name_in(UNITS, key): item for key, item in items.items()}
+        self._items = items
+        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(items)  # not yet in the next three sets
+        self._timers: set[str] = set()
+        self._aliased: set[str] = set()  # units whose files may have aliases
+        self._related: set[str] = set()  # units whose files may name others
         self._aliases: dict[str, str] | None = None
-        self._related: set[str] | None = None  # units whose files may name others
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # of those, each with the text that it came from
         self._relations: tuple[dict[str, UnitSpec], set[str]] | None = None  # those that do, and the units they name
         self._instances: Members | None = None  # by template
 
+    def read_more(self, keys: int | None = None) -> bool:
+        """Index so many more units, by default all; returns whether all are.  Otherwise the first use reads them."""
+        if self._unread is not None:
+            some = list(islice(self._unread, keys))
+            for key, item in some:
+                if key.endswith(b".timer") or _may_relate(item.value) or _has_alias(item.value):
+                    self._index(name_in(UNITS, key), self._items.get(key))  # it may have changed since
+            if keys is None or len(some) < keys:
+                self._unread = None
+        return self._unread is None
+
+    def _index(self, unit: str, item: Item | None) -> None:
+        is_timer = unit.endswith(".timer")
+        (self._timers.add if item is not None and is_timer else self._timers.discard)(unit)
+        (self._related.add if item is not None and _may_relate(item.value) else self._related.discard)(unit)
+        is_aliased = item is not None and not is_timer and _has_alias(item.value)
+        (self._aliased.add if is_aliased else self._aliased.discard)(unit)
+
     def update(self, unit: str, item: Item | None) -> bool:
-        """Apply a unit's new record, or its removal (None); False if aliases may have changed: reread all units."""
-        before = self._items.get(unit)
-        if item is not None:
-            self._items[unit] = item
-        elif before is not None:
-            del self._items[unit]
+        """Note a unit's new record, or its removal (None); False if names in other files may mean other units now."""
+        was_related, was_aliased = unit in self._related, unit in self._aliased
+        self._index(unit, item)
         if item is None:
             self._specs.pop(unit, None)
-        if any(one is not None and _may_relate(one.value) for one in (before, item)):
+        if was_related or unit in self._related:
             self._relations = None
         if self._instances is not None and "@" in unit:
             keep(self._instances, names.parse(unit).template, unit, item is not None)
-        if self._related is not None:
-            self._related.discard(unit)
-            if item is not None and _may_relate(item.value):
-                self._related.add(unit)
-        had_alias = before is not None and b"Alias=" in before.value
-        return not had_alias and (item is None or b"Alias=" not in item.value)
+        known = self._aliases
+        if known is None:
+            return True  # nothing has been derived from them
+        if was_aliased or unit in self._aliased:
+            self._aliases = None
+            if self.aliases == known:
+                return True
+        elif not known or (unit not in known and names.parse(unit).template not in known):
+            return True  # it does not hide an alias
+        self._specs, self._relations = {}, None
+        return False
+
+    def _item(self, unit: str) -> Item | None:
+        return self._items.get(UNITS + unit.encode())
 
     def __getitem__(self, unit: str) -> StoredUnit:
-        item = self._items[unit]
+        item = self._items[UNITS + unit.encode()]
         return StoredUnit(unit_record(item.value), item.mod)
 
     def __contains__(self, unit: object) -> bool:
-        return unit in self._items
+        return isinstance(unit, str) and UNITS + unit.encode() in self._items
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._items)
+        return (name_in(UNITS, key) for key in self._items)
 
     def __len__(self) -> int:
         return len(self._items)
 
     @property
+    def timers(self) -> set[str]:
+        """The names of the timers; callers must not change the result."""
+        self.read_more()
+        return self._timers
+
+    @property
     def aliases(self) -> dict[str, str]:
         """The units that have aliases ([Install] Alias=), by alias."""
         if self._aliases is None:
+            self.read_more()
             self._aliases = {}
-            for unit, item in self._items.items():
-                if b"Alias=" in item.value and not unit.endswith(".timer"):
-                    try:
-                        spec = parser.load_shared(unit, self[unit].record.content)
-                    except ValueError:
-                        continue
-                    self._aliases.update(dict.fromkeys(spec.aliases, unit))
+            for unit in sorted(self._aliased):
+                try:
+                    spec = parser.load_shared(unit, self[unit].record.content)
+                except ValueError:
+                    continue
+                self._aliases.update(dict.fromkeys(spec.aliases, unit))
         return self._aliases
 
     def canonical(self, unit: str) -> str:
         """The name of the unit with this alias; also of an instance whose template has one."""
-        if unit in self._items or not self.aliases:
+        if not self.aliases or unit in self:
             return unit
         parsed = names.parse(unit)
         own = self.aliases.get(unit, "")
-        if not own and parsed.template in self.aliases and parsed.template not in self._items:
+        if not own and parsed.template in self.aliases and parsed.template not in self:
             template = names.parse(self.aliases[parsed.template])
             own = f"{template.prefix}@{parsed.instance}{template.suffix}"
         return own or unit
@@ -137,17 +199,17 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def source(self, unit: str) -> str:
         """The unit itself, or the template of an instance; empty if neither is stored."""
-        if unit in self._items:
+        if unit in self:
             return unit
         template = names.parse(unit).template
-        return template if template in self._items else ""
+        return template if template and template in self else ""
 
     def spec(self, unit: str) -> UnitSpec | None:
         """The parsed file of a service, or of an instance that its template could make; None if it cannot be read."""
         source = self.source(unit)
         if not source or not unit.endswith(".service"):
             return None
-        value = self._items[source].value
+        value = self._items[key_of(UNITS, source)].value
         content = unit_record(value).content
         if self._is_parsed(unit, content):
             return self._specs[unit][1]
@@ -157,22 +219,17 @@ class StoredUnits(Mapping[str, StoredUnit]):
             spec = None
         if _may_relate(value):
             if len(self._specs) > len(self._items) + UNSTORED_SPECS_MAX:
-                self._specs = {name: known for name, known in self._specs.items() if name in self._items}
+                self._specs = {name: known for name, known in self._specs.items() if name in self}
             self._specs[unit] = content, spec
         return spec
 
     def _is_parsed(self, unit: str, content: str) -> bool:
         return unit in self._specs and self._specs[unit][0] == content
 
-    def adopt_specs(self, other: StoredUnits) -> None:
-        """Take over what another snapshot of the units has parsed, as far as it holds here."""
-        if self.aliases == other.aliases:
-            self._specs = dict(other._specs)
-
     def size(self, unit: str) -> int:
         """The bytes of a unit's record, or of its template's; 0 if neither is stored."""
         source = self.source(unit)
-        return len(self._items[source].value) if source else 0
+        return len(self._items[key_of(UNITS, source)].value) if source else 0
 
     def unparsed(self, units: list[str]) -> list[str]:
         """The units whose files must still be parsed to tell what a command about these units does to others."""
@@ -182,9 +239,13 @@ class StoredUnits(Mapping[str, StoredUnit]):
         return [unit for unit in services if not self._is_parsed(unit, self[self.source(unit)].record.content)]
 
     def _maybe_related(self) -> set[str]:
-        if self._related is None:
-            self._related = {unit for unit, item in self._items.items() if _may_relate(item.value)}
+        self.read_more()
         return self._related
+
+    def may_relate(self, unit: str) -> bool:
+        """Whether the file of a unit, or of its template, may name other units; it is not parsed."""
+        maybe = self._maybe_related()
+        return bool(maybe) and self.source(unit) in maybe
 
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
@@ -209,21 +270,28 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def all_instances(self, template: str) -> list[str]:
         """The stored instances of a template."""
+        if isinstance(self._items, Window):
+            return list(self.scan_instances(template))
         if self._instances is None:
             self._instances = {}
-            for unit in self._items:
-                prefix, at, rest = unit.partition("@")  # stored names are valid; parsing them takes five times as long
-                if at and (dot := rest.rfind(".")):
-                    keep(self._instances, f"{prefix}@{rest[dot:]}", unit, True)
+            for unit in self:
+                if of := template_of(unit):
+                    keep(self._instances, of, unit, True)
         return sorted(self._instances.get(template, ()))
+
+    def scan_instances(self, template: str) -> Iterator[str]:
+        """The same for a caller that reads them over several turns."""
+        for key in scan(self._items, key_of(UNITS, template.partition("@")[0] + "@")):
+            if template_of(unit := name_in(UNITS, key)) == template:
+                yield unit
 
     def created(self, unit: str) -> int:
         """The revision that created a unit."""
-        return self._items[unit].create
+        return self._items[key_of(UNITS, unit)].create
 
     def guard(self, unit: str) -> Compare:
         """The condition that a unit has not changed since it was read."""
-        item = self._items.get(unit)
+        item = self._item(unit)
         return commands.modified_at(key_of(UNITS, unit), item.mod if item is not None else 0)
 
     def change(self, unit: str, desired: str, again: bool) -> Operation | None:
@@ -232,16 +300,16 @@ class StoredUnits(Mapping[str, StoredUnit]):
         Raises ``KeyError`` if neither the unit nor its template is stored.
         """
         stored = self[unit].record if unit in self else None
-        record = stored
-        if record is None:
-            template = self[self.source(unit)].record
+        if stored is None:
+            source = self.source(unit)
+            template = self[source].record
             if unit.endswith(".timer"):
                 parser.load_timer(unit, template.content)
-            elif self.spec(unit) is None:
+            elif parser.of_instances(source, template.content) is None and self.spec(unit) is None:
                 parser.load(unit, template.content)  # raises the problems
-            record = new_record(template.content, template)
-        changed = replace(record, desired=Desired(desired), run=record.run + again)
-        return commands.put(key_of(UNITS, unit), changed.dump()) if changed != stored else None
+            return commands.put(key_of(UNITS, unit), _of_instance(template, Desired(desired), again))
+        changed = replace(stored, desired=Desired(desired), run=stored.run + again)
+        return commands.put(key_of(UNITS, unit), dumped(changed)) if changed != stored else None
 
     def launched(self, units: list[str]) -> list[str]:
         """Those of these units whose desired state is launched."""

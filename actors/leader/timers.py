@@ -22,9 +22,9 @@ from kernel._aliases import keep_old_names
 from kernel.actor import Timer
 
 from ..ports import Ports
-from ..unit_keys import UnitKeys
-from .leader_actor import LeaderActor, NotWritten
-from .stored_units import StoredUnits, start
+from .indexed import IndexedActor
+from .leader_actor import NotWritten
+from .stored_units import start
 
 logger = logging.getLogger("argosy.timers")
 
@@ -34,42 +34,35 @@ POLL_S_MAX = 30.0
 RETRY_S = 0.5
 
 
-class Timers(LeaderActor):
+class Timers(IndexedActor):
     """Starts the service of each timer that elapses, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (UNITS, TIMERS)
+    STANDS_BY: ClassVar[bool] = True
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
-        self._specs: dict[tuple[str, str], TimerSpec | None] = {}
+        self._specs: dict[str, tuple[str, TimerSpec | None]] = {}  # by timer: the hash of its file, and that parsed
         self._next: Timer | None = None
-        self._names: set[str] = set()  # of timers that are stored
         self._targets: set[str] = set()  # units that started timers start
-        self._state_keys = UnitKeys()
         self.fired = 0
 
     def on_mirror_ready(self) -> None:
         """A timer may be due."""
-        self._names, self._state_keys = set(), UnitKeys()
-        timers = [key for key in self.items(UNITS) if key.endswith(b".timer")]
-        for key in [*timers, *self.items(STATES)]:
-            self._note(key, True)
         self._arm(0.0)
 
-    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """A timer may be due, if the change concerns one."""
-        unit = self._note(key, item is not None)
-        if unit in self._targets or unit.endswith(".timer"):
-            self._arm(0.0)
+    def on_current(self) -> None:
+        """A timer may be due."""
+        self._arm(0.0)
 
-    def _note(self, key: bytes, is_there: bool) -> str:
-        """Index a key; returns its unit."""
-        unit = key.rpartition(b"/")[2].decode()
-        if key.startswith(STATES):
-            (self._state_keys.add if is_there else self._state_keys.remove)(unit, key)
-        elif key.startswith(UNITS) and unit.endswith(".timer"):
-            (self._names.add if is_there else self._names.discard)(unit)
-        return unit
+    def on_indexed(self, key: bytes, item: Item | None) -> None:
+        """A timer may be due, if the change concerns one."""
+        if key.endswith(b".timer"):
+            if item is None and key.startswith(UNITS):
+                self._specs.pop(name_in(UNITS, key), None)
+            self._arm(0.0)
+        elif self.active and self._targets and key.rpartition(b"/")[2].decode() in self._targets:
+            self._arm(0.0)
 
     def _arm(self, seconds: float) -> None:
         if self._next is not None:
@@ -79,8 +72,8 @@ class Timers(LeaderActor):
     async def _poll(self) -> None:
         """Act on the first timer that is due, if any; then wait for the next."""
         self._next = None
-        if self.active and self._pictures:
-            self.follow(STATES, bool(self._names))  # there are many of them
+        if self.is_mirrored:
+            self.follow(STATES, bool(self.stored.timers))  # there are many of them
         if not self.may_decide:
             return
         now = self._ports.clock.wall()
@@ -108,8 +101,8 @@ class Timers(LeaderActor):
 
     def _wanted(self) -> dict[str, tuple[UnitRecord, TimerSpec]]:
         found = {}
-        for name in self._names:
-            wanted = UnitRecord.load(self.items(UNITS)[key_of(UNITS, name)].value)
+        for name in self.stored.timers:
+            wanted = self.stored[name].record
             spec = self._spec(name, wanted) if wanted.desired is Desired.LAUNCHED else None
             if spec is not None:
                 found[name] = (wanted, spec)
@@ -117,18 +110,18 @@ class Timers(LeaderActor):
         return found
 
     def _spec(self, name: str, wanted: UnitRecord) -> TimerSpec | None:
-        key = (name, wanted.hash)
-        if key not in self._specs:
+        known = self._specs.get(name)
+        if known is None or known[0] != wanted.hash:
             try:
-                self._specs[key] = parser.load_timer(name, wanted.content)
+                spec: TimerSpec | None = parser.load_timer(name, wanted.content)
             except ValueError as error:  # checked at submit; another version may have accepted it
                 logger.error("%s", error)
-                self._specs[key] = None
-        return self._specs[key]
+                spec = None
+            known = self._specs[name] = wanted.hash, spec
+        return known[1]
 
     def _states(self, unit: str) -> list[StateRecord]:
-        items = self.items(STATES)
-        return [StateRecord.load(items[key].value) for key in sorted(self._state_keys.of(unit))]
+        return [StateRecord.load(item.value) for item in self.items_of(STATES, unit).values()]
 
     def _target(self, unit: str) -> Target:
         states = self._states(unit)
@@ -141,7 +134,7 @@ class Timers(LeaderActor):
         if any(state.is_busy for state in self._states(unit)):
             logger.info("%s elapsed while %s is still running: nothing is started", name, unit)
             return [], []
-        stored = StoredUnits(self.items(UNITS))
+        stored = self.stored
         if not stored.source(unit):
             logger.warning("%s elapsed, but the unit %s does not exist", name, unit)
         return start(stored, unit, lambda other: other == unit or any(state.is_over for state in self._states(other)))

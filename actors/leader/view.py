@@ -6,8 +6,9 @@ Nothing here outlives the store's content, so the next leader decides as this on
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain, islice
 
 from brain import commands
 from brain.commands import Compare, Operation
@@ -36,15 +37,18 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph
 from fleet.scheduling.members import Members, keep
+from fleet.scheduling.specs import Specs
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
 from kernel._aliases import keep_old_names
 
+from ..replica.window import scan
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
-from .stored_units import StoredUnits
+from .stored_units import StoredUnits, template_of, unit_record
 
 #: Prefixes of the further records of a unit.
 BESIDE_UNITS = (REACTED, MOVES, DONE)
@@ -52,45 +56,94 @@ BESIDE_UNITS = (REACTED, MOVES, DONE)
 MOVES_KEPT = 10
 #: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
 AVOIDED_POLL_S = 1.0
+#: Units whose states are kept decoded, beside those with dependencies.
+STATES_MAX = 10_000
+#: Instances that one pass checks for MaxUnavailable=, and the seconds for which unused results are kept up to date.
+CHECKS_MAX, CHECKS_KEPT_S = 500, 600.0
+#: What a large view reads gradually, in this order.
+_GRADUAL = (UNITS, PLACES, STATES, MOVES)
+#: Where the names of all units are found, including destroyed ones.
+_NAMING = (REACTED, MOVES, DONE, UNITS)
+
+
+def _mark(units: set[str], unit: str, belongs: bool) -> None:
+    if belongs:
+        units.add(unit)
+    else:
+        units.discard(unit)
+
+
+def spec_of(unit: str, wanted: UnitRecord) -> UnitSpec | None:
+    """The parsed file of a unit, perhaps that of all instances (see :class:`Specs`); None if it cannot be read."""
+    template = template_of(unit)
+    try:
+        shared = parser.of_instances(template, wanted.content) if template else None
+        return shared if shared is not None and not shared.volumes else parser.load_shared(unit, wanted.content)
+    except ValueError:  # a timer, or a file that another version has accepted
+        return None
+
+
+class Places:
+    """The placements by machine and unit, without those that the current pass has removed."""
+
+    def __init__(self, items: Items, placed: Members) -> None:
+        self._items = items
+        self._placed = placed
+
+    def __contains__(self, pair: tuple[str, str]) -> bool:
+        return pair[0] in self._placed.get(pair[1], ())
+
+    def __getitem__(self, pair: tuple[str, str]) -> Item:
+        return self._items(PLACES)[key_of(PLACES, pair[0], pair[1])]
+
+    def get(self, pair: tuple[str, str]) -> Item | None:
+        """The placement of a unit on a machine, if it has one."""
+        return self._items(PLACES).get(key_of(PLACES, pair[0], pair[1])) if pair in self else None
 
 
 class View:
     """The stored records, decoded and indexed for decisions.
 
     A decision changes the view before it is written (:meth:`assume`, :meth:`unplace`); :meth:`begin`
-    reverts to what is stored.
+    reverts to what is stored.  Every voter keeps a view, so its indexes hold only names and shared objects.
     """
 
     def __init__(
         self, items: Items, spec_of: Callable[[str, UnitRecord], UnitSpec | None], now: float, gradually: bool = False
     ) -> None:
-        """``gradually``: the records of units are left to :meth:`read_more`, unless a unit has an alias."""
+        """``gradually``: the records of units are left to :meth:`read_more`."""
         self._items = items
-        self._unread: list[bytes] = []  # the last one first
-        if gradually and not any(b"Alias=" in value for value in {item.value for item in items(UNITS).values()}):
-            self._unread = [*items(MOVES), *items(STATES), *items(UNITS), *items(PLACES)]
-            items = self._items_of_machines
         self._spec_of = spec_of
         self.now = now  # seconds since 1970
         self.stored = StoredUnits(items(UNITS))
-        self.units: dict[str, UnitRecord] = {unit: stored.record for unit, stored in self.stored.items()}
-        self.specs = {unit: spec_of(unit, wanted) for unit, wanted in self.units.items()}
-        if self.stored.aliases:
-            self.specs = {unit: spec and self.stored.by_own_names(spec) for unit, spec in self.specs.items()}
-        self.places: dict[tuple[str, str], Item] = {}  # by machine and unit
+        self._unread: Iterator[bytes] | None = None
+        self._knows_aliases = not gradually
+        if gradually:
+            self._unread = chain.from_iterable([scan(items(prefix)) for prefix in _GRADUAL])
+            items = self._items_of_machines
+        self.units: dict[str, UnitRecord] = {} if gradually else {u: one.record for u, one in self.stored.items()}
+        self.specs = Specs()
+        for unit, wanted in self.units.items():
+            if (spec := self._parse(unit, wanted)) is not None:
+                self.specs[unit] = spec
         #: the machines that each unit is placed on
         self.placed: Members = {}
+        self.places = Places(self._items, self.placed)
         #: machines with a state of a unit that is not placed there: its old copy is still ending
         self.holders: Members = {}
         #: units that are placed on a machine, or still ending there, whether it is alive or not
         self.by_machine: Members = {}
+        #: placed units that were changed or destroyed after their placements were written
+        self.outdated: set[str] = set()
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
         self._index_places(items)
         self._moves: dict[str, tuple[list[Move], Operation]] = {}  # of this pass, with the steps that store them
         #: (machine, unit) of placements and states that changed, or were assumed to, since they were last applied
         self._stale: dict[tuple[str, str], None] = {}
         self._assumed_data: dict[tuple[str, str], VolumeCopy] = {}  # by machine and volume
-        self.placements = placements(items, self.specs, now)
+        self.placements = placements(items, {}, now)
+        self.placements.units = self.specs
+        self.placements.prepare(self.placements.machines)
         self.alive = {m: items(ALIVE)[key_of(ALIVE, m)] for m in self.placements.machines}
         #: machines of the cluster that have no lease, and live ones that are drained
         self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
@@ -98,7 +151,10 @@ class View:
         #: by template (empty: none), units that are wanted and on no live machine
         self.missing: Members = {}
         self._setbacks = Setbacks(items(MOVES))
-        self._kin: dict[str, list[str]] | None = None
+        self._availability: dict[str, Availability] = {}  # by template, of those whose instances are to move
+        self._checks_left = CHECKS_MAX
+        #: whether a decision of this pass waits for :meth:`unavailable`
+        self.is_checking = False
         #: units with rules about others, that follow others, that run everywhere, and whose ends matter
         self.related: set[str] = set()
         self.followers: set[str] = set()
@@ -106,8 +162,8 @@ class View:
         self.watched: set[str] = set()
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self.timers_of = Counter[str]()  # the number of timers that start a service
-        for unit, spec in self.specs.items():
-            self._classify(unit, spec)
+        for unit in self.units:
+            self._classify(unit, self.specs.shared.get(unit))
             self._note_target(unit)
             self._note_missing(unit)
         #: computed on first use, and again after a change that concerns it; the two sets belong to it
@@ -117,20 +173,28 @@ class View:
         self._avoided_polled_at = now
 
     def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
-        return {} if prefix in (UNITS, PLACES, STATES, MOVES) else self._items(prefix)
+        return {} if prefix in _GRADUAL else self._items(prefix)
+
+    def _parse(self, unit: str, wanted: UnitRecord) -> UnitSpec | None:
+        spec: UnitSpec | None = self._spec_of(unit, wanted)
+        return spec if spec is None else self.stored.by_own_names(spec)
 
     def read_more(self, keys: int) -> bool:
         """Read some of the remaining keys; returns whether the view is complete."""
-        if self._unread:
-            for _ in range(min(keys, len(self._unread))):
-                self.update(self._unread.pop())
+        if not self._knows_aliases:  # the meaning of any file may depend on them
+            self._knows_aliases = self.stored.read_more(keys)
+        if self._knows_aliases and self._unread is not None:
+            some = list(islice(self._unread, keys))
+            for key in some:
+                self.update(key)
             self._settle_stale()
-        return not self._unread
+            if len(some) < keys:
+                self._unread = None
+        return self._unread is None
 
     def _index_places(self, items: Items) -> None:
-        for key, item in items(PLACES).items():
+        for key in items(PLACES):
             machine, unit = names_in(PLACES, key)
-            self.places[machine, unit] = item
             keep(self.placed, unit, machine, True)
             keep(self.by_machine, machine, unit, True)
         for key in items(STATES):
@@ -149,24 +213,35 @@ class View:
         for machine, volume in assumed_data:
             self._update_volume(machine, volume)
         self._moves = {}
-        self._kin = None
-        if now - self._avoided_polled_at >= AVOIDED_POLL_S:
+        self._checks_left, self.is_checking = CHECKS_MAX, False
+        if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
             self._avoided_polled_at = now
+            self._availability = {
+                of: one for of, one in self._availability.items() if now - one.used_at < CHECKS_KEPT_S
+            }
             self.placements.failed_on = self._setbacks.failed_on(now)
             unsteady = self._setbacks.flapping(now)
             for machine, known in list(self.placements.machines.items()):
                 if known.flapping != (machine in unsteady):
                     self.placements.set_machine(replace(known, flapping=machine in unsteady))
 
-    def update(self, key: bytes) -> set[str] | None:
-        """Apply a change of a key.  Returns the units to examine again; None if the view must be rebuilt."""
+    def update(self, key: bytes) -> set[str]:
+        """Apply a change of a key.  Returns the units to examine again."""
+        if key.startswith(STATES):
+            pair = names_in(STATES, key)
+            if pair in self.places:  # no index depends on the state of a unit where it is placed
+                self._states.pop(pair[1], None)
+                self._check_again(pair[1])
+            else:
+                self._stale[pair] = None
+            return {pair[1]}
+        if key.startswith(PLACES):
+            pair = names_in(PLACES, key)
+            self._stale[pair] = None
+            self.outdated.discard(pair[1])
+            return {pair[1]}
         if key.startswith(UNITS):
-            return self._update_unit(name_in(UNITS, key))
-        for prefix in (PLACES, STATES):
-            if key.startswith(prefix):
-                machine, unit = names_in(prefix, key)
-                self._stale[machine, unit] = None
-                return {unit}
+            return self._update_unit(name_in(UNITS, key), self._items(UNITS).get(key))
         if key.startswith(VOLUMES):
             return self._update_volume(*names_in(VOLUMES, key))
         if key.startswith(VOLUME_OPERATIONS):
@@ -177,50 +252,63 @@ class View:
         if key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))
             self._avoided_polled_at = 0.0
+        elif key.startswith(DONE):
+            self._check_again(name_in(DONE, key))
         return {key.rpartition(b"/")[2].decode()} if key.startswith((MOVES, DONE, REACTED)) else set()
 
-    def _update_unit(self, unit: str) -> set[str] | None:
-        item = self._items(UNITS).get(key_of(UNITS, unit))
-        if not self.stored.update(unit, item) or self.stored.aliases:
-            return None  # the rules of any unit may name others now
-        before = self.specs.get(unit)
-        if before is not None:
-            keep(self.missing, before.name.template, unit, False)
-        if item is None:
+    def _update_unit(self, unit: str, item: Item | None) -> set[str]:
+        has_same_names = self.stored.update(unit, item)
+        if not self._knows_aliases:
+            return set()  # no unit has been read yet
+        known, record = self.units.get(unit), unit_record(item.value) if item is not None else None
+        if known is not None and known != record and unit in self.placed:
+            self.outdated.add(unit)
+        if record is None:
             self.units.pop(unit, None)
-            self.specs.pop(unit, None)
+            self._states.pop(unit, None)
             spec = None
         else:
-            record = self.units[unit] = self.stored[unit].record
-            spec = self.specs[unit] = self._spec_of(unit, record)
-        self._classify(unit, spec)
-        self._note_missing(unit)
-        touched = {unit, *self._note_target(unit)}
+            self.units[unit] = record
+            is_parsed = has_same_names and known is not None and known.hash == record.hash
+            spec = self.specs.shared.get(unit) if is_parsed else self._parse(unit, record)
+        self._check_again(unit)
+        touched = self._set_spec(unit, spec) | self._note_target(unit)
+        if not has_same_names:  # the rules of any unit may name others now
+            for other in sorted(self.related):
+                touched |= self._set_spec(other, self._parse(other, self.units[other]))
+            for timer in sorted(self._targets):
+                touched |= self._note_target(timer)
+        return touched
+
+    def _set_spec(self, unit: str, spec: UnitSpec | None) -> set[str]:
+        """Returns the units to examine again."""
+        before, touched = self.specs.shared.get(unit), {unit}
         if before is not spec:
+            if before is not None:
+                self._settle_stale()
+                keep(self.missing, before.name.template, unit, False)
             self.placements.set_spec(unit, spec)
-            if any(s is not None and (s.related or unit in self._named) for s in (before, spec)):
+            self._classify(unit, spec)
+            if unit in self._named or unit in self.related or (before is not None and before.related):
                 self._graph = None
             if spec is not None and before is not None:
-                self._settle_stale()
                 # its new rules may leave no room for others
                 for machine in self.placements.where.get(unit, ()):
                     touched |= self.by_machine.get(machine, set())
+        self._note_missing(unit)
         return touched
 
     def _classify(self, unit: str, spec: UnitSpec | None) -> None:
-        kinds = (
-            (self.related, spec is not None and bool(spec.related)),
-            (self.followers, spec is not None and bool(spec.machine_of)),
-            (self.globals, spec is not None and spec.is_global),
-            (self.watched, spec is not None and bool(spec.reschedule or spec.is_job)),
-        )
-        for kind, belongs in kinds:
-            (kind.add if belongs else kind.discard)(unit)
+        _mark(self.related, unit, spec is not None and bool(spec.related))
+        _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
+        _mark(self.globals, unit, spec is not None and spec.is_global)
+        _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job))
 
     def _note_missing(self, unit: str) -> None:
-        spec = self._wanted(unit)
-        if spec is not None:
-            keep(self.missing, spec.name.template, unit, unit not in self.placements.where)
+        spec, record = self.specs.shared.get(unit), self.units.get(unit)
+        if spec is not None and record is not None:
+            is_missing = unit not in self.placements.where and record.desired is not Desired.INACTIVE
+            keep(self.missing, spec.name.template, unit, is_missing)
 
     def _note_target(self, unit: str) -> set[str]:
         """Note which service a timer starts; returns the services whose number of timers changed."""
@@ -234,8 +322,11 @@ class View:
                 pass
         if now:
             self._targets[unit] = now
-        self.timers_of[before] -= 1
-        self.timers_of[now] += 1
+            self.timers_of[now] += 1
+        if before:
+            self.timers_of[before] -= 1
+            if not self.timers_of[before]:
+                del self.timers_of[before]
         return {before, now} - {""}
 
     @property
@@ -251,7 +342,7 @@ class View:
         return self._involved
 
     def _build_graph(self) -> Graph:
-        related = {unit: spec for unit in self.related if (spec := self.specs[unit]) is not None}
+        related = {unit: spec for unit in self.related if (spec := self.specs.get(unit)) is not None}
         self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
         named = {other: spec for other in self._named if (spec := self.specs.get(other)) is not None}
         graph = self._graph = Graph(dict(sorted({**related, **named}.items())))
@@ -271,6 +362,7 @@ class View:
             if self.placements.machines[machine].draining:
                 self.draining.add(machine)
             if known is None:
+                self.placements.prepare([machine])
                 self._avoided_polled_at = 0.0
         else:
             self.alive.pop(machine, None)
@@ -281,6 +373,8 @@ class View:
         if was_alive != (machine in self.alive):
             for unit in units:
                 self._settle(machine, unit)
+            if was_alive:
+                self.placements.forget(machine)
         return units | self.globals
 
     def _settle_stale(self) -> None:
@@ -290,23 +384,24 @@ class View:
 
     def _settle(self, machine: str, unit: str) -> None:
         """Apply the stored placement and state of a unit on a machine."""
-        place = self._items(PLACES).get(key_of(PLACES, machine, unit))
-        state = self._items(STATES).get(key_of(STATES, machine, unit))
-        is_alive = machine in self.placements.machines
-        is_ending = place is None and state is not None
+        name = f"{machine}/{unit}".encode()
+        is_placed = PLACES + name in self._items(PLACES)
+        is_ending = not is_placed and STATES + name in self._items(STATES)
+        is_alive = machine in self.alive
         self._states.pop(unit, None)
-        keep(self.by_machine, machine, unit, place is not None or state is not None)
-        keep(self.placed, unit, machine, place is not None)
+        self._check_again(unit)
+        keep(self.by_machine, machine, unit, is_placed or is_ending)
+        keep(self.placed, unit, machine, is_placed)
         keep(self.holders, unit, machine, is_ending)
         keep(self.placements.leaving, machine, unit, is_ending and is_alive)
-        if place is not None:
-            self.places[machine, unit] = place
-        else:
-            self.places.pop((machine, unit), None)
-        if place is not None and is_alive:
+        if is_placed and is_alive:
             self.placements.place(unit, machine)
         else:
             self.placements.remove(unit, machine)
+        if unit not in self.placed:
+            self.outdated.discard(unit)
+        elif unit not in self.units:
+            self.outdated.add(unit)
         self._note_missing(unit)
 
     def _update_volume(self, machine: str, volume: str) -> set[str]:
@@ -329,8 +424,8 @@ class View:
 
     def unplace(self, unit: str, machine: str) -> None:
         """Take a unit off a machine, where its copy may still be ending."""
-        del self.places[machine, unit]
         keep(self.placed, unit, machine, False)
+        self._check_again(unit)
         self.unassume(unit, machine)
         if machine in self.alive:
             keep(self.holders, unit, machine, True)
@@ -351,7 +446,7 @@ class View:
 
     def keep_data(self, unit: str, machine: str) -> None:
         """Bind a unit's volumes to a machine, as far as their data is on no other one."""
-        spec = self.specs[unit]
+        spec = self.specs.get(unit)
         if spec is not None and spec.volumes:
             name = self.placements.machines[machine].name
             for volume, copy in self.placements.volumes.bind(spec, machine, name).items():
@@ -364,7 +459,7 @@ class View:
 
     def data_guards(self, unit: str, machine: str) -> list[Compare]:
         """Conditions that nobody has begun to move a unit's volumes from a machine."""
-        spec = self.specs[unit]
+        spec = self.specs.get(unit)
         return [self._volume_guard(machine, volume) for volume in (spec.volumes if spec is not None else ())]
 
     def _volume_guard(self, machine: str, volume: str) -> Compare:
@@ -408,6 +503,8 @@ class View:
     def states(self, unit: str) -> dict[str, StateRecord]:
         """The states of a unit by machine."""
         if unit not in self._states:
+            if len(self._states) >= len(self._involved) + STATES_MAX:
+                self._states = {}
             machines = sorted({*self.placed.get(unit, ()), *self.holders.get(unit, ())})
             items = ((machine, self._items(STATES).get(key_of(STATES, machine, unit))) for machine in machines)
             self._states[unit] = {machine: StateRecord.load(item.value) for machine, item in items if item is not None}
@@ -428,16 +525,26 @@ class View:
             for machine, state in self.states(unit).items()
         )
 
-    def kin(self, unit: str) -> list[str]:
-        """Launched units of the same template; a unit without a template is its own."""
-        if self._kin is None:
-            self._kin = {}
-            for other, record in self.units.items():
-                spec = self.specs[other]
-                if record.desired is Desired.LAUNCHED and spec is not None and spec.name.template:
-                    self._kin.setdefault(spec.name.template, []).append(other)
-        spec = self.specs[unit]
-        return self._kin.get(spec.name.template, [unit]) if spec is not None else [unit]
+    def unavailable(self, template: str) -> Collection[str] | None:
+        """The launched instances of a template that are not well; None if further passes must check them first."""
+        known = self._availability.get(template)
+        if known is None:
+            known = self._availability[template] = Availability(self.stored.scan_instances(template))
+        known.used_at = self.now
+        self._checks_left -= known.check(self._is_down, self._checks_left)
+        self.is_checking = self.is_checking or not known.is_known
+        return known.down if known.is_known else None
+
+    def _is_down(self, unit: str) -> bool:
+        record = self.units.get(unit)
+        is_launched = record is not None and record.desired is Desired.LAUNCHED and unit in self.specs.shared
+        return is_launched and not self.is_well(unit)
+
+    def _check_again(self, unit: str) -> None:
+        """Whether a unit is well may have changed."""
+        known = self._availability.get(template_of(unit)) if self._availability else None
+        if known is not None:
+            known.note(unit, unit in self.units)
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""
@@ -454,17 +561,23 @@ class View:
         """A unit's record below another prefix."""
         return self._items(prefix).get(key_of(prefix, unit))
 
-    def remembered(self) -> set[str]:
-        """Units with stored moves, ends or reactions, whether the units exist or not."""
-        return {name_in(prefix, key) for prefix in BESIDE_UNITS for key in self._items(prefix)}
+    def all_names(self) -> Iterator[str]:
+        """The units, and those of which other records are left; the result may be read over many passes."""
+        for prefix in _NAMING:
+            for key in scan(self._items(prefix)):
+                yield name_in(prefix, key)
 
     def importance(self, unit: str) -> int:
         """A unit's priority; units that are gone or cannot be read come first."""
-        spec = self.specs.get(unit)
+        spec = self.specs.shared.get(unit)
         return spec.priority if spec is not None else 1_000_000
 
     def wanted(self, among: Iterable[str]) -> dict[str, UnitSpec]:
-        """The units among these that belong on machines, the most important first, with their specs.
+        """As :meth:`ranked`, with their specs."""
+        return {unit: self.specs[unit] for unit in self.ranked(among)}
+
+    def ranked(self, among: Iterable[str]) -> list[str]:
+        """The units among these that belong on machines, the most important first.
 
         A unit is as important as those that follow it.
         """
@@ -482,12 +595,12 @@ class View:
                     if peer in rank:
                         rank[peer] = max(rank[peer], follower.priority)
                     followed += peers.machine_of
-        return {unit: specs[unit] for unit in sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))}
+        return sorted(specs, key=lambda u: (-rank[u], bool(specs[u].machine_of)))
 
     def _wanted(self, unit: str) -> UnitSpec | None:
-        """The spec of a unit that belongs on a machine."""
+        """The spec of a unit that belongs on a machine, perhaps with the name of another instance."""
         record = self.units.get(unit)
-        return self.specs[unit] if record is not None and record.desired is not Desired.INACTIVE else None
+        return self.specs.shared.get(unit) if record is not None and record.desired is not Desired.INACTIVE else None
 
 
 keep_old_names(globals())

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from brain.store import Item
@@ -28,7 +29,7 @@ POLL_S = 0.5
 AGAIN_S = 2.0
 
 
-def size_of(items: dict[bytes, Item]) -> int:
+def size_of(items: Mapping[bytes, Item]) -> int:
     """The largest number of voters."""
     item = items.get(ELECTORATE)
     return VoterCount.load(item.value).voters if item is not None else voters.VOTERS

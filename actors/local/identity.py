@@ -70,4 +70,5 @@ class Identity:
             engine=bool(engine_version) or has_containers,
             engine_version=engine_version,
             manages_network=self.manages_network,
+            reads_compact=True,
         )

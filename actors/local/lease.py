@@ -9,10 +9,12 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
+from kernel.mutex import mutex
 from kernel.turns import Turns
 
 from ..ports import Ports
@@ -77,8 +79,11 @@ class MachineLease:
         self._on_unregistered = on_unregistered
         self._on_disk_error = on_disk_error
         self._is_abandoned = False
-        self._seconds = LEASE_S  # as last granted
+        self.seconds = LEASE_S  # as last granted
+        self.kept_at = turns.now()  # when the timer of renewals last ran
         self._until = 0.0
+        self._renewed_meanwhile = (0, 0.0)  # by the stand-in: the lease, and its end
+        self._writing = mutex()  # the lease file: the stand-in must not overwrite a newer lease
         self._renew_at = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
         self._placements_known = False  # no lease is acquired before
@@ -127,10 +132,10 @@ class MachineLease:
         )
 
     async def _keep(self) -> None:
+        now = self.kept_at = self._turns.now()
         if self._outlasts_restart or self._is_abandoned:
             return
-        now = self._turns.now()
-        if self.held and now >= self._until:
+        if self.held and now >= self._end():
             self.lose("it could not be renewed in time")
         if self._renewals >= KEEP_ALIVES_MAX or self._acquiring:
             return
@@ -144,7 +149,7 @@ class MachineLease:
         self._renewals += 1
         self._plan_renewal(now)
         try:
-            seconds = await self._store.renew(lease, self._seconds * RENEW_SHARE)
+            seconds = await self._store.renew(lease, self.seconds * RENEW_SHARE)
         except Exception:
             return  # the next renewal is sent soon
         finally:
@@ -176,28 +181,42 @@ class MachineLease:
 
     def _extend(self, sent: float, seconds: float) -> None:
         """Extend the lease, counted from when the request was sent."""
-        if self._outlasts_restart or (self.held and sent + seconds <= self._until):
+        if self._outlasts_restart or (self.held and sent + seconds <= self._end()):
             return  # a later request was answered first
-        self._seconds, self._until = seconds, sent + seconds
+        self.seconds, self._until = seconds, sent + seconds
         self._plan_renewal(sent)
-        passed = self._turns.now() - sent
-        if passed >= seconds * STOP_SHARE:
+        if self._turns.now() - sent >= seconds * STOP_SHARE:
             return
-        if self._tell_shims(seconds, passed) and not self.held:
+        if self._tell_shims(seconds, sent) and not self.held:
             self.held = True
             logger.info("machine %s holds lease %x", self._name, self.id)
             self._on_change()
 
+    def _end(self) -> float:
+        lease, until = self._renewed_meanwhile
+        return max(self._until, until) if lease == self.id else self._until
+
+    def renewed_meanwhile(self, lease: int, sent: float, seconds: float) -> None:
+        """The stand-in has renewed a lease, with a request that it sent at that time.  Another thread may call."""
+        with self._writing, suppress(OSError):  # the next renewal of the actor reports it
+            if lease == self.id and self.held and not self._outlasts_restart and sent + seconds > self._end():
+                self._write_deadlines(seconds, sent)
+                self._renewed_meanwhile = (lease, sent + seconds)
+
+    def _write_deadlines(self, seconds: float, sent: float) -> None:
+        self._ports.processes.set_lease(seconds * STOP_SHARE, seconds * KILL_SHARE, lambda: self._turns.now() - sent)
+
     def _plan_renewal(self, sent: float) -> None:
         """Renewals keep their pace without answers, too: slow voters must not get more of them."""
-        self._renew_at = sent + self._seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
+        self._renew_at = sent + self.seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
 
-    def _tell_shims(self, seconds: float, passed: float) -> bool:
+    def _tell_shims(self, seconds: float, sent: float) -> bool:
         """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""
         if self._is_abandoned:
             return False
         try:
-            self._ports.processes.set_lease(seconds * STOP_SHARE - passed, seconds * KILL_SHARE - passed)
+            with self._writing:
+                self._write_deadlines(seconds, sent)
         except OSError as error:
             if error.errno not in _DISK_ERRORS or self._on_disk_error is None:
                 raise
@@ -240,7 +259,7 @@ class MachineLease:
         except Exception:
             return False
         self._outlasts_restart = True
-        is_kept = self._tell_shims(RESTART_S, self._turns.now() - now)
+        is_kept = self._tell_shims(RESTART_S, now)
         await self._bind_optional(optional, lease)
         return is_kept
 

@@ -6,11 +6,15 @@ Nothing is read or written while the cluster has no private network.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
+from itertools import islice
 from typing import ClassVar
 
 from brain import commands
 from brain.commands import Operation
+from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet.network import services
 from fleet.network.attachments import needs_bridge
@@ -30,9 +34,11 @@ from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import parser
 from kernel.actor import Ref
 
+from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
 from ..leader.stored_units import unit_record
 from ..ports import Ports
+from ..replica.window import scan_items
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32
@@ -51,6 +57,7 @@ class ServiceRecords(LeaderActor):
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
         self._claims = Claims()
+        self._all: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched in this term
         self._unread: set[bytes] = set()  # keys of units
         self._names: set[str] = set()  # whose records may be out of date
         self._aliases: set[Alias] = set()
@@ -60,12 +67,14 @@ class ServiceRecords(LeaderActor):
     def on_lead(self) -> None:
         """Only the leader knows whether the range is full."""
         self.system.problems.clear(_PROBLEM)
+        self._all = None
 
     def on_mirror_ready(self) -> None:
         """Check every record."""
         for prefix in (UNITS, SERVICES, ADDRESSES, ALIASES):
             self.follow(prefix, CONFIG in self.items(CONFIG))
-        self._claims, self._unread, self._homeless = Claims(), set(self.items(UNITS)), set()
+        self._claims, self._homeless = Claims(), set()
+        self._all, self._unread = scan_items(self.items(UNITS)), set()
         self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
         self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
         self._schedule(0.0)
@@ -88,23 +97,30 @@ class ServiceRecords(LeaderActor):
         self._is_due = False
         if not self.may_decide or CONFIG not in self.items(CONFIG):
             return
-        self._read_files()
-        pause = 0.0 if self._unread or await self._write_records() else RETRY_S
-        if self._unread or self._names or self._aliases:
+        is_read = self._read_files()
+        pause = 0.0 if not is_read or await self._write_records() else RETRY_S
+        if not is_read or self._unread or self._names or self._aliases:
             self._schedule(pause)
 
-    def _read_files(self) -> None:
+    def _read_files(self) -> bool:
+        """Read the files of one turn; returns whether none is left."""
+        if self._all is not None and len(self._unread) < BATCH_MAX:
+            some = list(islice(self._all, TURN_KEYS))
+            self._unread.update(key for key, item in some if may_serve(item.value))
+            if len(some) < TURN_KEYS:
+                self._all = None
         parsed = 0
         while self._unread and parsed < BATCH_MAX:
             key = self._unread.pop()
             unit, item = name_in(UNITS, key), self.items(UNITS).get(key)
             claim = None
-            if item is not None and services.MAY_SERVE.search(item.value):
+            if item is not None and may_serve(item.value):
                 parsed += 1
                 claim = _claim(unit, unit_record(item.value).content)
             names, aliases = self._claims.replace(unit, claim)
             self._names |= names
             self._aliases |= aliases
+        return self._all is None and not self._unread
 
     async def _write_records(self) -> bool:
         """False if they must be tried again."""
@@ -167,6 +183,12 @@ class ServiceRecords(LeaderActor):
     def _report(self) -> None:
         text = "service range full: some services have no address and no name; destroy units that are no longer needed"
         self.system.problems.report(_PROBLEM, text if self._homeless else "")
+
+
+@lru_cache(SHARED_MAX)
+def may_serve(value: bytes) -> bool:
+    """Whether the file in a unit's record may be that of a service."""
+    return services.MAY_SERVE.search(value) is not None
 
 
 def _claim(unit: str, content: str) -> Claim | None:

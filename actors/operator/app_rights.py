@@ -13,10 +13,12 @@ from fleet.apps.project import scoped
 from fleet.apps.records import APPS, Contents
 from fleet.container.section import named_volumes
 from fleet.images import names as image_names
-from fleet.records import key_of
+from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 
+from ..leader.stored_units import unit_record
+from ..replica.window import scan_items
 from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
@@ -91,11 +93,12 @@ async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[st
     """The stored services and templates whose texts pass a test."""
     await call.fleet.wait_until_ready()
     pace, found = Pace(call.actor), []
-    for unit in list(call.fleet.stored_units()):
-        known = call.fleet.stored_units()
-        if unit in known and may_matter(known[unit].record.content) and (spec := known.spec(unit)) is not None:
+    for key, item in scan_items(call.fleet.items(UNITS)):
+        await pace.count()
+        known, unit = call.fleet.stored_units(), name_in(UNITS, key)
+        if may_matter(unit_record(item.value).content) and unit in known and (spec := known.spec(unit)) is not None:
             found.append((unit, spec))
-            await pace.spend(known.size(unit))
+            await pace.spend(len(item.value))
     return found
 
 

@@ -28,7 +28,7 @@ from kernel.task import Wait
 from transport.router import Router
 
 from ..ports import Ports
-from ..replica.messages import Propose, Query, ReplicaStatus, Status
+from ..replica.messages import TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
 from ..store_client import StoreClient
 from .access import ADMINISTRATOR, Principal
 from .arguments import Arguments
@@ -139,6 +139,16 @@ class Call:
         """What ``function`` returns for the store as it is now; not linearizable: as this host knows it."""
         answer: T = await self.ask(self.actor.raft_ref, Query(function, linearizable))
         return answer
+
+    async def until(self, condition: Callable[[], T | None], seconds: float) -> T | None:
+        """As :meth:`FleetMirror.until`, but None when the time is up: the reason may take several turns to find."""
+        try:
+            value: T = await self.fleet.until(condition, seconds, str)
+        except ReplicaError as error:
+            if error.code != TIMED_OUT:
+                raise
+            return None
+        return value
 
     async def change(self, command: list[Any]) -> Any:
         """Commit a store command and return its result; the audit entry is written in the same transaction."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from fleet.records import Desired, StateRecord, UnitRecord
 from fleet.unitfile import parser
 
-from .commands.edits import finished_run, is_timer
+from .commands.edits import finished_run
 from .fleet_mirror import FleetMirror
 
 
@@ -39,7 +39,7 @@ class Completion:
     def _timed(self) -> set[str]:
         """The services that timers start."""
         stored, found = self._fleet.stored_units(), set()
-        for timer in filter(is_timer, stored):
+        for timer in stored.timers:
             try:
                 found.add(stored.canonical(parser.load_timer(timer, stored[timer].record.content).unit))
             except ValueError:

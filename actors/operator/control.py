@@ -48,6 +48,8 @@ GUESTS_VERBS = ("authority", "join")
 MIRRORED_VERBS = ("unit.", "machine.", "volume.", "app.", "image.")
 #: Seconds between checks of the conditions that commands wait for; a change triggers one sooner.
 CHECK_WAITS_S = 0.25
+#: Rows of an answer that are converted in one turn.
+TURN_ROWS = 2_000
 
 
 class Control(StoreClient):
@@ -196,7 +198,15 @@ class Control(StoreClient):
                     await self._audit.store(logged)
             elif logged is not None:  # this actor may be about to be killed: the answer does not wait
                 self.start_task(self._audit.store(logged))
-        return plain(answer)
+        return await self._plain_rows(answer) if type(answer) is list and len(answer) > TURN_ROWS else plain(answer)
+
+    async def _plain_rows(self, rows: list[Any]) -> list[Any]:
+        """Convert a long list in short turns."""
+        converted: list[Any] = []
+        for start in range(0, len(rows), TURN_ROWS):
+            converted += plain(rows[start : start + TURN_ROWS])
+            await self.sleep(0)
+        return converted
 
 
 @contextmanager

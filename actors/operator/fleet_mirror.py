@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
-from brain.store import Item
+from brain.keyspace import count_between
+from brain.store import Item, prefix_end
 from fleet.apps.records import APPS, RELEASES
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
@@ -45,12 +45,13 @@ from kernel.mailbox import Promise
 from kernel.ports import Clock
 
 from ..figures.collector import COLLECTOR
+from ..fleet_indexes import FleetIndexes
 from ..leader.inventory import orders, placements
-from ..leader.stored_units import StoredUnits, unit_record
+from ..leader.stored_units import StoredUnits, template_of, unit_record
 from ..machine import LEASE_S
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
-from ..store_client import Mirror, StoreClient
-from ..unit_keys import UnitKeys
+from ..replica.window import Window, scan
+from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -72,8 +73,8 @@ MIRRORED = (
     RELEASES,
     APPS,
 )
-#: Records that are kept decoded; all are dropped when there are more.
-RECORDS_MAX = 200_000
+#: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
+OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000
 #: Seconds to collect changes before the conditions that commands wait for are checked again; and so many times
 #: what the last check took, which grows with the number of units that a command waits for.
 CHECK_S, CHECK_REST = 0.01, 10.0
@@ -104,6 +105,10 @@ class Index(Protocol):
 X = TypeVar("X", bound=Index)
 
 
+def _instances_key(template: str) -> bytes:
+    return key_of(UNITS, template.partition("@")[0] + "@")
+
+
 class FleetMirror:
     """Follows the fleet's records in the store, and decodes them on demand.  Callers must not change them."""
 
@@ -111,11 +116,10 @@ class FleetMirror:
         self.here = machine  # the id of this host's machine
         self._actor = actor
         self._clock = clock
-        self._mirrors: dict[bytes, Mirror] = {}
-        self._by_unit = {PLACES: UnitKeys(), STATES: UnitKeys()}
-        self._on_machine = {PLACES: Counter[str](), STATES: Counter[str]()}  # the number of keys
-        self._stored: StoredUnits | None = None  # made when first asked for, and again when aliases change
+        self._mirrors: dict[bytes, Mirror | ReplicaMirror] = {}
+        self._indexed = FleetIndexes(actor, self._plan_check)
         self._records: dict[bytes, tuple[int, Any]] = {}  # by key: revision and decoded value
+        self._of_units: dict[bytes, tuple[int, Any]] = {}  # the same, for the prefixes with a key for each unit
         self._indexes: dict[object, Index] = {}
         self._waits: list[_Wait] = []
         self._is_check_due = False
@@ -125,24 +129,17 @@ class FleetMirror:
     def follow(self, prefix: bytes, keys: bytes = b"") -> None:
         """Mirror the keys with a prefix, or only those of them that begin with ``keys``."""
         reset, changed = partial(self._on_reset, prefix), partial(self._on_change, prefix)
-        self._mirrors[prefix] = self._actor.mirror(keys or prefix, reset, changed)
+        self._mirrors[prefix] = self._actor.mirror_fleet(keys or prefix, reset, changed)
 
-    def _on_reset(self, prefix: bytes, items: dict[bytes, Item]) -> None:
-        if prefix in self._by_unit:
-            self._by_unit[prefix], self._on_machine[prefix] = UnitKeys(), Counter()
-            for key in items:
-                self._index(prefix, key, True)
-        if prefix == UNITS:
-            self._stored = None
+    def _on_reset(self, prefix: bytes, items: Mapping[bytes, Item]) -> None:
         for index in self._indexes.values():
             index.reset()
-        self._plan_check()
+        self._indexed.read(prefix, items)
 
     def _on_change(self, prefix: bytes, key: bytes, item: Item | None, before: Item | None) -> None:
-        if (item is None) != (before is None):
-            self._index(prefix, key, item is not None)
-        if prefix == UNITS and self._stored is not None and not self._stored.update(name_in(UNITS, key), item):
-            self._stored = None
+        self._indexed.update(key, item, before)
+        if before is not None:
+            (self._of_units if prefix in PER_UNIT else self._records).pop(key, None)
         for index in self._indexes.values():
             index.changed(prefix, key)
         self._plan_check()
@@ -153,12 +150,16 @@ class FleetMirror:
             self._indexes[kind] = kind(self)
         return cast("X", self._indexes[kind])
 
-    def _index(self, prefix: bytes, key: bytes, exists: bool) -> None:
-        """Keep the keys of a unit together: listings ask about each of thousands of units."""
-        if prefix in self._by_unit:
-            keys, (machine, unit) = self._by_unit[prefix], names_in(prefix, key)
-            (keys.add if exists else keys.remove)(unit, key)
-            self._on_machine[prefix][machine] += 1 if exists else -1
+    def in_steps(self, steps: Iterator[None]) -> None:
+        """Do work that nobody waits for, one step in each turn."""
+        for _ in steps:
+            self._actor.after(0, partial(self.in_steps, steps))
+            return
+
+    @property
+    def is_indexed(self) -> bool:
+        """Whether the records of a unit can be found without reading those of all units."""
+        return not self._indexed.is_reading
 
     # -- waiting for a change ---------------------------------------------------------------
 
@@ -233,11 +234,13 @@ class FleetMirror:
         """Wait until every mirror has been read; an unread one looks like an empty fleet."""
 
         def all_ready() -> bool | None:
-            return all(mirror.ready for mirror in self._mirrors.values()) or None
+            return (not self._indexed.is_reading and all(mirror.ready for mirror in self._mirrors.values())) or None
 
         if all_ready():
             return
         why_not = "this host has not read the units and machines since it started, which takes a quorum; try again"
+        if not self.is_indexed:
+            why_not = "this host is still reading the units; try again"
         try:
             await self.until(all_ready, MIRRORS_WAIT_S, lambda: why_not)
         except ReplicaError:  # unlike a timeout, this tells the caller that nothing was done
@@ -261,17 +264,18 @@ class FleetMirror:
         """Whether the mirror of a prefix gets all events; it does not while it is read again."""
         return prefix in self._mirrors and self._mirrors[prefix].follows
 
-    def items(self, prefix: bytes) -> dict[bytes, Item]:
+    def items(self, prefix: bytes) -> Mapping[bytes, Item]:
         """The mirror of a prefix; empty if this host does not follow it."""
         return self._mirrors[prefix].items if prefix in self._mirrors else {}
 
     def _record(self, kind: type[R], key: bytes, item: Item) -> R:
         """A value, decoded once for each of its versions."""
-        known = self._records.get(key)
+        kept, most = (self._of_units, OF_UNITS_MAX) if key.startswith(PER_UNIT) else (self._records, RECORDS_MAX)
+        known = kept.get(key)
         if known is None or known[0] != item.mod:
-            if len(self._records) > RECORDS_MAX:
-                self._records.clear()
-            known = self._records[key] = (item.mod, kind.load(item.value))
+            if len(kept) >= most:
+                kept.clear()
+            known = kept[key] = (item.mod, kind.load(item.value))
         record: R = known[1]
         return record
 
@@ -281,10 +285,6 @@ class FleetMirror:
         item = self.items(prefix).get(key)
         return self._record(kind, key, item) if item is not None else None
 
-    def units(self) -> dict[str, UnitRecord]:
-        """All units as they were submitted."""
-        return {name_in(UNITS, k): self._record(UnitRecord, k, i) for k, i in self.items(UNITS).items()}
-
     def unit(self, name: str) -> UnitRecord | None:
         """One unit as it was submitted."""
         item = self.items(UNITS).get(key_of(UNITS, name))
@@ -292,9 +292,7 @@ class FleetMirror:
 
     def stored_units(self) -> StoredUnits:
         """All units with their revisions and aliases; use the result at once, because it follows the store."""
-        if self._stored is None:
-            self._stored = StoredUnits(self.items(UNITS))
-        return self._stored
+        return self._indexed.stored
 
     def unit_name(self, text: str) -> str:
         """The full name of a unit that an operator names, perhaps by an alias or without its suffix."""
@@ -307,62 +305,64 @@ class FleetMirror:
             raise Missing(f"unknown unit {unit}")
         return unit
 
-    def states(self) -> dict[tuple[str, str], StateRecord]:
-        """The state of every unit on every machine, by (unit, machine)."""
-        out = {}
-        for key, item in self.items(STATES).items():
-            machine, unit = names_in(STATES, key)
-            out[unit, machine] = self._record(StateRecord, key, item)
-        return out
+    def instances(self, template: str) -> Iterator[str]:
+        """The stored instances of a template in order, which may be read over several turns."""
+        for key in scan(self.items(UNITS), _instances_key(template)):
+            unit = name_in(UNITS, key)
+            if template_of(unit) == template:
+                yield unit
 
-    def _keys_of(self, prefix: bytes, unit: str, on: str) -> tuple[bytes, ...]:
-        if not on:
-            return self._by_unit[prefix].of(unit)
-        key = key_of(prefix, on, unit)
-        return (key,) if key in self.items(prefix) else ()
+    def count_instances(self, template: str) -> int:
+        """About how many instances a template has, without reading them."""
+        items, first = self.items(UNITS), _instances_key(template)
+        return count_between(items.store.live, first, prefix_end(first)) if isinstance(items, Window) else 0
+
+    def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
+        items, found = self.items(prefix), {}
+        for machine in (on,) if on else self._indexed.by_unit[prefix].machines(unit):
+            key = key_of(prefix, machine, unit)
+            item = items.get(key)
+            if item is not None:
+                found[machine] = self._record(kind, key, item)
+        return found
 
     def states_of(self, unit: str, on: str = "") -> dict[str, StateRecord]:
         """The state of one unit, by machine; ``on``: only on that machine."""
-        items, keys = self.items(STATES), self._keys_of(STATES, unit, on)
-        return {names_in(STATES, key)[0]: self._record(StateRecord, key, items[key]) for key in keys}
+        return self._records_of(StateRecord, STATES, unit, on)
 
     def has_state(self, unit: str) -> bool:
         """Whether a unit has a state on any machine."""
-        return bool(self._by_unit[STATES].of(unit))
+        return bool(self._indexed.by_unit[STATES].machines(unit))
 
     def machines_of(self, unit: str) -> list[str]:
         """The machines that one unit is placed on."""
-        return [names_in(PLACES, key)[0] for key in self._by_unit[PLACES].of(unit)]
-
-    def machines_by_unit(self) -> dict[str, list[str]]:
-        """The machines that each unit is placed on."""
-        keys = self._by_unit[PLACES]
-        return {unit: [names_in(PLACES, key)[0] for key in keys.of(unit)] for unit in keys}
+        return list(self._indexed.by_unit[PLACES].machines(unit))
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
         """The placements of one unit, by machine; ``on``: only on that machine."""
-        items, keys = self.items(PLACES), self._keys_of(PLACES, unit, on)
-        return {names_in(PLACES, key)[0]: self._record(PlaceRecord, key, items[key]) for key in keys}
+        return self._records_of(PlaceRecord, PLACES, unit, on)
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""
-        return [names_in(prefix, key)[0] for prefix, keys in self._by_unit.items() for key in keys.of(unit)]
+        return [machine for index in self._indexed.by_unit.values() for machine in index.machines(unit)]
 
     def count_placed(self, machine: str) -> int:
         """The number of units that are placed on a machine."""
-        return self._on_machine[PLACES][machine]
+        return self._indexed.by_unit[PLACES].count(machine)
 
     def has_units(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, or still stopping there."""
-        return any(counts[machine] for counts in self._on_machine.values())
+        return any(index.count(machine) for index in self._indexed.by_unit.values())
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""
-        keys = [names_in(prefix, key) for prefix in (PLACES, STATES) for key in self.items(prefix)]
-        return {unit for where, unit in keys if where == machine}
+        units: set[str] = set()
+        for prefix in (PLACES, STATES):
+            units.update([names_in(prefix, key)[1] for key in scan(self.items(prefix), key_of(prefix, machine, ""))])
+        return units
 
     def placements(self) -> Placements:
-        """The live machines and their units, as the scheduler's rules take them."""
+        """The live machines and their units, read in one turn; commands use ``fleet_view.view_of``."""
         stored = self.stored_units()
         return placements(self.items, {unit: stored.spec(unit) for unit in stored}, self.wall())
 

@@ -3,29 +3,54 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from kernel.turns import Turns
 
 #: The characters of unit files that are parsed in one turn, and how many each file counts for at least.
 TURN_CHARS, FILE_CHARS_MIN = 32 * 1024, 256
+#: The records that are looked at in one turn, the rows that are made, and the entries that are freed.
+TURN_RECORDS, TURN_ROWS, TURN_FREED = 1_000, 100, 20_000
 
 T = TypeVar("T")
 
 
 class Pace:
-    """Counts the text that a command parses."""
+    """Counts the text that a command parses, and the records that it reads."""
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
-        self._spent = 0
+        self._spent = 0.0  # of a turn
 
     async def spend(self, chars: int) -> None:
         """Count a file that is parsed, and let the host do other work when a turn is used up."""
-        self._spent += max(chars, FILE_CHARS_MIN)
-        if self._spent >= TURN_CHARS:
-            self._spent = 0
+        await self._use(max(chars, FILE_CHARS_MIN) / TURN_CHARS)
+
+    async def count(self, records: int = 1) -> None:
+        """Likewise for records that are looked at."""
+        await self._use(max(records, 1) / TURN_RECORDS)
+
+    async def rows(self, rows: int = 1) -> None:
+        """Likewise for rows, each of which takes several records."""
+        await self._use(max(rows, 1) / TURN_ROWS)
+
+    async def _use(self, share: float) -> None:
+        self._spent += share
+        if self._spent >= 1:
+            self._spent = 0.0
             await self._turns.sleep(0)
+
+
+def emptying(collections: Iterable[dict[Any, Any] | set[Any]]) -> Iterator[None]:
+    """Empty collections, and yield after the work of each turn: freeing a million entries at once takes too long."""
+    freed = 0
+    for collection in collections:
+        remove = collection.popitem if isinstance(collection, dict) else collection.pop
+        while collection:
+            remove()
+            freed += 1
+            if freed % TURN_FREED == 0:
+                yield
 
 
 def batches(items: Iterable[T], size_of: Callable[[T], int], count_max: int, size_max: int) -> Iterator[list[T]]:

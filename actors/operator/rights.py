@@ -23,7 +23,7 @@ from ..leader.stored_units import StoredUnits
 from .access import Forbidden, matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right
-from .commands.edits import UNITS_MAX, instance, refuse_many_units
+from .commands.edits import UNITS_MAX, numbered, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 
@@ -153,7 +153,7 @@ def check_scale(template: str, count: int, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if the number of a new instance would be the id of its user or group."""
     if template not in known:
         return
-    wanted = (instance(template, number) for number in range(1, min(count, UNITS_MAX) + 1))
+    wanted = numbered(template, min(count, UNITS_MAX))
     if new := next((unit for unit in wanted if unit not in known), ""):
         _check_new_instance(new, known)
 

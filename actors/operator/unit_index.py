@@ -5,7 +5,7 @@ The index exists only while somebody asks for pages.  A change merely marks its 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -14,7 +14,9 @@ from sortedcontainers import SortedList
 from fleet.records import DONE, PLACES, STATES, TIMERS, UNITS, name_in, names_in
 from fleet.severity import UNIT_STATES
 
+from ..replica.window import scan
 from .fleet_mirror import FleetMirror
+from .pace import emptying
 
 #: Seconds for which the index follows changes after its last use.
 KEPT_S = 900.0
@@ -38,27 +40,31 @@ class UnitIndex:
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
+        self.entries: dict[str, Entry] = {}
         self.reset()
 
     def reset(self) -> None:
         """Forget everything, until the next :meth:`use`."""
-        self.entries: dict[str, Entry] = {}
+        old, self.entries = self.entries, {}
         self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in UNIT_STATES}
         self.by_app: dict[str, set[str]] = {}
-        self._unread: list[bytes] = []
+        self._unread: Iterator[bytes] | None = None
+        self._unread_count = 0  # an estimate: units come and go while they are read
         self._changed: set[str] = set()
         self._used: float | None = None
+        self._fleet.in_steps(emptying([old]))
 
     def use(self) -> None:
         """Follow the units from now on, or for longer."""
         if self._used is None:
-            self._unread = list(self._fleet.items(UNITS))
+            items = self._fleet.items(UNITS)
+            self._unread, self._unread_count = scan(items), len(items)
         self._used = self._fleet.wall()
 
     @property
     def pending(self) -> int:
         """The number of units whose entries are missing or outdated."""
-        return len(self._unread) + len(self._changed)
+        return len(self._changed) + (0 if self._unread is None else max(self._unread_count, 1))
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Note that a record has changed."""
@@ -74,7 +80,13 @@ class UnitIndex:
 
     def read_next(self, entry_of: Callable[[str], Entry | None]) -> None:
         """Bring one pending unit up to date; ``entry_of`` gives None for one that is not listed."""
-        unit = self._changed.pop() if self._changed else name_in(UNITS, self._unread.pop())
+        if self._changed:
+            unit = self._changed.pop()
+        elif self._unread is not None and (key := next(self._unread, None)) is not None:
+            unit, self._unread_count = name_in(UNITS, key), self._unread_count - 1
+        else:
+            self._unread = None
+            return
         old, new = self.entries.get(unit), entry_of(unit)
         if old == new:
             return

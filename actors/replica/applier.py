@@ -32,8 +32,9 @@ class Applier:
         self._expiry = expiry
 
     def apply(self, committed: list[tuple[int, Entry]]) -> None:
-        """Apply entries in order; their events reach the watches together."""
-        raft, reads = self._replica.raft, self._reads
+        """Apply one or more entries in order; Raft, waiting reads and watches learn of them together."""
+        raft = self._replica.raft
+        log = raft.log
         events: list[Event] = []
         for index, (term, kind, data) in committed:
             if kind == EntryKind.COMMAND:
@@ -42,8 +43,9 @@ class Applier:
                 raft.apply_config(data)
             elif kind == EntryKind.EMPTY:
                 self._proposals.resend_older_than(term)
-            raft.applied(index)
-            reads.reached(index)
+            log.applied = index  # answers report it
+        raft.applied(log.applied)
+        self._reads.reached(log.applied)
         self._replica.counters.proposals_applied += len(committed)
         if events:
             self._watches.notify(events)

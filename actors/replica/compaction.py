@@ -24,6 +24,8 @@ logger = logging.getLogger("argosy.raft")
 RELEASE_S = 0.002
 #: Timeout of a proposal, and seconds between two compactions by age on hosts.
 PROPOSE_S, BY_AGE_S = 5.0, 60.0
+#: Seconds between two searches for history of Argosy's own keys that have found none to compact.
+OWN_S = 1.0
 #: Seconds between two questions for the members' versions, the same while one is unknown, and for an answer.
 VERSIONS_S, UNKNOWN_S, ANSWER_S = 10.0, 1.0, 1.0
 #: Written when a member turns out to be downgraded.  If it has skipped a long transaction, its next revision differs.
@@ -41,6 +43,7 @@ class Compaction:
         self._control = control
         self._is_proposing = self._is_releasing = False
         self._compacted_at = replica.now()  # by time, or when this peer started
+        self._own_at = 0.0  # when that search is due
         self._revision = 0  # at the previous tick
         self._is_old: dict[str, bool] = {}  # of the members that have told their version
         self._asked_at = -VERSIONS_S
@@ -87,6 +90,10 @@ class Compaction:
         limits = retention.limits_for_hosts(store)
         if limits != retention.limits_of(store):
             return commands.set_history(*limits)
+        if retention.is_default(store) and now >= self._own_at:
+            if revision := retention.target_of_own(store, self._replica.log_time_ms()):
+                return commands.compact(revision)
+            self._own_at = now + OWN_S
         if limits != retention.EXTENDED:
             return retention.within_quota(store, quota)
         if command := retention.within_bounds(store, store.history_size, quota):

@@ -72,8 +72,7 @@ class Expiry:
             if room <= 0:
                 parts.append([])
                 room = REVOKE_KEYS
-            held = self._replica.store.leases.get(lease)
-            room -= len(held.keys) if held is not None else 0
+            room -= self._replica.store.count_leased(lease)
             parts[-1].append(lease)
         return parts
 
@@ -92,11 +91,19 @@ class Expiry:
     def new_term(self) -> None:
         """Handle a change of leader or term: a new leader gives every lease its full TTL again."""
         self._is_expiring = self._is_revoking = False
+        self._replica.keeper = None
+        self._leases = LeaseKeeper(self._replica.raft.term)
         if self._replica.leads:
             leases = self._replica.store.leases.items()
             self._leases.lead(((lease, held.ttl_ms) for lease, held in leases), self._runtime.now())
-        else:
-            self._leases.stand_down()
+
+    def share(self) -> None:
+        """Let the stand-in renew leases, once this leader has applied all that earlier ones have revoked."""
+        replica = self._replica
+        if replica.keeper is None and replica.leads:
+            log = replica.raft.log
+            if log.term(log.applied) == self._leases.term == replica.raft.term:
+                replica.keeper = self._leases
 
     # -- leases ----------------------------------------------------------------------------------
 

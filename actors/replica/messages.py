@@ -59,6 +59,12 @@ class WatchProgress(Struct, frozen=True):
     watch: int
 
 
+class WatchesProgress(Struct, frozen=True):
+    """Ask: as :class:`WatchProgress`, for each of these watches."""
+
+    watches: list[int]
+
+
 class Query(Struct, frozen=True):
     """Ask: call ``function(store)`` on this peer's state and answer what it returns."""
 

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from brain import auth, commands
-from brain.codec import decode, encode
+from brain.codec import decode, encode, shortened
 from brain.raft import ProposalDroppedError
 from brain.store import StoreError
 from kernel.mailbox import Promise
@@ -167,11 +167,13 @@ class Proposals:
                 self._fail(seq, ReplicaError(NO_LEADER, "leadership was lost meanwhile"))
             elif pending is not None:
                 pending.sent_term = raft.term
-                batch.append(stamp + pending.command)
+                batch.append(pending.command)
                 appended.append(seq)
-        batch += [stamp + command for command in taken]
+        batch += taken
         if not batch:
             return
+        is_compact = self._replica.store.is_compact
+        batch = [stamp + (shortened(command) if is_compact else command) for command in batch]
         self._batch_stream(len(batch))
         try:
             raft.propose(batch)

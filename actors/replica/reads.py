@@ -1,7 +1,7 @@
 """Reads of the store: at once from this replica, or linearizable, at a read index that a quorum confirms.
 
 A part of the Raft peer.  All linearizable reads that wait share one round: the leader's own, or one
-request to the leader.
+request to the leader.  Queries that arrive between two runs of the peer's main loop wait as one read.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import insort
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from brain.store import Store
 from kernel.mailbox import Promise
@@ -27,6 +27,9 @@ CATCH_UP_S: Final = 60.0
 TURN_S: Final = 0.005
 #: Reads that may wait for their read index, or for their turn.
 READS_MAX = 50_000
+
+#: What is to be read from the store, and who gets the result.
+_Asked: TypeAlias = tuple[Callable[[Store], Any], Promise]
 
 
 class _Read:
@@ -46,7 +49,10 @@ class Reads:
         self._runtime = runtime
         self._next = 1
         self._reads: dict[int, _Read] = {}
-        self._ready: deque[tuple[Callable[[Store], Any], Promise]] = deque()  # may be answered from the store now
+        self._ready: deque[_Asked] = deque()  # may be answered from the store now
+        self._batch: list[_Asked] | None = None  # others may join it only until its read index is requested
+        self._batch_timeout = 0.0
+        self._joined = 0  # queries that wait in a batch, behind its first one
         self._waiting: list[int] = []
         self._asked: list[int] = []  # of the leader, which has not answered yet
         self._handed: dict[int, None] = {}  # to this peer's own Raft, as the leader, in order
@@ -67,17 +73,31 @@ class Reads:
         self._replica.raft.note_client()
         if not message.linearizable and self._replica.is_current:
             return message.function(self._replica.store)
-        if len(self._reads) + len(self._ready) >= READS_MAX:
+        if len(self._reads) + self._joined + len(self._ready) >= READS_MAX:
             raise ReplicaError(OVERLOADED, f"reads_max: {READS_MAX} reads are waiting already")
         promise = Promise()
+        if self._batch is not None and message.timeout == self._batch_timeout:
+            self._batch.append((message.function, promise))
+            self._joined += 1
+        else:
+            self._begin_batch([(message.function, promise)], message.timeout)
+        return promise
 
+    def _begin_batch(self, batch: list[_Asked], timeout: float) -> None:
         def serve(_: int) -> None:
+            self._joined -= len(batch) - 1
             if not self._ready:
                 self._runtime.after(0, self._answer)
-            self._ready.append((message.function, promise))
+            self._ready.extend(batch)
 
-        self.queue(serve, promise.fail, message.timeout)
-        return promise
+        def fail(error: BaseException) -> None:
+            self._joined -= len(batch) - 1
+            for _, promise in batch:
+                promise.fail(error)
+
+        self._batch, self._batch_timeout = batch, timeout
+        self.queue(serve, fail, timeout)
+        self._runtime.kick()  # closes the batch, also without a leader: all of its queries have one deadline
 
     def _answer(self) -> None:
         """Answer for a few milliseconds; other messages have their turn in between."""
@@ -110,6 +130,7 @@ class Reads:
 
     def send(self) -> None:
         """Begin a round for the reads that wait, unless one is under way."""
+        self._batch = None
         raft = self._replica.raft
         if not self._waiting or not raft.leader:
             return
@@ -171,6 +192,7 @@ class Reads:
         overdue = [read for read, waiting in self._reads.items() if waiting.deadline <= now]
         if not overdue:
             return
+        self._batch = None
         behind = {read for _, read in self._after_apply}
         disk_full = self._replica.disk_full
         for read in overdue:

@@ -15,6 +15,7 @@ from brain import snapshot
 from brain.image import Image
 from brain.journal import part_name
 from brain.keyspace import HISTORY_REVISIONS
+from brain.protocol import EXTERNAL
 from brain.raft import Config, Kind, Message
 from brain.snapshot import Meta
 from brain.store import Store
@@ -25,6 +26,7 @@ from kernel.task import Wait
 from transport.errors import RemoteError
 from transport.router import BULK
 
+from . import formats
 from .messages import NO_SPACE, OVERLOADED, ReplicaError, SnapshotChunk
 from .state import Replica, Runtime
 
@@ -42,10 +44,18 @@ ROOM_S = 10.0
 IDLE_S = 2 * CHUNK_S
 #: Bytes of log that are kept for a follower while a snapshot is being sent to it.
 HELD_BYTES_MAX = 256 * 1024 * 1024
-#: A snapshot is due when the log has grown by the store's size divided by this.
-SHARE_OF_STORE = 4
+#: A snapshot is due when the log has grown by the store's size.  The log stays in memory: beyond so many bytes, it is
+#: due at that size divided by the other number.
+LOG_BYTES, SHARE_OF_STORE = 256 * 1024 * 1024, 4
 #: The answer to a chunk when everything up to the snapshot's index is in use.
 IN_USE = -1
+#: The code with which hosts of every version refuse a snapshot that they cannot read.
+UNREADABLE = "damaged"
+
+
+def log_bytes_due(store_bytes: int) -> int:
+    """The bytes of log after which a store of this size is worth writing again."""
+    return max(min(store_bytes, LOG_BYTES), store_bytes // SHARE_OF_STORE)
 
 
 class _Incoming:
@@ -85,10 +95,28 @@ class Snapshots:
         self._backups = 0
         self._sending: dict[tuple[str, int], int] = {}  # index of the snapshot, by follower and our term
         self._refused_until: dict[str, float] = {}  # followers whose disk was full
+        self._needs_plain: set[str] = set()  # followers that have refused the compact format
         self._incoming: _Incoming | None = None
         #: from the last chunk until its store is in use, this peer takes no part in Raft
         self.installing = False
         self._log_idle: Promise | None = None
+
+    def note_stored(self, index: int, revision: int, is_compact: bool) -> None:
+        """Note that a snapshot is on the disk."""
+        if index >= self.index:
+            self.index = index
+            self._replica.snapshot_revision, self._replica.snapshot_is_compact = revision, is_compact
+
+    def _must_stay_plain(self, store: Store) -> bool:
+        """Whether, by a store's records, this machine may yet return to a version that reads only the plain format."""
+        return not self._replica.snapshot_is_compact and formats.may_roll_back(store, self._replica.machine)
+
+    def _must_wait(self) -> bool:
+        """Whether the first compact snapshot waits: for the end of a trial, or for the entries that may tell of one."""
+        replica = self._replica
+        if replica.snapshot_is_compact or not replica.store.is_compact:
+            return False
+        return not replica.is_current or self._must_stay_plain(replica.store)
 
     def _meta(self) -> Meta:
         raft = self._replica.raft
@@ -117,21 +145,22 @@ class Snapshots:
         replica, settings = self._replica, self._replica.settings
         entries = replica.raft.log.applied - self.index
         written = replica.journal.bytes_written - self._written
-        bytes_due = max(settings.snapshot_bytes, replica.store.size // SHARE_OF_STORE)
+        is_long = written >= settings.snapshot_bytes and written >= log_bytes_due(replica.store.size)
         # a snapshot contains the history: at fixed intervals, the cost of a write would grow with it
         entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
-        due = entries and (entries >= entries_due or written >= bytes_due)
+        due = entries and (entries >= entries_due or is_long or formats.is_rewriting(replica))
         if due and not self._saving and not self.installing and self._runtime.now() >= self._no_room_until:
-            self._runtime.start_task(self._save())
+            if not self._must_wait():
+                self._runtime.start_task(self._save())
 
     async def _save(self) -> None:
         replica, meta = self._replica, self._meta()
         self._saving = meta.index
         written_before, self._written = self._written, replica.journal.bytes_written
-        part = part_name(meta.index)
+        part, image = part_name(meta.index), Image(replica.store)
         is_saved = False
         try:
-            is_saved = await self._write(meta, part)
+            is_saved = await self._write(meta, image, part)
         except DiskError as error:
             if not error.full:
                 self._runtime.system.fatal(error)
@@ -144,13 +173,13 @@ class Snapshots:
         if self._saving == meta.index:
             self._saving = 0
         if is_saved:
-            self.index = max(self.index, meta.index)
+            self.note_stored(meta.index, image.revision, image.is_compact)
             self._compact_log(meta.index)
 
-    async def _write(self, meta: Meta, part: str) -> bool:
+    async def _write(self, meta: Meta, image: Image, part: str) -> bool:
         """Write a snapshot of this moment; false if one of the leader's was installed meanwhile."""
         log, offset = self._replica.raft.log, 0
-        with closing(snapshot.chunks(meta, Image(self._replica.store))) as chunks:
+        with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             for chunk, last in chunks:
                 await self._write_part(part, offset, chunk, last)
                 offset += len(chunk)
@@ -193,8 +222,11 @@ class Snapshots:
         term = raft.term
         self._sending[follower, term] = meta.index
         self._refused_until.pop(follower, None)
-        with closing(snapshot.chunks(meta, Image(self._replica.store))) as chunks:
+        image = Image(self._replica.store, is_plain=follower == EXTERNAL or follower in self._needs_plain)
+        with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             is_in_use = await self._send_chunks(follower, term, meta.index, chunks)
+        if is_in_use:
+            self._needs_plain.discard(follower)
         del self._sending[follower, term]
         if self._replica.leads and raft.term == term:
             raft.snapshot_sent(follower, meta.index, is_in_use)
@@ -211,6 +243,8 @@ class Snapshots:
             except Exception as error:  # refused, or the follower or the link to it is down
                 if isinstance(error, RemoteError) and error.code == NO_SPACE:
                     self._refused_until[follower] = self._runtime.now() + ROOM_S
+                elif isinstance(error, RemoteError) and error.code == UNREADABLE:
+                    self._needs_plain.add(follower)
                 return False
             offset += len(chunk)
             if not self._replica.leads or answer != offset:
@@ -239,7 +273,7 @@ class Snapshots:
         try:
             incoming.reader.feed(message.data)
         except DamagedLogError as error:
-            self._abandon(incoming, ReplicaError("damaged", str(error)))
+            self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
             return promise
         incoming.size += len(message.data)
         self._runtime.start_task(self._write_chunk(incoming, message))
@@ -290,7 +324,11 @@ class Snapshots:
         try:
             meta, store = incoming.reader.finish()
         except DamagedLogError as error:
-            self._abandon(incoming, ReplicaError("damaged", str(error)))
+            self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
+            return
+        if store.was_compact and self._must_stay_plain(store):  # this peer's own store may be older than its update
+            text = "this machine may return to a version that cannot read the compact format"
+            self._abandon(incoming, ReplicaError(UNREADABLE, text))
             return
         self._incoming = None
         self.installing = True
@@ -308,7 +346,7 @@ class Snapshots:
             return
         self.installing = False
         self._saving = 0
-        self.index = meta.index
+        self.note_stored(meta.index, store.revision, store.was_compact)
         logger.info("installed the leader's snapshot at index %d", meta.index)
         self._installed(meta, store, leader)
         incoming.settle(IN_USE)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeAlias
 
 from brain.journal import Journal
-from brain.leases import LogClock
+from brain.leases import LeaseKeeper, LogClock
 from brain.protocol import EXTERNAL
 from brain.raft import Config, HardState, Kind, Message, Raft, Role, Settings
 from brain.raftlog import RaftLog
@@ -140,9 +140,15 @@ class Replica:
         self.store = Store()
         self.journal = Journal(ports.disk, settings.segment_bytes)
         self.log_clock = LogClock()
+        #: the revision of the snapshot on the disk, and whether it has the compact format
+        self.snapshot_revision, self.snapshot_is_compact = 0, False
         self.quarantine = ""  # why this peer must not serve
         self.leader_since = 0.0  # when the last leader began, on this host's monotonic clock
         self.counters = Counters()
+        # For the stand-in, on another thread.
+        self.pumped_at = now()  # when the peer's main loop last ran
+        self.keeper: LeaseKeeper | None = None  # while this peer leads, and has applied an entry of its term
+        self.heard: dict[str, int] = {}  # peers whose heartbeats or replies it has seen since the last tick, with terms
 
     @property
     def leads(self) -> bool:

@@ -66,6 +66,10 @@ class Executor:
         self._workload = workload
         self._callbacks = callbacks
 
+    def dismantle(self) -> None:
+        """Drop the parts, which refer back to this executor; it cannot be used afterwards."""
+        self.__dict__ = {}
+
     def report(self) -> None:
         """Send the unit's state to the machine, if it has changed."""
         self.status.report(self.service, self.hooks.is_blocked)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from transport.errors import RemoteError
 
-from .. import hollow
+from .. import hollow_fleet
 from ..lab import Lab
 from ..table import Row
 from ..waiting import until
@@ -20,11 +20,11 @@ from .fleet_child import APPLIED, CHANGING, FOLLOWS, HEARD, INGRESSES, LABEL, RO
 
 #: Seconds of the hosts' clocks for which further machines may hear of the change.
 LINGER_S = 5.0
-_OTHER = hollow.UNIT + "[X-Argosy]\nService=s%i\nPort=http\n"
-_ROUTED = hollow.UNIT + "[X-Argosy]\nRoute=changing.test\n"
+_OTHER = hollow_fleet.UNIT + "[X-Argosy]\nService=s%i\nPort=http\n"
+_ROUTED = hollow_fleet.UNIT + "[X-Argosy]\nRoute=changing.test\n"
 
 
-class _Fleet(hollow.HollowFleet):
+class _Fleet(hollow_fleet.HollowFleet):
     child = "bench.traffic.fleet_child"
 
     def look_up_names(self, services: int) -> None:
@@ -45,24 +45,25 @@ def reach(lab: Lab) -> list[Row]:
     """Each machine uses one service; ten use the one that gets a second instance, and three run an ingress."""
     lab.unshare()
     sizes = lab.effort.traffic
-    fleet = _Fleet(Path(tempfile.mkdtemp(dir=lab.folder)), sizes.machines, hollow.slower_for(sizes.machines))
+    slower = hollow_fleet.slower_for(sizes.machines)
+    fleet = _Fleet(Path(tempfile.mkdtemp(dir=lab.folder)), sizes.machines, slower, lab.say)
     concerned = {*USERS, *INGRESSES}
     with ExitStack() as stack:
         stack.callback(fleet.stop)
         fleet.start()
         notes_of(fleet.folder).touch()
-        fleet.start_machines(lab.say, hollow.PATIENCE_S, False)
+        fleet.start_machines(hollow_fleet.PATIENCE_S, False)
         with suppress(RemoteError):  # it waits in vain for a simulated process to notify; the notes show the outcome
             fleet.ask("ingress.enable", None, 120.0, machine_metadata=[f"{LABEL}=yes"], within=1.0)
         fleet.submit("s@.service", _OTHER)
         fleet.submit(f"{CHANGING}@.service", _ROUTED)
-        fleet.change("start", f"s@{{1..{sizes.services - 1}}}", f"{CHANGING}@1", seconds=hollow.PATIENCE_S)
-        until("the ingresses", lambda: fleet.noted(ROUTES) == set(INGRESSES), hollow.START_S, 1.0)
+        fleet.change("start", f"s@{{1..{sizes.services - 1}}}", f"{CHANGING}@1", seconds=hollow_fleet.PATIENCE_S)
+        until("the ingresses", lambda: fleet.noted(ROUTES) == set(INGRESSES), hollow_fleet.START_S, 1.0)
         fleet.look_up_names(sizes.services - 1)
-        until("all to follow", lambda: len(fleet.noted(FOLLOWS)) == sizes.machines, hollow.PATIENCE_S, 1.0)
+        until("all to follow", lambda: len(fleet.noted(FOLLOWS)) == sizes.machines, hollow_fleet.PATIENCE_S, 1.0)
         begun = time.monotonic()
         fleet.ask("unit.start", None, 120.0, units=[f"{CHANGING}@2"], no_block=True)
-        until("the change", lambda: fleet.noted(APPLIED) >= concerned, hollow.START_S, 0.1)
+        until("the change", lambda: fleet.noted(APPLIED) >= concerned, hollow_fleet.START_S, 0.1)
         seconds = time.monotonic() - begun
         time.sleep(LINGER_S * fleet.slower)  # the measurement itself
         heard = fleet.noted(HEARD) | fleet.noted(APPLIED)

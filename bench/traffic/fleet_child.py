@@ -107,7 +107,7 @@ class _Machines(hollow_child.Machines):
     def equip(self, number: int, ports: Ports) -> tuple[Ports, dict[str, str]]:
         note = partial(self._note, number)
         names = self._names[number] = _Names(note)
-        equipped = replace(ports, net=_TappedNet(ports.net, note), names=names, proxy=_Proxy(note))
+        equipped = replace(ports, net=_TappedNet(ports.net, note), names=names, proxy=_Proxy(note), meter=None)
         return equipped, {LABEL: "yes"} if number in INGRESSES else {}
 
     def _note(self, number: int, what: str) -> None:

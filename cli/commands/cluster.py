@@ -136,6 +136,26 @@ def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> 
     return Answer(answer["moves"], Table(answer["moves"], _MOVE_COLUMNS), result)
 
 
+@cluster.command("format")
+@click.argument("choice", type=click.Choice(["auto", "plain"]), required=False)
+@answers
+@pass_session
+def cluster_format(session: ClientSession, choice: str | None) -> Answer:
+    """Show or choose the format of the store's files.
+
+    With auto, the default, the store of a large fleet gets the compact format, which version 0.2.0 cannot read.
+    Before a downgrade, choose plain, and repeat the command until no member is left to rewrite its files.
+    """
+    answer = session.call(cluster_verbs.FORMAT(to=choice or ""))
+    sizes = f"the keys take {show.amount(answer['bytes'])}, and {show.amount(answer['plain_bytes'])} in full"
+    lines = [f"{answer['format']} ({answer['choice']}): {sizes}"]
+    lines += [show.cell(f"not compact: {reason}") for reason in answer["obstacles"]]
+    if answer["choice"] == "plain":
+        left = ", ".join(answer["rewriting"])
+        lines.append(show.cell(f"still to rewrite their files: {left}") if left else "all members have plain files")
+    return Answer(answer, *lines)
+
+
 @cluster.command("history")
 @click.option("--revisions", type=click.IntRange(1_000, 1_000_000), help="Keep at most so many revisions.")
 @click.option("--age", type=click.IntRange(60), help="Keep none that is older than so many seconds.")

@@ -279,7 +279,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
 
     Exits with 1 if it does not run.
     """
-    status = session.call(unit_verbs.STATUS(unit=name))
+    status = session.call(unit_verbs.STATUS(unit=name, brief=True))
     parts: list[str | Table] = [Table(status["rows"], _STATUS_COLUMNS), f"why: {status['why']['reason']}"]
     if status.get("processes"):  # hosts of version 0.1.0 do not list them
         parts.append(Table(status["processes"], _PROCESS_COLUMNS))

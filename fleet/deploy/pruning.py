@@ -68,7 +68,7 @@ def set_name(folder: str) -> str:
 
 def judge(units: Mapping[str, Stored], hashes: Mapping[str, str], group: str, origin: Origin) -> Verdict:
     """Compare the files of an apply, given as hashes by unit, with the stored units of their set."""
-    members = {unit: stored for unit, stored in units.items() if _is_member(stored.record, group, origin)}
+    members = {unit: stored for unit, stored in units.items() if is_member(stored.record, group, origin)}
     applications: dict[str, dict[str, UnitRecord]] = defaultdict(dict)
     for unit, stored in members.items():
         applications[stored.application][unit] = stored.record
@@ -94,7 +94,7 @@ def judge(units: Mapping[str, Stored], hashes: Mapping[str, str], group: str, or
     return Verdict(min(continued, default=new), sorted(gone), kept, is_certain, is_guess)
 
 
-def _is_member(record: UnitRecord, group: str, origin: Origin) -> bool:
+def is_member(record: UnitRecord, group: str, origin: Origin) -> bool:
     """Whether a unit is in the set; a set that is named after a checkout's top folder changes its name with it."""
     if record.set == group:
         return True

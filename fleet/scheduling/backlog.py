@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
 
 class Backlog:
     """A queue by priority.  Each unit is ranked once, so a long queue does not make a pass slower."""
 
-    def __init__(self, idle: Iterable[str] = ()) -> None:
-        """``idle``: units that are taken only when no others are queued."""
-        self._idle = list(idle)
+    def __init__(self) -> None:
+        self._idle: Iterator[str] | None = None
         self._new: dict[str, None] = {}
         self._ranked: dict[int, dict[str, None]] = {}  # by priority
 
     def __bool__(self) -> bool:
-        return bool(self._new or self._ranked or self._idle)
+        return self.has_queued or self._idle is not None
+
+    @property
+    def has_queued(self) -> bool:
+        """Whether any but idle units wait."""
+        return bool(self._new or self._ranked)
 
     def __contains__(self, unit: str) -> bool:
         return unit in self._new or any(unit in units for units in self._ranked.values())
@@ -24,6 +28,10 @@ class Backlog:
     def add(self, units: Iterable[str]) -> None:
         """Queue units.  One that is queued already keeps its position, and is also queued at a changed priority."""
         self._new.update(dict.fromkeys(units))
+
+    def set_idle(self, units: Iterable[str]) -> None:
+        """Set the units that are taken only when no others are queued; they are read only then."""
+        self._idle = iter(units)
 
     def take(self, most: int, priority: Callable[[str], int]) -> list[str]:
         """Remove the units with the highest priorities; of equal ones, those that were added first."""
@@ -37,6 +45,8 @@ class Backlog:
                 del units[unit]
             if not units:
                 del self._ranked[rank]
-        while self._idle and len(taken) < most:
-            taken.append(self._idle.pop())
+        if self._idle is not None:
+            taken += islice(self._idle, most - len(taken))
+            if len(taken) < most:
+                self._idle = None
         return taken

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from ..unitfile.spec import UnitSpec
-from .members import Members, keep
 
 #: Processors are summed as whole numbers of this fraction, so that the order of changes does not matter.
 _PARTS_OF_CPU = 10**12
@@ -15,26 +14,23 @@ class Load:
     """The reservations and the instances of templates on a machine."""
 
     def __init__(self) -> None:
-        self._specs: dict[str, UnitSpec] = {}
         self._cpu_parts = 0
         self.memory = 0
-        self.instances: Members = {}  # by template
+        self.instances: dict[str, int] = {}  # their number, by template
 
     @property
     def cpus(self) -> float:
         """The reserved processors."""
         return self._cpu_parts / _PARTS_OF_CPU
 
-    def set(self, unit: str, spec: UnitSpec | None) -> None:
-        """Count a unit with this spec; None: not at all."""
-        if (before := self._specs.pop(unit, None)) is not None:
-            self._count(unit, before, -1)
-        if spec is not None:
-            self._specs[unit] = spec
-            self._count(unit, spec, 1)
-
-    def _count(self, unit: str, spec: UnitSpec, sign: int) -> None:
-        self._cpu_parts += sign * round(min(spec.cpu, _CPUS_MAX) * _PARTS_OF_CPU)
+    def count(self, spec: UnitSpec | None, sign: int) -> None:
+        """Add (1) or subtract (-1) a unit with this spec; one without a spec uses nothing."""
+        if spec is None:
+            return
+        if spec.cpu:
+            self._cpu_parts += sign * round(min(spec.cpu, _CPUS_MAX) * _PARTS_OF_CPU)
         self.memory += sign * spec.memory
-        if spec.name.template:
-            keep(self.instances, spec.name.template, unit, sign > 0)
+        if template := spec.name.template:
+            self.instances[template] = self.instances.get(template, 0) + sign
+            if not self.instances[template]:
+                del self.instances[template]

@@ -7,8 +7,9 @@ Placement=pack) or reserves resources (Cpu=, Memory=).  Pure: the same answer fo
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -25,13 +26,14 @@ from . import globs
 from .host_ports import first_conflict, fixed_ports
 from .load import Load
 from .members import Members, keep
+from .specs import Specs
 
 #: If more than this share of the machines is lost at once, the network is probably at fault: no unit moves.
 BRAKE_SHARE = 0.5
 #: A unit may displace others whose Priority= is lower by at least this much.
 PREEMPT_BY = 10
 #: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
-SERIES_FROM, SERIES_MAX = 1_000, 20
+SERIES_FROM, SERIES_MAX = 1_000, 40
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
 #: Why a machine takes no units except those whose data it has.
@@ -99,7 +101,7 @@ class Placements:
     """The machines, the units with their rules, and which unit is where."""
 
     machines: dict[str, Candidate] = field(default_factory=dict)
-    units: dict[str, UnitSpec] = field(default_factory=dict)
+    units: MutableMapping[str, UnitSpec] = field(default_factory=dict)
     #: the machines of each unit; several only for global units
     where: Members = field(default_factory=dict)
     on: dict[str, set[str]] = field(default_factory=dict)
@@ -121,6 +123,26 @@ class Placements:
     #: by machine; computed on first use
     _loads: dict[str, Load] = field(default_factory=dict)
 
+    def rules(self, unit: str) -> UnitSpec | None:
+        """A unit's spec, perhaps with the name of another instance."""
+        units = self.units
+        return units.shared.get(unit) if isinstance(units, Specs) else units.get(unit)
+
+    def prepare(self, machines: Iterable[str]) -> None:
+        """Compute now what a choice among machines would compute from all units; changes then keep it up to date."""
+        if self._links is None:
+            self._links = Links(self.units.values())
+        self._members_of_pods()
+        for machine in machines:
+            self.load(machine)
+            self.binding(machine)
+
+    def forget(self, machine: str) -> None:
+        """Free what is kept for a machine that was dropped, and whose units were removed."""
+        self.on.pop(machine, None)
+        self._loads.pop(machine, None)
+        self._binding.pop(machine, None)
+
     def place(self, unit: str, machine: str) -> None:
         """Count a unit as placed on a machine."""
         here = self.on.setdefault(machine, set())
@@ -132,7 +154,7 @@ class Placements:
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
         if machine in self._loads:
-            self._loads[machine].set(unit, self.units.get(unit))
+            self._loads[machine].count(self.rules(unit), 1)
         if machine in self._binding and self._binds(unit):
             self._binding[machine].add(unit)
 
@@ -147,7 +169,7 @@ class Placements:
             self._by_load.add((len(here) - 1, machine))
         here.discard(unit)
         if machine in self._loads:
-            self._loads[machine].set(unit, None)
+            self._loads[machine].count(self.rules(unit), -1)
         if machine in self._binding:
             self._binding[machine].discard(unit)
 
@@ -182,7 +204,8 @@ class Placements:
                 if self._binds(unit):
                     self._binding[machine].add(unit)
             if machine in self._loads:
-                self._loads[machine].set(unit, spec)
+                self._loads[machine].count(before, -1)
+                self._loads[machine].count(spec, 1)
 
     def by_load(self) -> Iterable[str]:
         """Machines, those with the fewest units first, then by id."""
@@ -203,13 +226,16 @@ class Placements:
         """The containers of a pod; none for any other unit."""
         if spec.container is None or not spec.container.is_pod:
             return []
+        members = (self.units[unit] for unit in sorted(self._members_of_pods().get(spec.name.full, ())))
+        return [member for member in members if not member.name.is_template]
+
+    def _members_of_pods(self) -> Members:
         if self._pods is None:
             self._pods = {}
             for unit, other in self.units.items():
                 if other.container is not None and other.container.pod:
                     keep(self._pods, other.container.pod, unit, True)
-        members = (self.units[unit] for unit in sorted(self._pods.get(spec.name.full, ())))
-        return [member for member in members if not member.name.is_template]
+        return self._pods
 
     def pods_of(self, units: Iterable[str]) -> set[str]:
         """The pods that these units are in."""
@@ -223,7 +249,7 @@ class Placements:
         return self._binding[machine]
 
     def _binds(self, unit: str) -> bool:
-        spec = self.units.get(unit)
+        spec = self.rules(unit)
         return spec is not None and bool(spec.conflicts or spec.replaces)
 
     def reserved(self, machine: str, without: Iterable[str] = ()) -> tuple[float, int]:
@@ -243,7 +269,7 @@ class Placements:
         if machine not in self._loads:
             load = self._loads[machine] = Load()
             for unit in self.on.get(machine, ()):
-                load.set(unit, self.units.get(unit))
+                load.count(self.rules(unit), 1)
         return self._loads[machine]
 
 
@@ -422,12 +448,20 @@ def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> st
 
 def siblings(spec: UnitSpec, state: Placements, machine: str) -> list[str]:
     """Instances of the same template on a machine, without the unit itself."""
-    return sorted(state.load(machine).instances.get(spec.name.template, set()) - {spec.name.full})
+    name = spec.name
+    prefix = f"{name.prefix}@"
+    found = [unit for unit in state.on.get(machine, ()) if unit.startswith(prefix) and unit != name.full]
+    return sorted(unit for unit in found if name.template and _template(state, unit) == name.template)
+
+
+def _template(state: Placements, unit: str) -> str:
+    spec = state.rules(unit)
+    return spec.name.template if spec is not None else ""
 
 
 def _sibling_count(spec: UnitSpec, state: Placements, machine: str) -> int:
-    instances = state.load(machine).instances.get(spec.name.template, set())
-    return len(instances) - int(spec.name.full in instances)
+    unit, count = spec.name.full, state.load(machine).instances.get(spec.name.template, 0)
+    return count - int(count > 0 and unit in state.on.get(machine, ()) and unit in state.units)
 
 
 def matching(patterns: Iterable[str], name: str) -> str:
@@ -453,13 +487,28 @@ def choose(spec: UnitSpec, state: Placements) -> Choice:
 class Series:
     """Chooses one machine for several instances of a template in a row, so that it can start them together.
 
-    If n instances wait for m machines, the one with the fewest units gets at least n // m of them anyway.
+    Single choices would raise the machines with the fewest units to a common level anyway.
     """
 
     def __init__(self, state: Placements) -> None:
         self._state = state
         self._template = self._machine = ""
         self._left = 0
+        self._counts: list[tuple[int, int]] = []  # (units, machines that had so many at the first choice), ascending
+        self._levels: dict[str, int] = {}  # by template
+
+    def _level(self, waiting: int) -> int:
+        """The number of units that every machine has at least, once so many more are placed."""
+        if not self._counts:
+            state = self._state
+            self._counts = sorted(Counter([len(state.on.get(machine, ())) for machine in state.machines]).items())
+        level, below, total = 0, 0, waiting
+        for units, machines in self._counts:
+            if below and units >= level:
+                break
+            below, total = below + machines, total + units * machines
+            level = total // below
+        return level
 
     def choose(self, spec: UnitSpec, waiting: int) -> Choice:
         """Choose the machine for one of ``waiting`` instances."""
@@ -474,7 +523,9 @@ class Series:
         choice = choose(spec, state)
         if choice.machine:
             self._template, self._machine = template, choice.machine
-            self._left = min(waiting // len(state.machines), SERIES_MAX) - 1
+            if template not in self._levels:
+                self._levels[template] = self._level(waiting)
+            self._left = min(self._levels[template] - len(state.on.get(choice.machine, ())), SERIES_MAX) - 1
         return choice
 
 
@@ -575,35 +626,54 @@ def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
 
     ``state`` is changed as if they had been made.  Units that cannot run elsewhere stay.
     """
-    moves: list[PlannedMove] = []
+    return [move for move in rebalancing(state, most) if move is not None]
+
+
+def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove | None]:
+    """As :func:`rebalance`, in short steps: each yields a move, or None if it has found none yet."""
     stuck: set[tuple[str, str]] = set()
     able = [m for m, candidate in state.machines.items() if not candidate.draining]
-    while len(moves) < most:
-        order = sorted(able, key=lambda m: (len(state.on.get(m, ())), m))
-        move = next((found for fullest in reversed(order) if (found := _relief(state, fullest, order, stuck))), None)
+    order = sorted([(len(state.on.get(m, ())), m) for m in able])
+    for _ in range(most):
+        move: PlannedMove | None = None
+        for move in _reliefs(state, order, stuck):
+            if move is not None:
+                break
+            yield None
         if move is None:
-            return moves
+            return
         state.remove(move.unit, move.source)
         state.place(move.unit, move.target)
-        moves.append(move)
-    return moves
+        for machine, more in ((move.source, -1), (move.target, 1)):
+            count = len(state.on[machine])
+            del order[bisect_left(order, (count - more, machine))]
+            insort(order, (count, machine))
+        yield move
 
 
-def _relief(state: Placements, fullest: str, order: list[str], stuck: set[tuple[str, str]]) -> PlannedMove | None:
-    """A move of a unit from a machine to one that has at least two units fewer."""
-    units = sorted(state.on.get(fullest, ()))
-    emptier = [m for m in order if len(state.on.get(m, ())) + 1 < len(units)]
-    for unit in units:
-        spec = state.units.get(unit)
-        if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
-            continue
-        state.remove(unit, fullest)
-        target = next((m for m in emptier if not refusal(spec, state.machines[m], state)), "")
-        state.place(unit, fullest)
-        if target:
-            return PlannedMove(unit, fullest, target)
-        stuck.add((unit, fullest))
-    return None
+def _reliefs(
+    state: Placements, order: list[tuple[int, str]], stuck: set[tuple[str, str]]
+) -> Iterator[PlannedMove | None]:
+    """For each unit, from the fullest machine on: its move to one that has at least two units fewer, or None."""
+    for count, fullest in reversed(order):
+        emptier = order[: bisect_left(order, (count - 1, ""))]
+        if not emptier:
+            return
+        for unit in sorted(state.on.get(fullest, ())):
+            spec = state.units.get(unit)
+            if spec is None or spec.is_global or spec.placement == "pack" or (unit, fullest) in stuck:
+                continue
+            state.remove(unit, fullest)
+            target = ""
+            for _, machine in emptier:
+                if not refusal(spec, state.machines[machine], state):
+                    target = machine
+                    break
+            state.place(unit, fullest)
+            if not target:
+                stuck.add((unit, fullest))
+            yield PlannedMove(unit, fullest, target) if target else None
+        yield None
 
 
 def brake(lost: int, known: int) -> bool:

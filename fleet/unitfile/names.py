@@ -14,8 +14,8 @@ NAME_CHARS_MAX = 256
 RANGE_NAMES_MAX = 10_000
 #: The longest text with ranges, in characters, and the maximum number of ranges in it.
 PATTERN_CHARS_MAX, RANGES_MAX = 4_096, 8
-#: The size of the cache of parsed names: a command and the scheduler parse each name a dozen times.
-PARSED_MAX = 4_096
+#: The size of the cache of parsed names: a command parses each of up to 10,000 names a dozen times.
+PARSED_MAX = 16_384
 SUFFIXES = (".service", ".timer")
 FILE_SUFFIXES = (*SUFFIXES, ".container", ".pod")
 #: Unit types of systemd and Podman that are not supported; a pod is a service, as Quadlet makes it one.
@@ -66,6 +66,11 @@ def parse(name: str) -> UnitName:
     file ``NAME.container`` yields, as ``NAME.pod`` yields ``NAME-pod.service``.  A directory is dropped: the
     arguments of commands go through :func:`parse_name` instead."""
     return _parse(name.rpartition("/")[2])  # the directory has no limit, so it must stay out of the cache
+
+
+def sibling(name: UnitName, unit: str) -> UnitName:
+    """The parsed name of another instance of the same template; ``unit`` is not checked."""
+    return UnitName(unit, name.prefix, unit[len(name.prefix) + 1 : -len(name.suffix)], name.suffix, name.template)
 
 
 def parse_name(text: str) -> UnitName:

@@ -65,13 +65,9 @@ def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) 
     Instances of a template whose file has no specifiers share everything but their names.
     """
     name = names.parse(unit)
-    if name.template and not any(
-        part in text for part in ("%", "Alias", "@.volume", ".network", ".pod", "[Pod]", instances.SECTION)
-    ):
-        try:
-            return _of_instances(name.template, text).renamed(name)
-        except UnitFileError:
-            pass  # parse it again, so that the errors name the instance
+    shared = of_instances(name.template, text) if name.template else None
+    if shared is not None:
+        return shared.renamed(name)
     return (_of_large if len(text) >= LARGE_CHARS else load)(unit, text, machine)[0]
 
 
@@ -79,8 +75,14 @@ _of_large = lru_cache(LARGE_MAX)(load)
 
 
 @lru_cache(TEMPLATES_MAX)
-def _of_instances(template: str, text: str) -> UnitSpec:
-    return load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
+def of_instances(template: str, text: str) -> UnitSpec | None:
+    """The spec that all instances with this file have, apart from its name; None if each must be parsed."""
+    if any(part in text for part in ("%", "Alias", "@.volume", ".network", ".pod", "[Pod]", instances.SECTION)):
+        return None
+    try:
+        return load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
+    except UnitFileError:
+        return None  # the errors must name the instance
 
 
 def load_timer(unit: str, text: str) -> TimerSpec:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Container
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -27,11 +27,21 @@ class Plan:
     private: tuple[str, ...]
 
 
-def move(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
-    """Plan the move of a volume and all others that its units use.  ``wanted``: the units that should be placed."""
+def move(
+    state: Placements,
+    wanted: Container[str],
+    volume: str,
+    source: str,
+    target: str,
+    among: Collection[str] | None = None,
+) -> Plan:
+    """Plan the move of a volume and all others that its units use.
+
+    ``wanted``: the units that should be placed.  ``among``: the units that have volumes, if the caller knows them.
+    """
     there, group = state.volumes.on(source), {volume}
     while True:
-        users = _users(state, group, source)
+        users = _users(state, group, source, among)
         more = _overlapping(there, group).union(*(spec.volumes for spec in users)).intersection(there) - group
         if not more:
             break
@@ -44,12 +54,19 @@ def move(state: Placements, wanted: Collection[str], volume: str, source: str, t
     return plan
 
 
-def restore(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
+def restore(
+    state: Placements,
+    wanted: Container[str],
+    volume: str,
+    source: str,
+    target: str,
+    among: Collection[str] | None = None,
+) -> Plan:
     """A backup replaces one volume, on its machine or on another; ``source`` is empty if no machine has it."""
     group = _overlapping(state.volumes.on(source), {volume}) | {volume}
     if source != target:
         group = {one for one in group if contains(volume, one)}
-    users = _users(state, group, source)
+    users = _users(state, group, source, among)
     plan = _plan(state, group, [volume], users, (source, target))
     if source != target:
         _check_other_volumes(state, group, users, target)
@@ -57,11 +74,18 @@ def restore(state: Placements, wanted: Collection[str], volume: str, source: str
     return plan
 
 
-def fill(state: Placements, wanted: Collection[str], volume: str, source: str, target: str) -> Plan:
+def fill(
+    state: Placements,
+    wanted: Container[str],
+    volume: str,
+    source: str,
+    target: str,
+    among: Collection[str] | None = None,
+) -> Plan:
     """An import creates a volume, and replaces none."""
     if copies := state.volumes.copies(volume):
         raise Failed(f"volume {volume} exists on {min(copy.machine for copy in copies.values())}; it is not replaced")
-    return restore(state, wanted, volume, source, target)
+    return restore(state, wanted, volume, source, target, among)
 
 
 def first_home(state: Placements, specs: list[UnitSpec], volume: str) -> str:
@@ -92,12 +116,12 @@ def _overlapping(known: Collection[str], group: Collection[str]) -> set[str]:
     return {one for one in known if any(contains(one, other) or contains(other, one) for other in group)}
 
 
-def _users(state: Placements, group: set[str], source: str) -> list[UnitSpec]:
+def _users(state: Placements, group: set[str], source: str, among: Collection[str] | None) -> list[UnitSpec]:
     """The units that have their data in these volumes on a machine, or would put it there, with their pods."""
     found = [
         spec
-        for unit, spec in sorted(state.units.items())
-        if not spec.name.is_template
+        for unit in sorted(state.units if among is None else among)
+        if not (spec := state.units[unit]).name.is_template
         and any(
             state.volumes.home(volume, unit) == source or state.volumes.would_join(spec, volume, source)
             for volume in group.intersection(spec.volumes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -14,16 +14,17 @@ from google.protobuf.message import Message as Protobuf
 from kernel.errors import Grpc
 
 from ..http.frames import Code
+from ..http.headers import FixedHeaders
 from ..http.large_body import Body
 from ..http.stream import KEPT_BYTES_MAX, STREAM_WINDOW, Stream
 from ..settings import ApiSettings
 from ..v3 import convert
 from ..v3.convert import V3Error
 from ..v3.encoding import BadMessage
-from ..v3.exchange import Document, Exchange, Message
+from ..v3.exchange import Document, Exchange, Header, Message
 from ..v3.messages import STREAMS, Method
 from .framing import HEAD, Frames, framed, timeout_s, trailers
-from .protobuf import CLASSES, from_document, to_document, to_fields
+from .protobuf import CLASSES, AnswerEncoder, from_document, to_document, to_fields
 
 logger = logging.getLogger("argosy.grpc")
 
@@ -33,7 +34,8 @@ _SLACK_BYTES: Final = 512 * 1024
 CODE_NAMES: Final = ("OK", *(code.name.title().replace("_", "") for code in Grpc if code))
 #: ``grpc.health.v1.Health/Check``, the only method that is not etcd's.
 HEALTH: Final = Method("/health", "HealthCheckRequest", "HealthCheckResponse")
-_OK: Final = trailers(0)
+_HEAD: Final = FixedHeaders(HEAD)
+_OK: Final = FixedHeaders(trailers(0))
 
 
 class GrpcCall(Exchange):
@@ -48,6 +50,7 @@ class GrpcCall(Exchange):
         serve: Callable[[GrpcCall], None],
         handled: Counter[tuple[str, str, str]],
         settings: ApiSettings,
+        encoder: AnswerEncoder,
     ) -> None:
         """``serve`` is called once, see :meth:`start`; ``handled`` counts calls by service, name and status."""
         token = stream.headers.get(b"token") or stream.headers.get(b"authorization", b"")
@@ -61,6 +64,7 @@ class GrpcCall(Exchange):
         self._serve = serve
         self._handled = handled
         self._settings = settings
+        self._encoder = encoder
         self._frames = Frames(STREAM_WINDOW // 2 if self.client_streams else settings.request_bytes + _SLACK_BYTES)
         self._unacknowledged = 0  # bytes of complete messages for which the client has no new window yet
         self._is_held = False
@@ -131,7 +135,7 @@ class GrpcCall(Exchange):
             self._unacknowledged = 0
 
     def _count_buffered(self) -> None:
-        if not self._stream.keep(len(self._frames.data)):
+        if not self._stream.keep(self._frames.size):
             text = f"kept_bytes_max: {KEPT_BYTES_MAX} bytes of requests wait on this connection"
             self.cancel(Grpc.RESOURCE_EXHAUSTED, text)
 
@@ -153,10 +157,14 @@ class GrpcCall(Exchange):
             self._on_drain()
 
     def gone(self) -> None:
+        closed = self._on_close
+        self._on_close = None  # the handler refers to this call, and old cycles are never collected
+        self._on_drain = None
+        self._on_message = None
         if not self._done:
             self._conclude(Grpc.CANCELED)
-            if self._on_close is not None:
-                self._on_close()
+            if closed is not None:
+                closed()
 
     # -- the request ---------------------------------------------------------------------------
 
@@ -173,7 +181,7 @@ class GrpcCall(Exchange):
         assert message is not None  # the call is not served without one
         return message
 
-    def all_messages(self) -> list[Message] | None:
+    def all_messages(self) -> Iterator[Message] | None:
         return None
 
     def on_message(self, action: Callable[[], None]) -> None:
@@ -218,8 +226,8 @@ class GrpcCall(Exchange):
 
     # -- answers -------------------------------------------------------------------------------
 
-    def answer(self, fields: dict[str, Any]) -> None:
-        self._answer(CLASSES[self.method.response](**fields).SerializeToString())
+    def answer(self, header: Header, fields: dict[str, Any]) -> None:
+        self._answer(self._encoder.encode(self.method.response, header, fields))
 
     def answer_document(self, document: Document) -> None:
         self._answer(self._encode(document))
@@ -259,7 +267,7 @@ class GrpcCall(Exchange):
     def _answer(self, message: bytes) -> None:
         if not self._done:
             self._conclude(Grpc.OK)
-            self._stream.answer(HEAD, framed(message), _OK)
+            self._stream.answer(_HEAD, framed(message), _OK)
 
     def begin(self) -> None:
         """The headers are sent with the first message."""
@@ -293,9 +301,10 @@ class GrpcCall(Exchange):
 
     def cancel(self, code: int, text: str) -> None:
         if not self._done:
+            closed = self._on_close
             self._finish(code, text)
-            if self._on_close is not None:
-                self._on_close()
+            if closed is not None:
+                closed()
 
     def _finish(self, code: int, text: str) -> None:
         if self._done:
@@ -310,6 +319,7 @@ class GrpcCall(Exchange):
         self._done = True
         if self._deadline is not None:
             self._deadline.cancel()
+            self._deadline = None
         self._handled[self._service, self._name, CODE_NAMES[code] if code < len(CODE_NAMES) else "Unknown"] += 1
 
     def on_close(self, action: Callable[[], None] | None) -> None:

@@ -26,45 +26,60 @@ class Frames:
 
     def __init__(self, bytes_max: int = RECEIVE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
-        self._complete = 0  # bytes of complete messages at the start of ``data``
-        #: What was received and not taken yet.
-        self.data = bytearray()
-        #: The number of complete messages in it.
+        self._first = b""  # a message that arrived alone and in one piece, as most do; with its prefix
+        self._data = bytearray()  # what follows it
+        self._complete = 0  # bytes of complete messages at the start of that
+        #: The number of complete messages that were not taken yet.
         self.count = 0
 
     def feed(self, data: bytes) -> int:
         """Add bytes; returns the size of the messages that they complete.  Raises :class:`V3Error`."""
-        self.data += data
+        if not self.count and not self._data and self._is_one_message(data):
+            self._first, self.count = data, 1
+            return len(data)
+        self._data += data
         before = at = self._complete
-        while len(self.data) - at >= _PREFIX_BYTES:
-            if self.data[at]:
+        while len(self._data) - at >= _PREFIX_BYTES:
+            if self._data[at]:
                 raise V3Error(Grpc.UNIMPLEMENTED, "compressed messages are not supported")
-            size = int.from_bytes(self.data[at + 1 : at + _PREFIX_BYTES])
+            size = int.from_bytes(self._data[at + 1 : at + _PREFIX_BYTES])
             if size > self._bytes_max:
                 text = f"receive_bytes_max: a message has at most {self._bytes_max} bytes here, not {size}"
                 raise V3Error(Grpc.RESOURCE_EXHAUSTED, text)
-            if len(self.data) < at + _PREFIX_BYTES + size:
+            if len(self._data) < at + _PREFIX_BYTES + size:
                 break
             at += _PREFIX_BYTES + size
             self._complete = at
             self.count += 1
         return at - before
 
+    def _is_one_message(self, data: bytes) -> bool:
+        size = len(data) - _PREFIX_BYTES
+        return 0 <= size <= self._bytes_max and data.startswith(size.to_bytes(_PREFIX_BYTES))
+
     def next(self) -> bytes | None:
         """Take the next complete message, if there is one."""
         if not self.count:
             return None
-        end = _PREFIX_BYTES + int.from_bytes(self.data[1:_PREFIX_BYTES])
-        message = bytes(self.data[_PREFIX_BYTES:end])
-        del self.data[:end]
-        self._complete -= end
         self.count -= 1
+        if self._first:
+            first, self._first = self._first, b""
+            return first[_PREFIX_BYTES:]
+        end = _PREFIX_BYTES + int.from_bytes(self._data[1:_PREFIX_BYTES])
+        message = bytes(self._data[_PREFIX_BYTES:end])
+        del self._data[:end]
+        self._complete -= end
         return message
+
+    @property
+    def size(self) -> int:
+        """Bytes that were received and not taken yet."""
+        return len(self._first) + len(self._data)
 
     @property
     def partial(self) -> bool:
         """Whether the last message is incomplete."""
-        return len(self.data) > self._complete
+        return len(self._data) > self._complete
 
 
 def framed(message: bytes) -> bytes:

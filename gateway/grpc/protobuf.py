@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from brain.kv import TXN_OPERATIONS_MAX
 
 from ..v3.encoding import JSON_DEPTH_MAX, BadMessage, b64, bounded, entry_counter, read_given
+from ..v3.exchange import Header
 from ..v3.messages import MESSAGES, UNIONS, Enum, Many, Small, Unsigned
 
 _Field = descriptor_pb2.FieldDescriptorProto
@@ -108,6 +109,29 @@ def _fields(name: str, message: Message, depth: int, entries: Iterator[int]) -> 
             is_plain = not isinstance(kind.of, str)
             fields[field] = list(items) if is_plain else [_fields(kind.of, m, depth + 1, entries) for m in items]
     return fields
+
+
+class AnswerEncoder:
+    """Encodes answers that begin with a header.  Building a message costs several times as much as changing one."""
+
+    def __init__(self) -> None:
+        self._message: Any = CLASSES["Done"]()  # only a header
+        self._header: Any = self._message.header
+        self._last = Header(0, 0, 0, 0)
+        self._header.SetInParent()
+
+    def encode(self, name: str, header: Header, fields: dict[str, Any]) -> bytes:
+        """The message of this name; in protobuf, concatenated parts of a message are that message."""
+        last, self._last = self._last, header
+        if (header.cluster_id, header.member_id, header.raft_term) != (last.cluster_id, last.member_id, last.raft_term):
+            self._header.cluster_id = header.cluster_id
+            self._header.member_id = header.member_id
+            self._header.raft_term = header.raft_term
+        self._header.revision = header.revision
+        data: bytes = self._message.SerializeToString()
+        if any(fields.values()):
+            data += CLASSES[name](**fields).SerializeToString()
+        return data
 
 
 def from_document(name: str, document: Any) -> Message:

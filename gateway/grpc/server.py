@@ -14,6 +14,7 @@ from ..settings import ApiSettings
 from ..v3.messages import SERVICES, Method
 from .call import HEALTH, GrpcCall
 from .framing import HEAD, trailers
+from .protobuf import AnswerEncoder
 
 _METHODS: dict[bytes, tuple[str, str, Method]] = {
     f"/{service}/{name}".encode(): (service, name, method)
@@ -30,6 +31,7 @@ class GrpcServer:
         """``serve`` answers a call."""
         self._serve = serve
         self._settings = settings
+        self._encoder = AnswerEncoder()
         #: Calls by (service, method), and those that ended by (service, method, code).
         self.started: Counter[tuple[str, str]] = Counter()
         self.handled: Counter[tuple[str, str, str]] = Counter()
@@ -45,7 +47,7 @@ class GrpcServer:
         else:
             service, name, method = known
             self.started[service, name] += 1
-            GrpcCall(stream, service, name, method, self._serve, self.handled, self._settings).start()
+            GrpcCall(stream, service, name, method, self._serve, self.handled, self._settings, self._encoder).start()
 
 
 class _Rejected:

@@ -90,7 +90,8 @@ class Deadlines(Generic[T]):
 
     def end(self, client: T) -> None:
         """Stop the time of a client."""
-        self._begun.pop(client, None)
+        if self._begun:
+            self._begun.pop(client, None)
 
     def late(self, now: float) -> Iterator[T]:
         """Remove and return clients whose time is over."""

@@ -11,9 +11,11 @@ from typing import Any, Final, Protocol
 
 from kernel._aliases import keep_old_names
 
+from .backlog import Backlog
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
 from .frames import Code
+from .gate import Gate
 from .request import Request
 from .stream import Stream
 
@@ -34,6 +36,9 @@ POLL_S: Final = 5.0
 LEAVE_S_MAX: Final = 30.0
 #: Connections that are examined to find one that can be closed for another of the same address.
 CANDIDATES_MAX: Final = 100
+#: Connections that are read in one turn of the loop, that are closed after their client's end, and that continue
+#: their TLS handshake.
+READS_PER_TURN, ENDS_PER_TURN, HANDSHAKES_PER_TURN = 512, 16, 4
 
 
 class Client(Protocol):
@@ -56,11 +61,15 @@ class AwaitedClient(Client, Protocol):
         """The time is over."""
 
 
-class Http1Client(AwaitedClient, Protocol):
-    """A connection of HTTP/1.1."""
+class Buffered(Protocol):
+    """A connection whose answers wait for the end of the turn."""
 
     def flush(self) -> None:
         """Send the answers of this turn of the loop."""
+
+
+class Http1Client(AwaitedClient, Protocol):
+    """A connection of HTTP/1.1."""
 
     def poll(self) -> None:
         """Reading has been paused for a while: find out whether the client has disconnected."""
@@ -81,8 +90,12 @@ class Clients:
         self.connections: set[Client] = set()
         #: Connections of each address.
         self.clients = Shares()
-        self._unflushed: list[Http1Client] = []
+        self._unflushed: list[Buffered] = []
         self.bytes = Bytes()
+        self.backlog = Backlog()
+        self.reads = Gate(READS_PER_TURN)
+        self.ends = Gate(ENDS_PER_TURN)
+        self.handshakes = Gate(HANDSHAKES_PER_TURN)
         #: What the server waits for: half a head, half a body (of HTTP/1.1 and of HTTP/2), the next request.
         self.heads: Deadlines[AwaitedClient] = Deadlines(HEAD_S_MAX)
         self.bodies: Deadlines[AwaitedClient] = Deadlines(BODY_S_MAX)
@@ -121,7 +134,7 @@ class Clients:
             500, b"the request could not be answered; the host's log says why\n", "text/plain; charset=utf-8"
         )
 
-    def flush_soon(self, connection: Http1Client, loop: asyncio.AbstractEventLoop) -> None:
+    def flush_soon(self, connection: Buffered, loop: asyncio.AbstractEventLoop) -> None:
         """Send all answers of a turn together: each write wakes a client, which may take the processor."""
         if not self._unflushed:
             loop.call_soon(self._flush)
@@ -130,7 +143,10 @@ class Clients:
     def _flush(self) -> None:
         connections, self._unflushed = self._unflushed, []
         for connection in connections:
-            connection.flush()
+            try:
+                connection.flush()
+            except Exception:  # the others would wait for their answers forever
+                logger.exception("an answer could not be sent")
 
     def end_late(self, now: float) -> None:
         """End what clients have left unfinished for too long."""

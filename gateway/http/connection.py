@@ -29,6 +29,8 @@ HEAD_BYTES_MAX: Final = 64 * 1024
 HEADER_BYTES: Final = 32
 #: Bytes of requests that are parsed before other connections have their turn.
 READ_BYTES_PER_TURN: Final = 16 * 1024
+#: The same for pipelined requests that are answered at once, such as local reads.
+PIPELINED_BYTES_PER_TURN: Final = 2 * 1024
 #: Requests that may wait on one connection.
 PIPELINE_MAX: Final = 64
 #: Bytes that may wait for a slow reader of a stream before the stream pauses, and before it is cut off.
@@ -45,6 +47,8 @@ _TOO_MANY_CONNECTIONS: Final = (
     b"Content-Type: text/plain; charset=utf-8\r\n\r\n"
     b"connections_max: the server has reached its limit of connections\n"
 )
+#: Replaces the parser of a connection that has ended: a parser refers to its connection.
+_NO_PARSER: Final = httptools.HttpRequestParser(None)
 
 
 class Connection(asyncio.Protocol):
@@ -70,6 +74,7 @@ class Connection(asyncio.Protocol):
         self._unread = b""  # received, and not parsed yet
         self._unsent = b""  # small answers that wait for the end of this turn of the loop
         self._is_reading = False
+        self._begun = 0  # requests, in this turn
         self._is_paused = False
         self._will_read = False  # in another turn of the loop
         self._held = 0  # bytes of requests that wait for their end or for an answer
@@ -106,11 +111,23 @@ class Connection(asyncio.Protocol):
                     self._become_http2(data)
                 return
         self._unread += data
-        if not self._will_read:
+        if self._will_read:
+            return
+        if self._clients.reads.admits():
             self._read()
+        else:
+            self._will_read = True
+            self._clients.reads.wait(self._read)
+            self._settle()
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool:
+        """True keeps the socket open until its turn: closing it costs more than a request."""
         self.flush()
+        if self._clients.ends.admits():
+            return False
+        self._refused = True  # nothing more is read
+        self._clients.ends.wait(self.close)
+        return True
 
     def _read(self) -> None:
         """Parse some of the received bytes; pipelined requests wait for the answer before them."""
@@ -118,11 +135,15 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         self._is_reading = True
-        while self._unread and not self._should_pause:
-            data, self._unread = self._unread[:READ_BYTES_PER_TURN], self._unread[READ_BYTES_PER_TURN:]
-            self._parse(data)
-            if self._is_whole or not self._has_head:  # a body is read to its end
+        self._begun, left = 0, READ_BYTES_PER_TURN
+        while self._unread and self._begun <= 1 and not self._should_pause:
+            is_in_body = self._has_head and not self._is_whole
+            if left <= 0 and not is_in_body:  # a body is read to its end
                 break
+            size = READ_BYTES_PER_TURN if is_in_body or self._active is not None else PIPELINED_BYTES_PER_TURN
+            data, self._unread = self._unread[:size], self._unread[size:]
+            left -= size
+            self._parse(data)
         self._is_reading = False
         self._settle()
 
@@ -165,7 +186,7 @@ class Connection(asyncio.Protocol):
         should_pause = self._should_pause
         if self._unread and not (should_pause or self._will_read):
             self._will_read = True
-            self._loop.call_soon(self._read)
+            self._clients.backlog.add(self._read)
         pause = not self._refused and (should_pause or self._will_read)
         if pause != self._is_paused:
             self._is_paused = pause
@@ -195,7 +216,7 @@ class Connection(asyncio.Protocol):
         since = (request, self._body_bytes // BODY_BYTES_LEAST)
         if due is self._due and since == self._due_since:
             return
-        if self._due is not None:
+        if self._due is not None and self._due is not due:
             self._due.end(self)
         if due is not None:
             due.begin(self, self._loop.time())
@@ -260,18 +281,11 @@ class Connection(asyncio.Protocol):
         assert clients.streams_of_http2 is not None
         if self._due is not None:
             self._due.end(self)
-        successor = Http2(
-            self._transport,
-            self.caller,
-            clients.streams_of_http2,
-            clients.left,
-            clients.bytes,
-            clients.unfinished,
-            clients.idle,
-        )
+        successor = Http2(self._transport, self.caller, clients.streams_of_http2, clients)
         clients.connections.remove(self)
         clients.connections.add(successor)
         self._transport.set_protocol(successor)
+        self._parser = _NO_PARSER
         successor.data_received(data[len(PREFACE) :])
 
     def pause_writing(self) -> None:
@@ -298,9 +312,10 @@ class Connection(asyncio.Protocol):
         self._counted = 0
         self._refused = True  # whatever was still to be parsed
         active, self._active = self._active, None
-        if active is not None and active.on_close is not None:
-            active.on_close()
+        if active is not None:
+            active.abandon()
         self._waiting.clear()
+        self._parser, self._request, self._due_since = _NO_PARSER, None, (None, 0)  # old cycles are never collected
 
     def _refuse(self, status: int, text: str) -> None:
         self._refused = True
@@ -310,8 +325,8 @@ class Connection(asyncio.Protocol):
         if self._request is not None:
             self._request.release()
         active, self._active = self._active, None
-        if active is not None and active.on_close is not None:
-            active.on_close()
+        if active is not None:
+            active.abandon()
         if active is not None and active.begun:  # an error cannot be sent in the middle of another answer
             self._clients.bytes.cut_off(self.client, text)
             self.close()
@@ -323,6 +338,7 @@ class Connection(asyncio.Protocol):
 
     # httptools
     def on_message_begin(self) -> None:
+        self._begun += 1
         self._request = Request(self)
         self._url = b""
         self._head_bytes = self._headers = 0
@@ -476,6 +492,7 @@ class Connection(asyncio.Protocol):
         self._active = None
         self._held -= min(self._held, request.head_bytes + len(request.body))
         request.release()
+        request.forget_handler()
         request.hold(False)
         if request.open:
             self._linger()

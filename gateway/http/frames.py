@@ -98,6 +98,14 @@ def header_frames(stream: int, block: bytes, end: bool, size_max: int) -> bytes:
     return b"".join(out)
 
 
+def whole_answer(stream: int, headers: bytes, body: bytes, trailers: bytes) -> bytes:
+    """The three frames of an answer whose header blocks and body each fit into one."""
+    first = _HEAD.pack(len(headers) << 8 | HEADERS, END_HEADERS, stream)
+    second = _HEAD.pack(len(body) << 8 | DATA, 0, stream)
+    third = _HEAD.pack(len(trailers) << 8 | HEADERS, END_HEADERS | END_STREAM, stream)
+    return b"".join([first, headers, second, body, third, trailers])
+
+
 def unpadded(flags: int, payload: bytes) -> bytes:
     """The payload of DATA or HEADERS without its padding; raises :class:`Http2Error`."""
     if not flags & PADDED:

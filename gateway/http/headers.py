@@ -26,7 +26,7 @@ NO_TABLE: Final = b"\x20"
 _FIELD_BYTES: Final = 32
 #: Blocks that are remembered of one connection, and the bytes of each.
 _KNOWN_MAX: Final = 8
-_KNOWN_BYTES_MAX: Final = 32
+_KNOWN_BYTES_MAX: Final = 64
 _TABLE_BYTES_MAX: Final = HeaderTable.DEFAULT_SIZE
 #: The name of a field, with a colon before it if it is a pseudo-header, and its value.
 _NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
@@ -58,18 +58,19 @@ class HeaderDecoder:
         if head is None:
             fields = self.fields(block)
             head = Head(_checked(fields), len(fields), self._size)
-            if self._has_changed:
-                self._known.clear()
-            elif len(self._known) < _KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
+            if not self._has_changed and len(self._known) < _KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
                 self._known[block] = head
         return head
 
     def fields(self, block: bytes) -> Headers:
         """The headers of a block; raises :class:`Http2Error`."""
         try:
-            return self._fields(block)
+            fields = self._fields(block)
         except (HPACKError, IndexError) as error:
             raise Http2Error(Code.COMPRESSION_ERROR, f"the headers cannot be read: {error}") from None
+        if self._has_changed:  # trailers may change the table, too
+            self._known.clear()
+        return fields
 
     def _fields(self, block: bytes) -> Headers:
         out: Headers = []
@@ -167,6 +168,14 @@ def _checked(headers: Headers) -> dict[bytes, bytes]:
     if fields.get(b"te", b"trailers").lower() != b"trailers":
         raise Http2Error(Code.PROTOCOL_ERROR, "te can only be trailers")
     return fields
+
+
+class FixedHeaders:
+    """Headers that many answers have, encoded once."""
+
+    def __init__(self, fields: Headers) -> None:
+        self.fields = fields
+        self.block = encode(fields)
 
 
 def encode(headers: Headers) -> bytes:

@@ -10,15 +10,25 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
+from functools import partial
+from time import monotonic
 from typing import Final
 
 from . import frames
-from .budget import Bytes, Deadlines
 from .caller import Caller, client_of
-from .clients import Client
+from .clients import Clients
 from .frames import Code, Http2Error, frame
-from .headers import HEADERS_BYTES_MAX, NO_TABLE, HeaderDecoder, Headers, encode
-from .stream import STREAM_BYTES, STREAM_WINDOW, WAITING_BYTES_FULL, WAITING_BYTES_MAX, Link, Stream, too_slow
+from .headers import HEADERS_BYTES_MAX, NO_TABLE, FixedHeaders, HeaderDecoder, Headers, encode
+from .stream import (
+    NO_HANDLER,
+    STREAM_BYTES,
+    STREAM_WINDOW,
+    WAITING_BYTES_FULL,
+    WAITING_BYTES_MAX,
+    Link,
+    Stream,
+    too_slow,
+)
 
 #: Streams that a client may have open on one connection.
 STREAMS_MAX: Final = 10_000
@@ -39,6 +49,8 @@ RESET_COST: Final = 4.0
 SETTINGS_COST_PER_STREAM: Final = 0.1
 #: Frames that are read in one turn of the loop, where so many bytes of headers count as one more.
 FRAMES_PER_TURN, HEADER_BYTES_PER_FRAME = 100, 64
+#: Frames that are read, and streams that are canceled, in a turn however long that takes.
+FRAMES_MIN: Final = 8
 #: The shortest gRPC message: DATA that carry less are not worth a frame.
 _DATA_BYTES_MIN: Final = 5
 _SETTINGS: Final = {
@@ -52,26 +64,17 @@ class Http2(Link):
     """One connection, taken over from HTTP/1.1 when its first bytes were the preface."""
 
     def __init__(
-        self,
-        transport: asyncio.Transport,
-        caller: Caller,
-        serve: Callable[[Stream], None],
-        left: Callable[[Http2], None],
-        held: Bytes,
-        unfinished: Deadlines[Stream],
-        idle: Deadlines[Client],
+        self, transport: asyncio.Transport, caller: Caller, serve: Callable[[Stream], None], clients: Clients
     ) -> None:
-        """``serve`` gives a new stream its handler, before anything else; ``left`` is called at the end.
-
-        ``held``, ``unfinished`` and ``idle`` belong to the server: its byte budget, incomplete requests, and
-        connections without a request.
-        """
-        super().__init__(caller, client_of(transport), held)
+        """``serve`` gives a new stream its handler, before anything else."""
+        super().__init__(caller, client_of(transport), clients.bytes)
         self._transport = transport
         self._serve = serve
-        self._left = left
-        self._unfinished = unfinished
-        self._idle = idle
+        self._clients = clients
+        self._unfinished = clients.unfinished
+        self._idle = clients.idle
+        self._backlog = clients.backlog
+        self._is_lost = False
         self._loop = asyncio.get_running_loop()
         self._unread = b""  # frames that wait for another turn, or for their end
         self._is_behind = False  # the client reads more slowly than it is answered
@@ -105,8 +108,13 @@ class Http2(Link):
         if self._refused:
             return
         self._unread = self._unread + data if self._unread else data
-        if not self._resting:
+        if self._resting:
+            return
+        if self._clients.reads.admits():
             self._read()
+        else:
+            self._clients.reads.wait(self._read)
+            self._rest(True)
 
     def _read(self) -> None:
         """Take a turn's share of whole frames; the socket waits while there are more."""
@@ -125,17 +133,19 @@ class Http2(Link):
             if not (stream.is_whole or stream.stays_open or stream.closed):
                 self._unfinished.begin(stream, now)
         self._new.clear()
+        if is_more:
+            self._backlog.add(self._read)
         self._rest(is_more)
 
     def _take_frames(self) -> bool:
         """Whether there is another one for the next turn."""
-        data, at = self._unread, 0
+        data, at, until = self._unread, 0, self._backlog.deadline()
         while len(data) - at >= frames.HEAD_BYTES:
             size, kind, flags, number = frames.head_at(data, at)
             end = at + frames.HEAD_BYTES + size
             if end > len(data):
                 break
-            if self._left_in_turn <= 0:
+            if self._left_in_turn <= 0 or (self._left_in_turn <= FRAMES_PER_TURN - FRAMES_MIN and monotonic() >= until):
                 self._unread = data[at:]
                 return True
             self._left_in_turn -= 1
@@ -147,9 +157,7 @@ class Http2(Link):
         return False
 
     def _rest(self, is_more: bool) -> None:
-        """Continue in another turn of the event loop if more was received, and pause reading until then."""
-        if is_more:
-            self._loop.call_soon(self._read)
+        """Pause reading while frames wait for another turn of the event loop."""
         if is_more and not self._resting:
             self._transport.pause_reading()
         elif self._resting and not is_more:
@@ -159,6 +167,8 @@ class Http2(Link):
 
     def _count(self) -> None:
         """Report the bytes that this connection buffers in addition to those of its streams."""
+        if self._is_lost:
+            return
         unsent = self._transport.get_write_buffer_size() if self._is_behind else 0
         stays = self._head_bytes + unsent  # until the client continues
         kept = len(self._unread) + stays
@@ -176,8 +186,7 @@ class Http2(Link):
         self._unread = b""
         self._head_bytes = 0
         self._new.clear()
-        for stream in list(self._streams.values()):
-            self._forget(stream)
+        self._cancel(list(self._streams.values())[::-1])
         if self._transport.is_closing():
             return
         if self._resting:
@@ -185,9 +194,17 @@ class Http2(Link):
         self._transport.write_eof()
         self._loop.call_later(LINGER_S_MAX, self.close)
 
+    def _cancel(self, streams: list[Stream]) -> None:
+        """End streams, from the last one on; thousands take several turns."""
+        until, later = self._backlog.deadline(), len(streams) - FRAMES_MIN
+        while streams and (len(streams) > later or monotonic() < until):
+            self._forget(streams.pop())
+        if streams:
+            self._backlog.add(partial(self._cancel, streams))
+
     def _send_goaway(self, code: int) -> None:
         self._out.append(frame(frames.GOAWAY, 0, 0, self._last.to_bytes(4) + code.to_bytes(4)))
-        self._flush()
+        self.flush()
 
     def pause_writing(self) -> None:
         """The client does not read its answers."""
@@ -205,9 +222,9 @@ class Http2(Link):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all streams."""
-        self._left(self)
-        for stream in list(self._streams.values()):
-            self._forget(stream)
+        self._clients.left(self)
+        self._is_lost = True
+        self._cancel(list(self._streams.values())[::-1])
         self._idle.end(self)
         self.bytes.add(self.client, -self._counted)
         self._counted = 0
@@ -385,19 +402,19 @@ class Http2(Link):
     def send_headers(self, stream: Stream, headers: Headers, end: bool) -> None:
         """Headers or trailers."""
         self._credit += CREDIT_PER_MESSAGE
-        self._send(frames.header_frames(stream.number, self._encode(headers), end, self._payload_max))
+        self._send(frames.header_frames(stream.number, self._block(encode(headers)), end, self._payload_max))
         if end:
             if not stream.is_whole:  # the client need not send the rest (RFC 9113, section 8.1)
                 self._send(frame(frames.RST_STREAM, 0, stream.number, Code.NO_ERROR.to_bytes(4)))
             self._forget(stream)
 
-    def _encode(self, headers: Headers) -> bytes:
+    def _block(self, encoded: bytes) -> bytes:
         if not self._owes_table_size:
-            return encode(headers)
+            return encoded
         self._owes_table_size = False
-        return NO_TABLE + encode(headers)
+        return NO_TABLE + encoded
 
-    def send_at_once(self, stream: Stream, headers: Headers, data: bytes, trailers: Headers) -> bool:
+    def send_at_once(self, stream: Stream, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> bool:
         """Send a whole answer if it is short and the client takes it now."""
         size = len(data)
         if size > min(stream.window, self._window, self._payload_max) or not stream.is_whole or not self._has_room():
@@ -405,12 +422,7 @@ class Http2(Link):
         self._window -= size
         self._pending += size
         self._credit += 3 * CREDIT_PER_MESSAGE  # as much as in parts
-        number = stream.number
-        self._send(
-            frame(frames.HEADERS, frames.END_HEADERS, number, self._encode(headers))
-            + frame(frames.DATA, 0, number, data)
-            + frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, number, encode(trailers))
-        )
+        self._send(frames.whole_answer(stream.number, self._block(headers.block), data, trailers.block))
         self._forget(stream)
         return True
 
@@ -477,20 +489,23 @@ class Http2(Link):
             self.kept -= stream.kept
             self.bytes.add(self.client, -(stream.least + stream.kept + stream.waiting))
             self._streams.pop(stream.number, None)
-            self._behind.pop(stream.number, None)
+            if self._behind:
+                self._behind.pop(stream.number, None)
             self._unfinished.end(stream)
-            if not self._streams:
+            if not self._streams and not self._is_lost:
                 self._idle.begin(self, self._loop.time())
-            stream.handler.gone()
+            handler, stream.handler = stream.handler, NO_HANDLER  # it refers to its stream
+            handler.gone()
 
     def _send(self, data: bytes) -> None:
         """Write at the end of this turn of the loop."""
         self._out.append(data)
         if not self._flushing:
             self._flushing = True
-            self._loop.call_soon(self._flush)
+            self._clients.flush_soon(self, self._loop)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Write the frames of this turn."""
         self._flushing = False
         self._pending = 0
         data = b"".join(self._out)

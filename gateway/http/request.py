@@ -237,6 +237,19 @@ class Request:
         if self.unread is not None:
             self.unread.clear()
 
+    def abandon(self) -> None:
+        """The client is gone, or was refused: tell the handler."""
+        closed = self.on_close
+        self.forget_handler()
+        if closed is not None:
+            closed()
+
+    def forget_handler(self) -> None:
+        """Call it no more.  It refers to this request, and old cycles are never collected."""
+        self.on_close = None
+        self.on_drain = None
+        self.on_body = None
+
     @property
     def caller(self) -> Caller:
         """The sender."""

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from .budget import Bytes
 from .caller import Caller
 from .frames import Code
-from .headers import Headers
+from .headers import FixedHeaders, Headers
 
 #: Memory that is counted for each stream, and the bytes of a request that this includes.
 STREAM_BYTES, SMALL_BYTES = 8 * 1024, 2 * 1024
@@ -42,6 +42,25 @@ class Handler(Protocol):
         """The client has gone.  This is the last call."""
 
 
+class _NoHandler:
+    """The handler of a stream that has none yet, or has ended."""
+
+    def received(self, data: bytes) -> None:
+        """Ignored."""
+
+    def ended(self) -> None:
+        """Ignored."""
+
+    def drained(self) -> None:
+        """Ignored."""
+
+    def gone(self) -> None:
+        """Ignored."""
+
+
+NO_HANDLER: Final[Handler] = _NoHandler()
+
+
 class Link(ABC):
     """What a stream needs of its connection."""
 
@@ -57,7 +76,7 @@ class Link(ABC):
         """Headers or trailers."""
 
     @abstractmethod
-    def send_at_once(self, stream: Stream, headers: Headers, data: bytes, trailers: Headers) -> bool:
+    def send_at_once(self, stream: Stream, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> bool:
         """Send a whole answer if it is short and the client takes it now."""
 
     @abstractmethod
@@ -97,11 +116,11 @@ class Stream:
     def __init__(self, connection: Link, number: int, headers: dict[bytes, bytes], size: int, window: int) -> None:
         """``size``: of the headers; ``window``: bytes that the client takes."""
         self._connection = connection
-        self._out: deque[memoryview] = deque()
+        self._out: deque[memoryview] | None = None  # most answers are sent at once
         self._ending: Headers | None = None
         self.number = number
         self.headers = headers  # read only: requests share them
-        self.handler: Handler = None  # type: ignore[assignment]
+        self.handler: Handler = NO_HANDLER
         self.window = window
         self.room = STREAM_WINDOW  # bytes that the client may send
         self.unannounced = 0  # bytes that were taken since the last window update
@@ -145,17 +164,19 @@ class Stream:
             connection.bytes.cut_off(connection.client, too_slow() if is_slow else "")
             self.cancel(Code.ENHANCE_YOUR_CALM)
         if not self.closed:
+            if self._out is None:
+                self._out = deque()
             self._out.append(memoryview(data))
             self.waiting += len(data)
             connection.bytes.add(connection.client, len(data))
             connection.pump(self)
 
-    def answer(self, headers: Headers, data: bytes, trailers: Headers) -> None:
+    def answer(self, headers: FixedHeaders, data: bytes, trailers: FixedHeaders) -> None:
         """Send a whole answer."""
         if not self.closed and not self._connection.send_at_once(self, headers, data, trailers):
-            self.begin(headers)
+            self.begin(headers.fields)
             self.write(data)
-            self.end(trailers)
+            self.end(trailers.fields)
 
     def end(self, trailers: Headers) -> None:
         """Send the trailers when all of the body is sent."""

@@ -84,13 +84,22 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def data_received(self, data: bytes) -> None:
         if self._is_notified or self._socket.is_closing():
             return
-        if self._protocol is None:
-            self._shake_hands(data)
-        else:
+        if self._protocol is not None:
             self._decrypt(data)
-
-    def _shake_hands(self, data: bytes) -> None:
+            return
         self._incoming.write(data)
+        if self._clients.handshakes.admits():
+            self._shake_hands()
+        else:
+            self._socket.pause_reading()
+            self._clients.handshakes.wait(self._resume_handshake)
+
+    def _resume_handshake(self) -> None:
+        if not self._socket.is_closing():
+            self._socket.resume_reading()
+            self._shake_hands()
+
+    def _shake_hands(self) -> None:
         try:
             if self._session is None:
                 self._session = self._tls.files.context().wrap_bio(self._incoming, self._outgoing, server_side=True)
@@ -181,6 +190,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._leave()
         if self._leaving is not None:
             self._leaving.cancel()
+            self._leaving = None
         protocol, self._protocol = self._protocol, None
         if protocol is not None:
             protocol.connection_lost(exc)

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import unquote, unquote_plus
 
 import msgspec
 
@@ -74,19 +74,17 @@ class Form:
             raise ValueError(f"fields_max: {FIELDS_MAX} fields in a query or a form")
         if ";" in text:
             raise ValueError("invalid semicolon separator in query")
-        if "%" in text or "+" in text:
-            broken = _BROKEN_ESCAPE.search(text)
-            if broken is not None:
-                raise ValueError(f'invalid URL escape "{text[broken.start() : broken.start() + 3]}"')
-            pairs = parse_qsl(text, True, errors="surrogateescape")
-        else:  # nothing is quoted: as in most forms
-            pairs = []
-            for pair in text.split("&") if "&" in text else [text]:
-                if pair:
-                    name, _, value = pair.partition("=")
-                    pairs.append((name, value))
-        for name, value in pairs:
-            self._values.setdefault(name, value)
+        is_quoted = "%" in text or "+" in text
+        broken = _BROKEN_ESCAPE.search(text) if is_quoted else None
+        if broken is not None:
+            raise ValueError(f'invalid URL escape "{text[broken.start() : broken.start() + 3]}"')
+        for pair in text.split("&") if "&" in text else [text]:
+            if pair:
+                name, _, value = pair.partition("=")
+                if is_quoted:
+                    name = unquote_plus(name, errors="surrogateescape")
+                    value = unquote_plus(value, errors="surrogateescape")
+                self._values.setdefault(name, value)
 
     def is_empty(self) -> bool:
         """Whether no field was given."""
@@ -147,6 +145,9 @@ def path_of(url_path: str) -> str:
 def check(method: str, form: Form) -> None:
     """Refuse what etcd refuses, in its order, whatever the method; raises :class:`FormError`."""
     if form.is_empty() or form.is_only("value"):
+        return
+    if form.is_only("quorum"):
+        form.flag("quorum")
         return
     form.number("prevIndex", 203)
     form.number("waitIndex", 203)

@@ -49,6 +49,7 @@ _COUNTED: Final = {
     commands.V2_CAD: "compareAndDelete",
 }
 _NO_FORM: Final = Form("", b"", "")
+_POSITION: Final = b"X-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n"
 
 
 def identify(backend: Backend, request: Request, then: Callable[[bool, str | None], None]) -> None:
@@ -80,11 +81,13 @@ class Keys:
     def __init__(self, backend: Backend, peer: Address) -> None:
         self.backend = backend
         self.peer = peer
+        self.log_time_ms: Callable[[], int] = backend.log_time_ms
         self.operations = {name: [0, 0] for name in COUNTERS}  # [done, refused]
         self._access: Access = backend.access
         self._needs_tokens: bool = backend.policy.keys_are_closed
         fixed = {**backend.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": backend.cluster_id}
         self._head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
+        self._last_head, self._last_position = b"", (-1, -1, -1)
 
     def answer(self, request: Request) -> None:
         """Read a request; answer it, or watch."""
@@ -108,10 +111,12 @@ class Keys:
         self.operations[name][0 if error is None else 1] += 1
 
     def head(self, revision: int) -> bytes:
-        """The headers of an answer, rendered."""
+        """The headers of an answer, rendered; reads between two writes share them."""
         raft = self.replica().raft
-        position = b"X-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (raft.log.applied, raft.term)
-        return b"%bX-Etcd-Index: %d\r\n%b" % (self._head, revision, position)
+        position = (revision, raft.log.applied, raft.term)
+        if position != self._last_position:
+            self._last_head, self._last_position = self._head + _POSITION % position, position
+        return self._last_head
 
 
 class KeysRequest:
@@ -125,6 +130,7 @@ class KeysRequest:
         self.request = request
         self.path = ""
         self.form = _NO_FORM
+        self._counter = ""  # of a write, in COUNTERS
 
     def run(self, known: bool, user: str | None) -> None:
         """Answer the request; the arguments are the result of :func:`identify`."""
@@ -132,7 +138,8 @@ class KeysRequest:
         try:
             self.path = convert.path_of(request.path)
             body = request.body if request.method in ("PUT", "POST") else b""
-            self.form = Form(request.query, body, request.header("content-type") if body else "")
+            if body or request.query:
+                self.form = Form(request.query, body, request.header("content-type") if body else "")
             key = self.path.encode("utf-8")  # a key of the tree is text
             if request.method in ("PUT", "POST") and not in_tree(key):
                 limits = f"{TREE_KEY_BYTES_MAX} bytes and {TREE_DEPTH_MAX} elements"
@@ -193,49 +200,50 @@ class KeysRequest:
     # -- writing -------------------------------------------------------------------------
 
     def _write(self, key: bytes, command: Command) -> None:
-        no_value = self.form.flag("noValueOnSuccess") and self.request.method != "DELETE"
         name = commands.name_of(command)
-        counted = _COUNTED[name]
-
-        def done(outcome: Any, error: BaseException | None) -> None:
-            self.keys.count(counted, error)
-            if error is not None:
-                self.fail(error)
-                return
-            body = convert.outcome_body(outcome, self.backend.log_time_ms, no_value)
-            self.request.answer_with(convert.outcome_status(outcome), self.keys.head(outcome.index), body)
-
+        self._counter = _COUNTED[name]
         grows = name not in (commands.V2_DELETE, commands.V2_CAD)
         if key.startswith(SEMAPHORES) and self.backend.decides_lock(key):
             command = commands.locksmith(command)
-        self.keys.peer.ask_back(Propose(command, REQUEST_S_MAX, bounded=grows), done)
+        self.keys.peer.ask_back(Propose(command, REQUEST_S_MAX, bounded=grows), self._written)
+
+    def _written(self, outcome: Any, error: BaseException | None) -> None:
+        self.keys.count(self._counter, error)
+        if error is not None:
+            self.fail(error)
+            return
+        no_value = self.form.flag("noValueOnSuccess") and self.request.method != "DELETE"
+        body = convert.outcome_body(outcome, self.keys.log_time_ms, no_value)
+        self.request.answer_with(convert.outcome_status(outcome), self.keys.head(outcome.index), body)
 
     # -- reading -------------------------------------------------------------------------
 
     def _get(self) -> None:
         form = self.form
-        recursive, sort = form.flag("recursive"), form.flag("sorted")
-        quorum, wait, stream = form.flag("quorum"), form.flag("wait"), form.flag("stream")
-        index = form.number("waitIndex", 203)
-        if wait and not quorum:  # with both, etcd answers at once
-            _WatchRequest(self, recursive, stream, index).start()
+        quorum = form.flag("quorum")
+        if not quorum and form.flag("wait"):  # with both, etcd answers at once
+            _WatchRequest(self, form.flag("recursive"), form.flag("stream"), form.number("waitIndex", 203)).start()
             return
         store = None if quorum else self.keys.replica().readable_store()
         if store is None:
-            self.keys.peer.ask_back(Query(partial(self._read, recursive, sort), quorum, REQUEST_S_MAX), self._show)
+            self.keys.peer.ask_back(Query(self._read, quorum, REQUEST_S_MAX), self._show)
             return
         try:
-            found = self._read(recursive, sort, store)
+            found = self._read(store)
         except StoreError as error:
             self._show(None, error)
         else:
             self._show(found, None)
 
-    def _read(self, recursive: bool, sort: bool, store: Store) -> tuple[int, Node] | None:
+    def _read(self, store: Store) -> tuple[int, Node] | None:
         """The revision of the store, and the node; None if it is too large to be read at once."""
+        item = store.live.get(self.path.encode())
+        if item is not None and self.path != "/":
+            return store.revision, tree.file_node(self.path, item)
+        recursive = self.form.flag("recursive")
         if tree.is_large(store, self.path, recursive):
             return None
-        return store.revision, tree.get(store, self.path, recursive, sort)
+        return store.revision, tree.get(store, self.path, recursive, self.form.flag("sorted"))
 
     def _show(self, found: tuple[int, Node] | None, error: BaseException | None) -> None:
         self.keys.count("gets", error)
@@ -245,7 +253,7 @@ class KeysRequest:
             self.backend.large_reads.add(LargeListing(self, self.path, self.form.flag("recursive"), found))
         else:
             revision, node = found
-            body = convert.get_body(node, self.backend.log_time_ms)
+            body = convert.get_body(node, self.keys.log_time_ms)
             self.request.answer_with(200, self.keys.head(revision), body)
 
 

@@ -14,10 +14,10 @@ from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, Grpc, code_of
 
 from ..backend import Backend
-from ..members import MemberError
+from ..members import MemberError, number_of
 from ..policy import CLOSED, LOCKSMITH, Right
 from .convert import V3Error, auth_error, error_of
-from .exchange import Document, Exchange
+from .exchange import Document, Exchange, Header
 
 logger = logging.getLogger("argosy.gateway")
 
@@ -106,11 +106,16 @@ class Call:
 
     def header(self, revision: int | None = None) -> Document:
         """The header of an answer; by default with the store's current revision."""
-        return self.backend.v3_header(revision)
+        return self._header(revision).document()
+
+    def _header(self, revision: int | None) -> Header:
+        replica = self.backend.replica()
+        cluster, member = number_of(self.backend.cluster_id), number_of(replica.machine)
+        return Header(cluster, member, replica.store.revision if revision is None else revision, replica.raft.term)
 
     def respond(self, revision: int, fields: dict[str, Any]) -> None:
         """Answer with a header and fields in the exchange's ``form``."""
-        self.exchange.answer({"header": self.backend.v3_header(revision, self.exchange.form), **fields})
+        self.exchange.answer(self._header(revision), fields)
 
     def reply(self, revision: int | None = None, **fields: object) -> None:
         """Answer with a header and fields in the JSON gateway's spelling."""
@@ -138,10 +143,14 @@ class Call:
             except V3Error as refusal:
                 self.exchange.refuse(refusal)
             except Exception:
-                logger.exception("request for %s failed", self.exchange.path)
-                self.exchange.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
+                self.fail()
 
         self.backend.peer.ask_back(message, done)
+
+    def fail(self) -> None:
+        """Log the defect that is being handled, and end the call."""
+        logger.exception("request for %s failed", self.exchange.path)
+        self.exchange.refuse(V3Error(Grpc.INTERNAL, "etcdserver: the request could not be answered"))
 
     def propose(self, command: Command, then: Then, grows: bool = False) -> None:
         """Commit a command; one that ``grows`` the store is refused beyond the quota."""

@@ -33,6 +33,7 @@ class BadMessage(ValueError):
 
 
 _NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]{0,19})")
+_BLANK: Final = re.compile(r"[ \t\r\n]*")
 _ZERO: Final = {bytes: b"", int: 0, Unsigned: 0, Small: 0, bool: False, str: ""}
 #: Numbers by kind: the least, and the first that is too large.
 _BOUNDS: Final = {int: (-(2**63), 2**63), Unsigned: (0, 2**64), Small: (0, 2**32)}
@@ -52,27 +53,32 @@ _KINDS: Final = {message: {field: kind for field, (_, kind) in fields.items()} f
 
 def documents(body: bytes, several: bool) -> list[Any]:
     """The JSON documents of a body, or the first one alone; raises :class:`BadMessage`."""
+    return list(each_document(body, several))
+
+
+def each_document(body: bytes, several: bool) -> Iterator[Any]:
+    """As :func:`documents`, but each is parsed when it is taken."""
     try:
         text = body.decode()
     except UnicodeDecodeError:
         raise BadMessage("the body is not UTF-8") from None
     decoder = json.JSONDecoder()
-    found: list[Any] = []
-    at = 0
+    found = at = 0
     while True:
-        while at < len(text) and text[at] in " \t\r\n":
-            at += 1
+        blank = _BLANK.match(text, at)
+        at = blank.end() if blank else at
         if at >= len(text):
-            return found
+            return
         try:
             value, at = decoder.raw_decode(text, at)
         except (ValueError, RecursionError) as error:
             raise BadMessage(f"the body is not JSON: {error}") from None
-        found.append(value)
-        if not several:
-            return found
-        if len(found) > DOCUMENTS_MAX:
+        found += 1
+        if found > DOCUMENTS_MAX:
             raise BadMessage(f"documents_max: {DOCUMENTS_MAX} documents in a body of known length")
+        yield value
+        if not several:
+            return
 
 
 def entry_counter(txn_operations: int) -> Iterator[int]:

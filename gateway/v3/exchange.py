@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from ..http.caller import Caller
 from ..http.large_body import Body
 from .convert import V3Error
-from .encoding import Form
+from .encoding import Form, lean
 
 #: A request with all of its fields, decoded and checked against ``messages.py``.
 Message = dict[str, Any]
@@ -17,6 +17,22 @@ Message = dict[str, Any]
 Document = dict[str, Any]
 #: The media type of messages of gRPC.
 GRPC_TYPE: Final = "application/grpc"
+
+
+class Header:
+    """The header of an answer."""
+
+    def __init__(self, cluster_id: int, member_id: int, revision: int, raft_term: int) -> None:
+        self.cluster_id = cluster_id
+        self.member_id = member_id
+        self.revision = revision
+        self.raft_term = raft_term
+
+    def document(self) -> Document:
+        """In the JSON gateway's spelling."""
+        return lean(
+            cluster_id=self.cluster_id, member_id=self.member_id, revision=self.revision, raft_term=self.raft_term
+        )
 
 
 class Exchange(ABC):
@@ -53,8 +69,8 @@ class Exchange(ABC):
         """The request of a method that takes one message; raises :class:`V3Error`."""
 
     @abstractmethod
-    def all_messages(self) -> list[Message] | None:
-        """The requests of a method that takes several; raises :class:`V3Error`.
+    def all_messages(self) -> Iterator[Message] | None:
+        """The requests of a method that takes several; taking the next one raises :class:`V3Error`.
 
         None if they are still arriving: then :meth:`on_message` and :meth:`next_message` deliver them.
         """
@@ -79,8 +95,8 @@ class Exchange(ABC):
     # -- one answer ----------------------------------------------------------------------------
 
     @abstractmethod
-    def answer(self, fields: dict[str, Any]) -> None:
-        """Answer with fields in :attr:`form`, which need no conversion."""
+    def answer(self, header: Header, fields: dict[str, Any]) -> None:
+        """Answer with a header, and other fields in :attr:`form`, which need no conversion."""
 
     @abstractmethod
     def answer_document(self, document: Document) -> None:

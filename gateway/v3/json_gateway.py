@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from kernel.errors import Grpc
@@ -15,8 +15,8 @@ from ..settings import REQUEST_BYTES_MAX, ApiSettings
 from ..v2.convert import dumps
 from . import convert
 from .convert import V3Error
-from .encoding import BadMessage, body, documents, lean, line, read
-from .exchange import GRPC_TYPE, Document, Exchange, Message
+from .encoding import BadMessage, body, documents, each_document, lean, line, read
+from .exchange import GRPC_TYPE, Document, Exchange, Header, Message
 from .messages import BY_PATH, STREAMS, Method
 from .request import ALIASES, V3Request
 from .splitter import Splitter
@@ -82,26 +82,26 @@ class JsonExchange(Exchange):
         return self._request.header(HAS_LEADER) == "true"
 
     def message(self) -> Message:
-        messages = self._read_body()
+        messages = list(self._read_body())
         return messages[0] if messages else read(self._method.request, {})
 
-    def all_messages(self) -> list[Message] | None:
+    def all_messages(self) -> Iterator[Message] | None:
         return None if self._request.open else self._read_body()
 
-    def _read_body(self) -> list[Message]:
+    def _read_body(self) -> Iterator[Message]:
         name, settings, size = self._method.request, self._settings, len(self._request.body)
         if size > max(convert.REQUEST_BYTES_MAX, 2 * settings.request_bytes):
             raise convert.refusal("too_large")
         several = self._method.path in STREAMS
+        is_measured = size > settings.request_bytes != REQUEST_BYTES_MAX  # the default leaves JSON its former room
         try:
-            given = documents(self._request.body, several)
-            messages = [read(name, document, settings.txn_operations) for document in given]
+            for document in each_document(self._request.body, several):
+                message = read(name, document, settings.txn_operations)
+                if is_measured and from_document(name, document).ByteSize() > settings.request_bytes:
+                    raise convert.refusal("too_large")
+                yield message
         except BadMessage as error:
             raise V3Error(Grpc.UNKNOWN if several else Grpc.INVALID_ARGUMENT, str(error)) from None
-        if size > settings.request_bytes != REQUEST_BYTES_MAX:  # the default leaves JSON the room that it always had
-            if any(from_document(name, document).ByteSize() > settings.request_bytes for document in given):
-                raise convert.refusal("too_large")
-        return messages
 
     def on_message(self, action: Callable[[], None]) -> None:
         splitter = Splitter()
@@ -135,8 +135,8 @@ class JsonExchange(Exchange):
     def hold(self, waits: bool) -> None:
         self._request.hold(waits)
 
-    def answer(self, fields: dict[str, Any]) -> None:
-        self.answer_document(fields)
+    def answer(self, header: Header, fields: dict[str, Any]) -> None:
+        self.answer_document({"header": header.document(), **fields})
 
     def answer_document(self, document: Document) -> None:
         self._request.answer(200, body(document), headers=self._headers)

@@ -88,6 +88,7 @@ class Progress:
         for timer in (self._period, self._retry):
             if timer is not None:
                 timer.cancel()
+        self._send, self._is_full = lambda ident, revision: None, lambda: True  # they refer to the stream
 
     def _end_period(self) -> None:
         self._period = None

@@ -6,7 +6,10 @@ A handler turns a message into a command or a read of the store; ``convert.py`` 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+from time import monotonic
 from typing import Any, Final
 
 from actors.replica.messages import TimeToLive
@@ -28,7 +31,10 @@ from .large_range import LargeAnswer, LargeRange, deferred, is_large, is_large_t
 from .messages import ENDLESS, STREAMS
 from .services import Campaign, Observe
 from .stream import KeepAlives, Messages, OpenMessages
-from .watch import WatchStream
+from .watch import WatchStream, need_watch
+
+#: Messages of a complete body that are read when it arrives.
+DOCUMENTS_AT_ONCE: Final = 32
 
 
 class V3Request(Call):
@@ -37,19 +43,59 @@ class V3Request(Call):
     def run(self, path: str) -> None:
         """Answer the call; ``path`` is that of its method below ``/v3``."""
         try:
-            request = self._messages() if path in STREAMS else self.exchange.message()
-            if self.exchange.needs_leader:
-                self._need_leader(path)
-            self._authorize(path)
-            PATHS[path](self, request)
+            if path in STREAMS:
+                self._run_stream(path)
+            else:
+                message = self.exchange.message()
+                self._admit(path)
+                PATHS[path](self, message)
         except MemberError as of_members:
             self.exchange.refuse(of_members.v3)
         except V3Error as error:
             self.exchange.refuse(error)
 
-    def _messages(self) -> Messages:
-        given = self.exchange.all_messages()
-        return OpenMessages(self.exchange, self.backend.after) if given is None else Messages(given)
+    def _run_stream(self, path: str) -> None:
+        """A body with many messages is read in several turns, and only for a caller who may send it.
+
+        One watch in it that the caller may not create refuses it all.
+        """
+        unread, after = self.exchange.all_messages(), self.backend.after
+        if unread is None:
+            messages = OpenMessages(self.exchange, after)
+            self._admit(path)
+            PATHS[path](self, messages)
+            return
+        given = list(islice(unread, DOCUMENTS_AT_ONCE))
+        self._admit(path)
+        for message in given:
+            need_watch(self, message.get("create_request"))
+        if len(given) < DOCUMENTS_AT_ONCE:
+            PATHS[path](self, Messages(given, after))
+        else:
+            self.exchange.on_close(None)  # so that it notices when the client is gone
+            self.backend.backlog.add(partial(self._read_on, path, unread, given))
+
+    def _read_on(self, path: str, unread: Iterator[Message], given: list[Message]) -> None:
+        if self.exchange.done:
+            return
+        until = self.backend.backlog.deadline()
+        try:
+            for message in unread:
+                need_watch(self, message.get("create_request"))
+                given.append(message)
+                if monotonic() >= until:
+                    self.backend.backlog.add(partial(self._read_on, path, unread, given))
+                    return
+            PATHS[path](self, Messages(given, self.backend.after))
+        except V3Error as error:
+            self.exchange.refuse(error)
+        except Exception:
+            self.fail()
+
+    def _admit(self, path: str) -> None:
+        if self.exchange.needs_leader:
+            self._need_leader(path)
+        self._authorize(path)
 
     def _need_leader(self, path: str) -> None:
         if not self.backend.has_leader():

@@ -16,20 +16,43 @@ from .exchange import Exchange, Message
 #: Keepalives that are sent to the Raft peer together.
 KEEPALIVES_MAX = 1000
 #: Messages that are taken before other work has its turn.
-DOCUMENTS_PER_TURN = 1000
+DOCUMENTS_PER_TURN = 100
+
+#: ``after(seconds, action)`` sets a timer.
+After = Callable[[float, Callable[[], None]], object]
 
 
 class Messages:
     """The messages of a request that has arrived completely."""
 
-    def __init__(self, given: Iterable[Message] = ()) -> None:
+    def __init__(self, given: Iterable[Message] = (), after: After | None = None) -> None:
+        """Without ``after``, all of them may be taken in one turn."""
         self.given = deque(given)
         #: Called when :meth:`next` may have another message.
-        self.wake: Callable[[], None] = lambda: None
+        self.wake: Callable[[], None] = _nothing
+        self._after = after
+        self._taken = 0  # in this turn
 
     def next(self) -> Message | None:
         """The next message; None if there is none now, or they are :attr:`over`."""
+        message = None if self.resting else self._take()
+        if message is not None and self._after is not None:
+            self._taken += 1
+            if self.resting:
+                self._after(0, self._rested)
+        return message
+
+    def _take(self) -> Message | None:
         return self.given.popleft() if self.given else None
+
+    def _rested(self) -> None:
+        self._taken = 0
+        self.wake()
+
+    def close(self) -> None:
+        """Drop the messages and their handler."""
+        self.given.clear()
+        self.wake = _nothing
 
     @property
     def over(self) -> bool:
@@ -43,20 +66,21 @@ class Messages:
 
     @property
     def resting(self) -> bool:
-        """Whether further messages must wait for the next turn of the loop."""
-        return False
+        """Whether this turn of the loop has had its share of messages."""
+        return self._taken >= DOCUMENTS_PER_TURN
+
+
+def _nothing() -> None:
+    """Nobody waits for messages."""
 
 
 class OpenMessages(Messages):
     """The messages of a request that is still arriving."""
 
-    def __init__(self, exchange: Exchange, after: Callable[[float, Callable[[], None]], object]) -> None:
-        """``after(seconds, action)``: sets a timer."""
-        super().__init__()
+    def __init__(self, exchange: Exchange, after: After) -> None:
+        super().__init__((), after)
         self._exchange = exchange
-        self._after = after
         self._failure: V3Error | None = None
-        self._taken = 0  # in this turn
         exchange.on_message(self._arrived)
 
     def _arrived(self) -> None:
@@ -66,22 +90,13 @@ class OpenMessages(Messages):
         """The next message, if there is one now; raises :class:`V3Error` from the first invalid one on."""
         if self._failure is None:
             try:
-                return self._take()
+                return super().next()
             except V3Error as error:
                 self._failure = error
         raise self._failure
 
     def _take(self) -> Message | None:
-        message = None if self.resting else self._exchange.next_message()
-        if message is not None:
-            self._taken += 1
-            if self.resting:
-                self._after(0, self._rested)
-        return message
-
-    def _rested(self) -> None:
-        self._taken = 0
-        self.wake()
+        return self._exchange.next_message()
 
     @property
     def over(self) -> bool:
@@ -93,11 +108,6 @@ class OpenMessages(Messages):
         """Always."""
         return True
 
-    @property
-    def resting(self) -> bool:
-        """Whether this turn of the loop has had its share of messages."""
-        return self._taken >= DOCUMENTS_PER_TURN
-
 
 class KeepAlives:
     """``/v3/lease/keepalive``: an answer for every message, in order."""
@@ -105,6 +115,7 @@ class KeepAlives:
     def __init__(self, call: Call, messages: Messages) -> None:
         self._call = call
         self._messages = messages
+        self._batch: list[Message] = []  # may be collected in several turns
         self._asking = False
         self._closed = False
 
@@ -117,10 +128,10 @@ class KeepAlives:
 
     def _close(self) -> None:
         self._closed = True
+        self._messages.close()
 
     def _proceed(self) -> None:
-        exchange = self._call.exchange
-        batch: list[Message] = []
+        exchange, batch = self._call.exchange, self._batch
         if self._asking or self._closed or exchange.done:
             return
         try:
@@ -128,11 +139,14 @@ class KeepAlives:
                 batch.append(m)
         except V3Error as error:
             if not batch:
+                self._close()
                 exchange.refuse(error)
                 return
-        if batch:
+        if batch and (len(batch) == KEEPALIVES_MAX or not self._messages.resting):
+            self._batch = []
             self._ask(batch)
-        elif self._messages.over:
+        elif not batch and self._messages.over:
+            self._close()
             exchange.begin()
             exchange.end()
         exchange.hold(self._asking or exchange.full or self._messages.resting)
@@ -146,6 +160,7 @@ class KeepAlives:
             for lease in set(leases):
                 self._call.need_lease(lease)
         except V3Error as error:
+            self._close()
             self._call.exchange.refuse(error)
             return
         self._asking = True

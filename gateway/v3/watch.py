@@ -18,8 +18,16 @@ from .stream import Messages
 
 #: Watches on one connection; the gateway's limit is ``subscriptions.GATEWAY_WATCHES_MAX``.
 CONNECTION_WATCHES_MAX = 5_000
+#: Watches of a closed stream that end in one turn of the loop.
+CLOSES_PER_TURN = 200
 #: Bytes of events in one message of a watch that takes fragments.
 FRAGMENT_BYTES = 1_500_000
+
+
+def need_watch(call: Call, asked: Message | None) -> None:
+    """Raise :class:`V3Error` unless the caller may create this watch, if it asks for one."""
+    if asked is not None:
+        call.need(auth.READ, asked["key"], convert.end_of(asked["range_end"]))
 
 
 class _Watch:
@@ -116,10 +124,7 @@ class WatchStream:
         self._progress = Progress(self.backend, self._watches, self.send, lambda: self.full)
 
     def start(self) -> None:
-        """Create, cancel and report as the messages ask; raises :class:`V3Error` for what may not be watched."""
-        for m in self._messages.given:
-            if m["create_request"] is not None:
-                self._need(m["create_request"])
+        """Create, cancel and report as the messages ask."""
         self.exchange.on_close(self._close)
         self.exchange.on_drain(self._drained)
         self._messages.wake = self._next_request
@@ -127,31 +132,27 @@ class WatchStream:
             self.exchange.begin()
         self._next_request()
 
-    def _need(self, asked: Message) -> None:
-        self._call.need(auth.READ, asked["key"], convert.end_of(asked["range_end"]))
-
     @property
     def full(self) -> bool:
-        """Whether the reader is behind."""
-        return self.exchange.full
+        """Whether the reader is behind, or gone."""
+        return self._closed or self.exchange.full
 
     def _next_request(self) -> None:
         """Handle the requests of a stream in order."""
-        while not (self._creating or self._closed or self.full):
+        while not (self._creating or self.full):
             try:
                 m = self._messages.next()
                 if m is None:
                     break
                 if not self.exchange.streaming:  # the first one of an open body
-                    if m["create_request"] is not None:
-                        self._need(m["create_request"])
+                    need_watch(self._call, m["create_request"])
                     self.exchange.begin()
             except V3Error as error:
                 self._close()
                 self.exchange.refuse(error)
                 return
             self._serve(m)
-        self.exchange.hold(self._creating or self.full or self._messages.resting)
+        self.exchange.hold(self._creating or self.exchange.full or self._messages.resting)
 
     def _serve(self, m: Message) -> None:
         if m["create_request"] is not None:
@@ -169,7 +170,8 @@ class WatchStream:
 
     def send(self, ident: int, revision: int, events: list[bytes] | None = None, **fields: object) -> None:
         """One message."""
-        self.exchange.send({"header": self._call.header(revision), **lean(watch_id=ident, **fields)}, events)
+        if not self._closed:
+            self.exchange.send({"header": self._call.header(revision), **lean(watch_id=ident, **fields)}, events)
 
     def refuse_creation(self, reason: str) -> None:
         """Answer a request for a watch that is not created."""
@@ -196,7 +198,7 @@ class WatchStream:
         """Why a watch cannot be created; empty if it can."""
         try:
             self._call.identify()  # a token may have ended while the stream was open
-            self._need(asked)
+            need_watch(self._call, asked)
         except V3Error as error:
             return error.reason
         end = convert.end_of(asked["range_end"])
@@ -237,7 +239,13 @@ class WatchStream:
     def _close(self) -> None:
         self._closed = True
         self._progress.close()
-        for watch in self._watches.values():
-            watch.subscription.close()
-        self._left(len(self._watches))
-        self._watches.clear()
+        self._messages.close()
+        self._end_watches()
+
+    def _end_watches(self) -> None:
+        """Thousands take several turns."""
+        for _ in range(min(len(self._watches), CLOSES_PER_TURN)):
+            self._watches.popitem()[1].subscription.close()
+            self._left(1)
+        if self._watches:
+            self.backend.after(0, self._end_watches)

@@ -31,6 +31,7 @@ from fleet.workloads import (
     Process,
     Started,
 )
+from kernel.weak import weakly
 
 from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled
@@ -72,7 +73,8 @@ class ContainerHandle(Handle):
         self._watch: ContainerWatch | None = None
         self._watching: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        owner = Owner(self._record, self._spawn, self._report, self._report_if_empty, self._write)
+        spawn, report = weakly(self._spawn), weakly(self._report)
+        owner = Owner(self._record, spawn, report, weakly(self._report_if_empty), weakly(self._write))
         self._commands = MachineCommands(context, unit, fenced, owner)
         self._spawn(self._open())
 
@@ -87,7 +89,7 @@ class ContainerHandle(Handle):
             self._commands.run(step, command)
         elif self._start is None:  # else the answer to that start is the answer to this one
             self._start = ContainerStart(
-                self._context, self.unit, step, command, self._record, self.is_fenced, self._report
+                self._context, self.unit, step, command, self._record, self.is_fenced, weakly(self._report)
             )
             self._spawn(self._run_container(self._start))
 
@@ -153,6 +155,7 @@ class ContainerHandle(Handle):
             self._start.cancel(signal.SIGKILL)
         for task in self._tasks:
             task.cancel()
+        self._watching = None  # its exception will refer to this handle
         self._commands.close()
         if self._tail is not None:
             self._tail.close()
@@ -187,6 +190,9 @@ class ContainerHandle(Handle):
     def _report(self, event: Event) -> None:
         if not self.is_closed:
             self._on_event(event)
+
+    def _report_health(self, status: str, detail: str) -> None:
+        self._report(HealthChanged(status, detail))
 
     def _report_empty(self) -> None:
         """The container is gone; if a command still runs on the machine, its end reports this."""
@@ -317,13 +323,7 @@ class ContainerHandle(Handle):
             seen.exposed,
         )
         self._record.save(self._folder)
-        self._watch = ContainerWatch(
-            self._calls,
-            self.unit,
-            recorded,
-            self._tail,
-            lambda status, detail: self._report(HealthChanged(status, detail)),
-        )
+        self._watch = ContainerWatch(self._calls, self.unit, recorded, self._tail, weakly(self._report_health))
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:
             self._spawn(self._ensure_guard())

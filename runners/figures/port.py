@@ -15,6 +15,7 @@ from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Subject
 from kernel.errors import Failed
 
+from ..outcomes import report
 from .archive import Archive
 from .disks import DiskReader
 from .machine import MachineReader
@@ -80,15 +81,7 @@ class HostMeter:
             self._thread.join(CLOSE_S)
 
     def _submit(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        def run() -> None:
-            try:
-                result = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(result, None)
-
-        self._queue.put(run)
+        self._queue.put(partial(report, work, done))
         if self._thread.ident is None:
             self._thread.start()
 

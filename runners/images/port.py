@@ -15,6 +15,7 @@ from fleet.sizes import format_size
 from kernel.errors import Failed
 
 from ..containers.engine import Engine
+from ..outcomes import report
 from .endpoint import Endpoint
 from .layers import LayerFiles
 from .pulled import PulledImages
@@ -100,15 +101,7 @@ class HostImages(Images):
         return self._folder.exists()
 
     def call(self, work: Callable[[], T], done: Done[T]) -> None:
-        def run() -> None:
-            try:
-                result = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(result, None)
-
-        self._threads.submit(run)
+        self._threads.submit(report, work, done)
 
     def serve(self, deliver: Callable[[Download], None]) -> None:
         self._deliver = deliver

@@ -1,4 +1,4 @@
-"""Keeps the pauses of Python's garbage collector well below the election timeout.
+"""Keeps the pauses of Python's garbage collector short: no thread runs during a collection.
 
 A full collection visits every object, which takes a second or more for a million units.  So objects that survive a
 slow collection are frozen: later ones skip them.  They are still freed with their last reference, unless they are part
@@ -13,9 +13,10 @@ import time
 from collections.abc import Callable, Mapping
 
 #: Seconds of CPU time at which a collection counts as slow.
-SLOW_S = 0.1
-#: New objects until the youngest generation is collected, and its collections until each older one is.
-THRESHOLDS = (3_000, 10, 20)
+SLOW_S = 0.025
+#: New objects until the youngest generation is collected, and its collections until each older one is.  So a
+#: collection of the middle one visits 12,000 objects, and a full one 130,000 more than the previous one has left.
+THRESHOLDS = (3_000, 2, 10)
 #: New objects until the first collection, while a program starts: its modules are not garbage.
 STARTING_THRESHOLD = 100_000
 

@@ -76,9 +76,9 @@ class Processes(workloads.Processes):
         self._prober.forget(unit)
         self._shims.forget(unit)
 
-    def set_lease(self, stop_in: float, kill_in: float) -> None:
+    def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
         """Write the lease where the fences read it."""
-        self._lease.renew(stop_in, kill_in)
+        self._lease.renew(stop_in, kill_in, passed)
 
     def free_port(self) -> int:
         """A TCP port that is not in use, and that was not given out in the last minute."""

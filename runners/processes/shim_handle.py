@@ -47,7 +47,7 @@ class ShimHandle(Handle):
         self._on_event = on_event
         self._writer: asyncio.StreamWriter | None = None
         self._closed = False
-        self._task = shims.loop.create_task(self._serve())
+        self._task: asyncio.Task[None] | None = shims.loop.create_task(self._serve())
 
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
         assert isinstance(command, Process), "a shim runs no containers"
@@ -107,7 +107,9 @@ class ShimHandle(Handle):
 
     def close(self) -> None:
         self._closed = True
-        self._task.cancel()
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None  # its exception will refer to this handle
         if self._writer is not None:
             self._writer.close()
 

@@ -61,7 +61,8 @@ class Shims:
             return None
         path = f"/proc/self/fd/{folder}/shim.sock"  # the path of a socket is limited to 107 bytes
         try:
-            return await asyncio.wait_for(asyncio.open_unix_connection(path, limit=EVENT_BYTES_MAX), CONNECT_S_MAX)
+            async with asyncio.timeout(CONNECT_S_MAX):  # with ``wait_for``, an error would form a cycle with its frames
+                return await asyncio.open_unix_connection(path, limit=EVENT_BYTES_MAX)
         except (FileNotFoundError, ConnectionRefusedError):
             return None
         finally:

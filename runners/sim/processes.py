@@ -369,11 +369,11 @@ class SimProcesses(SimRunner, Processes):
         self.credentials = SimCredentials()
         self._next_port = 20_000
 
-    def set_lease(self, stop_in: float, kill_in: float) -> None:
+    def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
         """Set the deadlines of the lease, in seconds of this machine's clock."""
         before = self.workloads.stop_at
-        self.workloads.stop_at = self.machine.world.now + stop_in / self.machine.rate
-        self.workloads.kill_at = self.machine.world.now + kill_in / self.machine.rate
+        self.workloads.stop_at = self.machine.world.now + (stop_in - passed()) / self.machine.rate
+        self.workloads.kill_at = self.machine.world.now + (kill_in - passed()) / self.machine.rate
         if self.workloads.stop_at < before:  # after a planned restart: the shims wait for a later moment
             for shim in list(self.workloads.shims.values()):
                 shim.watch_lease()

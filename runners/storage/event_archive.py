@@ -22,6 +22,7 @@ from msgspec.structs import astuple, replace
 from fleet.events.port import ArchiveError, EventArchive, Found, Head, Stretch
 from fleet.events.rows import COMMAND, KEPT_S, EventRow, Level, Loss, Selection, Why, template_of
 
+from ..outcomes import report
 from .disk import RESERVE_BYTES
 
 # ruff: noqa: S608 - statements are made of constants and integers; all other values are parameters
@@ -69,15 +70,7 @@ class SqliteArchive(EventArchive):
         self._thread = ThreadPoolExecutor(1, "events")
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        def run() -> None:
-            try:
-                result = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(result, None)
-
-        self._thread.submit(run)
+        self._thread.submit(report, work, done)
 
     def close(self) -> None:
         """Finish what is queued, and release the file."""

@@ -37,6 +37,7 @@ from fleet.workloads import (
     Started,
     StopAsked,
 )
+from kernel.weak import weakly
 
 from ..machine import descriptors
 from ..machine.processes import parent_of, send_signal, start_time
@@ -83,10 +84,10 @@ class SystemdHandle(Handle):
         self._candidate = 0  # for the main process of a daemon
         self._closed = False
         self._signalled = 0  # a process that has its signal from systemd already
-        self._manual = ManualJobs(self._systemd, unit, self._deliver)
+        self._manual = ManualJobs(self._systemd, unit, weakly(self._deliver))
         self._empty_timer: asyncio.TimerHandle | None = None
         self._work: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
-        self._task = self._systemd.loop.create_task(self._serve())
+        self._task: asyncio.Task[None] | None = self._systemd.loop.create_task(self._serve())
 
     # -- requests ---------------------------------------------------------------------------------------
 
@@ -142,7 +143,11 @@ class SystemdHandle(Handle):
 
     def close(self) -> None:
         self._closed = True
-        self._task.cancel()
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None  # its exception will refer to this handle, as the requests do
+        while not self._work.empty():
+            self._work.get_nowait()
         self._manual.close()
         if self._empty_timer is not None:
             self._empty_timer.cancel()
@@ -150,7 +155,8 @@ class SystemdHandle(Handle):
             self._unwatch(service)
 
     def _enqueue(self, work: Callable[[], Awaitable[None]]) -> None:
-        self._work.put_nowait(work)
+        if not self._closed:
+            self._work.put_nowait(work)
 
     async def _serve(self) -> None:
         await self._until_done(self._report_state)

@@ -49,6 +49,7 @@ class ManualJobs:
         self._systemd.unwatch(self._gate)
         if self._checking is not None:
             self._checking.cancel()
+            self._checking = None  # its exception will refer to this object
 
     def report(self, event: Event) -> None:
         """Pass on an event, after the request that may have caused it."""

@@ -14,6 +14,8 @@ logger = logging.getLogger("argosy.units")
 
 #: Messages of one service that are kept until its handle is open.
 _PENDING_MAX = 100
+#: Services whose messages are kept so; the last message of one that has left may come after its handle is closed.
+SERVICES_MAX = 10_000
 #: Seconds between attempts to connect to the relay.
 _RETRY_S = 0.2
 
@@ -65,6 +67,8 @@ class Notifications:
             waiting = self._pending.setdefault(message.service, [])
             waiting.append(message)
             del waiting[:-_PENDING_MAX]
+            if len(self._pending) > SERVICES_MAX:
+                del self._pending[next(iter(self._pending))]
 
     def listen(self, service: str, listener: Listener) -> None:
         """Call ``listener`` with the messages of a service, first with those that came before."""

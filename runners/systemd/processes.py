@@ -71,9 +71,9 @@ class SystemdProcesses(port.Processes):
     def existing(self) -> list[str]:
         return sorted({*super().existing(), *self._machine.units()})
 
-    def set_lease(self, stop_in: float, kill_in: float) -> None:
-        super().set_lease(stop_in, kill_in)
-        if stop_in > 0:
+    def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
+        super().set_lease(stop_in, kill_in, passed)
+        if stop_in > passed():
             self._machine.fence.lease_renewed()
 
     def _pids(self, unit: str) -> list[int]:

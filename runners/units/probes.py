@@ -25,6 +25,8 @@ from . import listeners
 QUERY_S = 8.0
 #: Seconds between two checks whether a command has ended, where there are no pidfds.
 POLL_S = 0.02
+#: Units whose sockets are remembered.  Nothing tells when a container has left, so the oldest are forgotten.
+KNOWN_MAX = 4_096
 Verdict = tuple[bool, str]
 
 
@@ -113,6 +115,8 @@ class Prober:
             return _Listener(f"port {port} is answered by {other}, not by this unit")
         listener = _Listener(is_proxy=bool(foreign))
         self._known[instance.unit] = sockets, listener
+        if len(self._known) > KNOWN_MAX:
+            self.forget(next(iter(self._known)))
         return listener
 
     async def _run_command(self, probe: Probe) -> Verdict:

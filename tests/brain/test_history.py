@@ -116,7 +116,7 @@ def test_a_page_of_a_past_revision_looks_only_at_its_keys() -> None:
     for number in range(5_000):
         store.write(b"k%04d" % number, b"")
     revision = store.commit()
-    store.live = CountsLookups(store.live)
+    store.live.loose = CountsLookups(store.live.loose)
     for first in range(0, 5_000, 500):
         store.apply(0, ["delete", b"k%04d" % (first + 1)])
         key, options = b"k%04d" % first, Options(revision, 500)
@@ -124,7 +124,7 @@ def test_a_page_of_a_past_revision_looks_only_at_its_keys() -> None:
         assert not kv.is_large(store, key, b"l", options)
         found = kv.find(store, key, b"l", options)
         assert (found.items[1][0], len(found.items), found.count) == (b"k%04d" % (first + 1), 500, 5_000 - first)
-    assert 5_000 <= store.live.lookups < 5_100
+    assert 5_000 <= store.live.loose.lookups < 5_100
 
 
 def test_a_backup_has_the_keys_and_no_history() -> None:

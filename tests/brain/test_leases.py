@@ -16,21 +16,38 @@ def test_a_lease_is_due_once_when_it_expires() -> None:
     assert keeper.is_ending(7)
     assert keeper.due(13.0) == []
     keeper.settled([7], alive=[7])  # the proposal failed: it is still there
+    assert keeper.is_ending(7)  # the entry may still be committed
     assert keeper.due(13.0) == [7]
     keeper.settled([7], alive=[])
     assert keeper.due(99.0) == []
 
 
 def test_a_new_leader_gives_every_lease_its_full_ttl() -> None:
-    """The deadlines of an earlier term are discarded."""
     keeper = LeaseKeeper()
-    keeper.arm(1, 1000, 0.0)
     keeper.lead([(1, 4000), (2, 1000)], 10.0)
     assert keeper.due(10.9) == []
     assert keeper.due(11.0) == [2]
-    keeper.stand_down()
-    assert keeper.due(99.0) == []
-    assert not keeper.is_ending(2)
+
+
+def test_a_lease_is_either_promised_or_revoked() -> None:
+    keeper = LeaseKeeper()
+    keeper.lead([(1, 4000), (2, 4000)], 0.0)
+    assert keeper.promise(1, 4000, 3.0)
+    assert keeper.left_ms(1, 4.0) == 3000
+    assert keeper.due(6.9) == [2]
+    assert not keeper.promise(2, 4000, 6.9)
+    keeper.settled([2], alive=[1, 2])
+    assert keeper.due(7.0) == [1, 2]
+
+
+def test_an_id_that_is_granted_again_can_be_renewed() -> None:
+    keeper = LeaseKeeper()
+    keeper.arm(1, 1000, 0.0)
+    assert keeper.due(1.0) == [1]
+    keeper.arm(1, 1000, 1.5)
+    keeper.settled([1], alive=[1])
+    assert not keeper.is_ending(1)
+    assert keeper.due(2.4) == []
 
 
 def test_a_pause_of_the_process_extends_deadlines() -> None:

@@ -138,7 +138,7 @@ COMPARES: list[tuple[bytes, str, str, Any, bool]] = [
 @pytest.mark.parametrize("compare", COMPARES, ids=lambda c: f"{c[0].decode()} {c[1]} {c[2]} {c[3]}")
 def test_compares(store: Store, compare: tuple[bytes, str, str, Any, bool]) -> None:
     """Every target and operator, on a key that exists and on one that does not."""
-    store.live[b"k"] = HELD
+    store.live.loose[b"k"] = HELD
     *question, holds = compare
     result = do(store, "txn", [question], [], [])
     assert result["succeeded"] is holds

@@ -14,6 +14,7 @@ from brain import (
     tree,  # noqa: F401 - registers the commands of the v2 tree
 )
 from brain import watch as watch_module
+from brain.events import MANY_CHANGES
 from brain.ranges import Ranges
 from brain.store import Event, Store, StoreError, prefix_end
 from brain.watch import WatchHub, part_of
@@ -109,8 +110,8 @@ def test_a_watch_gets_its_part_of_a_revision() -> None:
     assert part_of(both, b"x", None) is None
 
 
-keys = st.sampled_from([b"/a", b"/a/b", b"/a/b/c", b"/ab", b"/b", b"x"])
-ends = st.none() | st.sampled_from([b"", b"/a0", b"/b", b"/a/c", b"z"])
+keys = st.sampled_from([b"/a", b"/a/b", b"/a/b/c", b"/a/c", b"/ab", b"/b", b"x", b"\xff" * 4])
+ends = st.none() | st.sampled_from([b"", b"/a0", b"/b", b"/a/b0", b"/a/c", b"/a/c\0", b"z"])
 
 
 @given(
@@ -139,6 +140,19 @@ def test_matching_agrees_with_the_plain_definition(
         if seen:
             wanted[number] = seen
     assert hub.match(events) == wanted
+
+
+def test_every_key_reaches_its_watch_whatever_its_head() -> None:
+    """Also after another watch with the same head has ended."""
+    points = [b"", b"/a", b"/a/", b"/a/b", b"/a/b/c", b"/a/b0", b"/a/c", b"/a/c\0", b"/a0", b"\xff" * 4, b"\xff" * 5]
+    events = events_of(*(["put", key, b""] for key in points[1:]))
+    for key in points:
+        for end in (None, *points):
+            hub = WatchHub()
+            hub.add(1, key, end)
+            hub.add(2, key, end)
+            hub.remove(2)
+            assert hub.match(events).get(1, []) == [event for event in events if part_of(event, key, end)]
 
 
 def test_the_deletion_of_a_directory_reaches_watches_on_above_and_below_it() -> None:
@@ -218,3 +232,20 @@ def test_ranges_containing_a_key(pairs: list[tuple[bytes, bytes]], keys: list[by
     for number in left:
         ranges.remove(number)
     assert (len(ranges), ranges._crossing, ranges._lengths, len(ranges._endless)) == (0, {}, {}, 0)
+
+
+def test_other_threads_run_while_many_changes_are_matched() -> None:
+    """Compiled code keeps the interpreter's lock until it calls interpreted code."""
+    store, hub, calls = Store(), WatchHub(), []
+    for number in range(MANY_CHANGES):
+        store.write(b"key%d" % number, b"")
+    hub.add(1, b"key0", None)
+    for step in (store.commit, lambda: hub.match(store.events_from(store.revision, 1))):
+        calls.clear()
+        previous = sys.getprofile()
+        sys.setprofile(lambda frame, event, _: calls.append(frame.f_code.co_qualname) if event == "call" else None)
+        try:
+            step()
+        finally:
+            sys.setprofile(previous)
+        assert calls.count("interpreted.<locals>.<genexpr>") >= MANY_CHANGES

@@ -42,8 +42,8 @@ VARIABLES = {
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
 #: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
 OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
-#: Alerts that depend on what else the machine of the tests does; ``test_usage_alerts`` checks them.
-OF_THIS_MACHINE = {"ArgosyDiskFilling", "ArgosyMachineMemoryLow", "ArgosyMachineBusy"}
+#: Alerts that depend on what else the machine of the tests does; other tests check them.
+OF_THIS_MACHINE = {"ArgosyDiskFilling", "ArgosyMachineMemoryLow", "ArgosyMachineBusy", "ArgosyEventLoopHeld"}
 #: The comparison that ends a line of a rule's expression.
 COMPARISON = re.compile(r"\s*(?:==|!=|>=|<=|>|<)\s*-?[0-9.e]+$", re.IGNORECASE)
 NAME = re.compile(r"\b((?:argosy|etcd|process)_[a-z0-9_]+|up)\b(?:\{([^}]*)\})?")
@@ -103,6 +103,29 @@ def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path:
         "promql_expr_test": [
             {"expr": firing, "eval_time": "9m", "exp_samples": []},
             {"expr": firing, "eval_time": "15m", "exp_samples": raised},
+        ],
+    }
+    path = tmp_path / "test.yml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
+    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_only_recurring_long_turns_raise_an_alert(tmp_path: Path) -> None:
+    _needs("promtool")
+    series = {"once": "0.01x3 3x1 0.01x10", "often": "0.8x15"}
+    case = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f'argosy_loop_longest_turn_seconds{{instance="{host}"}}', "values": values}
+            for host, values in series.items()
+        ],
+        "promql_expr_test": [
+            {
+                "expr": 'count by (instance) (ALERTS{alertname="ArgosyEventLoopHeld", alertstate="firing"})',
+                "eval_time": "6m",
+                "exp_samples": [{"labels": '{instance="often"}', "value": 1}],
+            }
         ],
     }
     path = tmp_path / "test.yml"

@@ -129,6 +129,23 @@ def test_a_write_does_not_wait_for_its_watchers() -> None:
     assert told == len(readers)
 
 
+@pytest.mark.parametrize(("others_ms", "steps"), [(0, 1), (3, 3), (50, 5)])
+def test_jobs_get_as_much_time_as_other_work_took(others_ms: int, steps: int) -> None:
+    """Within limits.  Each step takes a little more than a millisecond."""
+    times, due = [0.0], []
+
+    class Endless:
+        def step(self) -> bool:
+            times.append(times[-1] + 0.00101)
+            return True
+
+    Turns(lambda seconds, action: due.append(action), lambda: times[-1]).add(Endless())
+    for turn in (1, 2):
+        times[-1] += others_ms / 1000
+        due.pop()()
+        assert len(times) - 1 == turn * steps
+
+
 def test_an_event_is_encoded_once_for_all_readers() -> None:
     """However many events have come meanwhile."""
     backend = FakeBackend()

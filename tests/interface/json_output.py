@@ -123,6 +123,7 @@ image prune
 cluster status
 cluster voters
 cluster history
+cluster format
 cluster token
 cluster add
 cluster snapshot save snapshot

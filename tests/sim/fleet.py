@@ -8,6 +8,7 @@ runs, and only there: extra copies of units that are not exclusive end within :d
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -19,6 +20,7 @@ from actors.operator.commands.listings import rows
 from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings, Replica
+from actors.stand_in.stand_in import TICK_S, StandIn
 from actors.store_client import to_json
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
@@ -28,10 +30,11 @@ from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimNetwork
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
-from transport.router import agent_sender
+from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
 from .folders import Disk, SimFolders
+from .packed import packed_at_once
 
 UNIT = """[Service]
 ExecStart=/bin/serve
@@ -53,6 +56,8 @@ EVERYWHERE = UNIT.replace("[X-Argosy]", "[X-Fleet]\nGlobal=true\n[X-Argosy]")
 EXTRA_COPIES_S = LEASE_S + 8
 #: Virtual seconds after healing within which every unit must run.
 SETTLE_S = 60.0
+#: In one of so many seeds, replicas pack their keys at once, and write and send snapshots in the compact format.
+PACKED_EVERY = 4
 
 
 class FleetFailure(AssertionError):
@@ -67,6 +72,8 @@ class Outcome:
     steps: int
     starts: int
     moves: int
+    packed: int  # keys in the sets of all replicas at the end
+    compact: int  # replicas whose snapshot has the compact format then
 
 
 class MemoryFile:
@@ -92,7 +99,37 @@ class FleetMachine(SimMachine):
         self.sender = agent_sender(name) if is_agent else name
         self.place = Workloads(self, books)
         self.on_power_off = self.place.power_off
+        self._stand_in: tuple[int, Any] = (0, None)  # and its life
+        self._watched_life, self._watched_until = 0, 0.0
         self.keyring = None if is_agent else MemoryFile()
+
+    def stall(self, seconds: float) -> None:
+        """The event loop computes for a while: actors, timers and frames wait, and the stand-in runs."""
+        if self.alive and not self.paused:
+            self.pause(seconds)
+            self.watch(seconds + 1.0)
+
+    def watch(self, seconds: float) -> None:
+        """Run the stand-in for a while, as the watchdog always does."""
+        world, life, net = self.world, self.life, self.net
+        self._watched_until = world.now + seconds
+        if self._watched_life == life:
+            return
+        self._watched_life = life
+        if self._stand_in[0] != life:
+            self._stand_in = life, StandIn(self.host, lambda to, frame: net.send(to, CONTROL, frame), self.monotonic)
+        stand_in = self._stand_in[1]
+
+        def tick() -> None:
+            if self.life != life or not self.alive:
+                return
+            if world.now >= self._watched_until:
+                self.tap, self._watched_life = None, 0
+                return
+            self.tap = stand_in.see if stand_in.tick() else None
+            world.call_later(TICK_S, tick)
+
+        tick()
 
 
 class Fleet:
@@ -330,8 +367,11 @@ def play(
     ``keep``: web@ and calm@ keep running without a lease, as units do by default. ``external``: etcd keeps the log.
     """
     own = "OnPartition=stop\n" if keep else ""
-    with World(seed, faults_of(seed)) as world:
+    is_packed = seed % PACKED_EVERY == 2
+    with packed_at_once() if is_packed else nullcontext(), World(seed, faults_of(seed)) as world:
         fleet = Fleet(seed, size, world, agents=agents, external=external)
+        if is_packed:
+            fleet.settings = replace(fleet.settings, snapshot_entries=20, trailing_entries=3)
         fleet.keep = keep
         fleet.start()
         fleet.do(
@@ -354,8 +394,11 @@ def play(
         _heal(fleet)
         _await_settled(fleet)
         _check_announcements(fleet)
+        replicas = _check_replicas(fleet)
+        packed = sum(replica.store.live.sets.count for replica in replicas)
+        compact = sum(replica.snapshot_is_compact for replica in replicas)
         moves = fleet.books.starts - len(names)
-        return Outcome(world.trace, world.steps, fleet.books.starts, moves)
+        return Outcome(world.trace, world.steps, fleet.books.starts, moves, packed, compact)
 
 
 #: What may happen to machines and units.
@@ -378,7 +421,8 @@ def _disturb(fleet: Fleet) -> None:
         fleet.stop_host(machine)
         world.call_later(draw.random() * 8, lambda: machine.alive or machine.start())
     elif kind == "pause":
-        machine.pause(draw.random() * 8)
+        seconds = draw.random() * 8
+        (machine.stall if int(seconds * 1000) % 2 else machine.pause)(seconds)
     elif kind == "cut":
         world.partition({machine.name})
     elif kind == "one-way":
@@ -472,6 +516,17 @@ def _check_announcements(fleet: Fleet) -> None:
         raise FleetFailure(fleet.report(f"the store announces {stored}, but has the endpoints {records}"))
 
 
+def _check_replicas(fleet: Fleet) -> list[Replica]:
+    """All have the same keys; the hash cannot tell that, since it covers what was written, not what is kept."""
+    views = [machine.host.raft.view for machine in fleet.machines if machine.name in fleet.members]
+    replicas = [view for view in views if isinstance(view, Replica)]
+    revision = min(replica.store.revision for replica in replicas)
+    contents = [replica.store.range(b"", b"", revision) for replica in replicas if replica.store.compacted <= revision]
+    if any(content != contents[0] for content in contents):
+        raise FleetFailure(fleet.report(f"the replicas differ at revision {revision}"))
+    return replicas
+
+
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
     control = fleet.machines[0].host.control._mailbox.actor
-    return plain(rows(control.fleet, sorted(control.fleet.units()))) if control is not None else []
+    return plain(rows(control.fleet, sorted(control.fleet.stored_units()))) if control is not None else []

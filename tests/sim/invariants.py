@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from actors.replica.messages import ReplicaUp, Watch, Watched
 from brain import snapshot, wal
-from brain.codec import decode
+from brain.codec import decode, decode_own
 from brain.locks import LOCKS_PREFIX
 from brain.protocol import EXTERNAL
 from brain.raft import Config, HardState, Kind, Message, Raft, Role
@@ -131,7 +131,7 @@ class ReferenceLog:
         self.commit_terms.append(seen_in)
         term, kind, data = entry
         if kind == EntryKind.COMMAND:
-            command = decode(data[_STAMP_BYTES:])
+            command = decode_own(data[_STAMP_BYTES:])
             asked = (command[0], command[1])
             if asked in self._done:
                 raise Violation(f"entry {self.last} does {command[2:]} a second time")

@@ -61,6 +61,8 @@ class Echo(Actor):
             return self.promise
         if message == "object":
             return object()
+        if message == "rows":
+            return [bytes(1000)] * 30_000
         if message == "huge":
             return bytes(17 * 1024 * 1024)
         return message
@@ -217,6 +219,11 @@ def test_an_answer_that_cannot_be_sent_is_an_error_for_the_asker(two: Two, messa
     assert two.ref.ask("still here", block=True, timeout=5) == "still here"
 
 
+def test_too_many_rows_are_refused_before_all_are_encoded(two: Two) -> None:
+    with pytest.raises(RemoteError, match="these 30000 rows have more"):
+        two.ref.ask("rows", block=True, timeout=5)
+
+
 def test_a_request_that_cannot_be_sent_is_an_error_at_the_sender(two: Two) -> None:
     """And leaves nothing behind."""
     with pytest.raises(Exception):  # noqa: B017 - the codec's own error
@@ -240,6 +247,18 @@ def test_only_the_asked_machine_can_answer(two: Two, forger: str) -> None:
     assert not future.done
     two.promise.reply("true")
     assert future.get(timeout=1) == "true"
+
+
+def test_an_answer_to_the_previous_process_answers_no_ask_of_this_one(two: Two) -> None:
+    """It could be an old read index, or a renewal that a lease is then counted from."""
+    _, number = _pending(two)
+    two.machines[0].crash(power=False)
+    two.machines[0].start()
+    two.one = two.machines[0].host
+    two.ref = two.one.router.ref("m2", "echo")
+    future, _ = _pending(two)
+    two.one.router.receive("m2", encode([2, number, True, pack("stale")]))
+    assert not future.done
 
 
 def test_an_answer_to_nothing_is_passed_over(two: Two) -> None:

@@ -101,26 +101,21 @@ async def test_a_peer_that_hangs_up_at_once_is_tried_again(loopback: Loopback, s
 
 
 @scenario
-async def test_a_link_that_is_lost_before_its_opening_is_noticed_is_opened_again(loopback: Loopback) -> None:
-    """On a busy loop the end of a connection may be handled before the task that opened it goes on."""
-    loop, lost = asyncio.get_running_loop(), []
+async def test_a_link_that_is_lost_before_its_opening_is_noticed_is_opened_again(
+    loopback: Loopback, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first connection of each lane ends before the task that opened it goes on."""
+    lost, open_link = [], tcp._Link.open
 
-    class BusyLoop:
-        """Loses the first connection of each lane before it reports it."""
+    async def open_and_lose(link: tcp._Link, *arguments: Any) -> None:
+        await open_link(link, *arguments)
+        if link.outgoing_to and link.lane not in lost:
+            link.close()
+            lost.append(link.lane)
 
-        def __getattr__(self, name: str) -> Any:
-            return getattr(loop, name)
-
-        async def create_connection(self, *arguments: Any, **options: Any) -> None:
-            transport, link = await loop.create_connection(*arguments, **options)
-            if link.lane not in lost:
-                transport.abort()
-                await until(lambda: link.closed, "the end of the connection")
-                lost.append(link.lane)
-
+    monkeypatch.setattr(tcp._Link, "open", open_and_lose)
     one, two = loopback.plain("m1"), loopback.plain("m2")
     await two.serve()
-    one.net.loop = BusyLoop()  # type: ignore[assignment]
     one.net.set_peers({"m2": f"{LOOPBACK}:{two.net.port}"})
     await until(lambda: len(lost) == len(tcp.LANES), "the losses")
     await one.linked()
@@ -383,7 +378,7 @@ async def test_the_send_queue_is_bounded_and_counts_what_it_drops(
     one, two = await loopback.pair()
     piece = bytes(256 * 1024)
     [inbound] = [link for link in two.inbound() if link.peer is not None and link.peer.lane == tcp.BULK]
-    inbound.transport.pause_reading()
+    inbound.stream.pause_reading()
     taken = dropped = 0
     for _ in range(400):
         if one.net.send("m2", tcp.BULK, piece):
@@ -395,9 +390,9 @@ async def test_the_send_queue_is_bounded_and_counts_what_it_drops(
     assert one.net.counters.dropped == {"queue_full": dropped}
     link = one.peer("m2", tcp.BULK).link
     assert link is not None
-    assert link.waiting_bytes + link.transport.get_write_buffer_size() <= limit + 2 * len(piece)
+    assert link.waiting_bytes + link.stream.unsent_bytes <= limit + 2 * len(piece)
     assert one.net.send("m2", tcp.CONTROL, b"the other lane is free")
-    inbound.transport.resume_reading()
+    inbound.stream.resume_reading()
     await until(lambda: len(two.frames) == taken + 1, "all that was taken")
     assert one.net.send("m2", tcp.BULK, b"room again")
     await until(lambda: len(two.frames) == taken + 2, "the last one")
@@ -454,7 +449,7 @@ async def test_frames_of_one_turn_leave_in_one_write(loopback: Loopback) -> None
     link = one.peer("m2", tcp.CONTROL).link
     assert link is not None
     writes: list[int] = []
-    original = link.transport.write
+    original = link.stream.write
 
     class Counting:
         """The transport, counting its writes."""
@@ -467,12 +462,12 @@ async def test_frames_of_one_turn_leave_in_one_write(loopback: Loopback) -> None
         def __getattr__(self, name: str) -> object:
             return getattr(transport, name)
 
-    transport, link.transport = link.transport, Counting()
+    transport, link.stream = link.stream, Counting()
     for number in range(100):
         one.net.send("m2", tcp.CONTROL, b"%d" % number)
     await until(lambda: len(two.frames) == 100, "all frames")
     assert len(writes) == 1
-    link.transport = transport
+    link.stream = transport
 
 
 @scenario

@@ -327,7 +327,7 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: boo
         owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}
         gone = [unit for name in draft.changes if name not in draft.new.parts for unit in draft.seen[name].runs]
         placed = [PlanRow(unit, "update") for unit in owner]
-        await predict(fleet, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files, fleet.stored_units(), pace)
+        await predict(call, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files)
         for one in placed:
             row = rows[owner[one.unit]]
             row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))

@@ -29,7 +29,7 @@ from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volumes
 from .app_records import catch_up, contents, find_app, unit_states
 from .edits import EDIT_TRIES, change_units, is_timer, want
-from .listings import UnitRow, rows
+from .listings import UnitRow, rows, rows_in_turns
 from .logs import LogStream, show_logs
 from .restarts import restart_rolling
 
@@ -117,7 +117,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     states = unit_states(fleet)
     own = [row for row in services if row.unit not in stored or states.owner(row.unit) == name]
     units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
-    instances = rows(fleet, [unit for unit in units if not names.parse(unit).is_template])
+    instances = await rows_in_turns(call, (unit for unit in units if not names.parse(unit).is_template))
     row, history = _summary(fleet, name, record, services), _releases(record)
     status = AppStatus(
         name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token

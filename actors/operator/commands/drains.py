@@ -11,19 +11,21 @@ from fleet.scheduling.placement import Placements
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest, Failed
 
+from ...replica.messages import TIMED_OUT, ReplicaError
 from ..arguments import MachineArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..fleet_view import view_of
+from ..pace import Pace
 from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from .machines import change_orders
-from .snapshots import units_on
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
 #: The most units, and refusals for each, that a message about a drain names.
 UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
-#: Seconds between checks whether the remaining units can leave a machine.
-STUCK_CHECK_S = 2.0
+#: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
+STUCK_CHECK_S, STUCK_CHECK_REST = 2.0, 4.0
 
 
 class Drained(Struct):
@@ -44,21 +46,26 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
     order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
     revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order))
     if not args.no_block:
-        check_at = call.actor.now() + STUCK_CHECK_S
+        await _wait_until_empty(call, machine, revision, call.actor.now() + args.within)
+    return Drained(fleet.machine_name(machine), sorted(call.fleet.units_on(machine)))
 
-        def is_empty() -> bool | None:
-            nonlocal check_at
-            here = fleet.units_on(machine)
-            if not here and fleet.revision(ORDERS) >= revision:
-                return True
-            if call.actor.now() >= check_at:
-                check_at += STUCK_CHECK_S
-                if here == _staying(fleet, machine).keys():
-                    raise Failed(_still_draining(fleet, machine))
-            return None
 
-        await fleet.until(is_empty, args.within, lambda: _still_draining(fleet, machine))
-    return Drained(fleet.machine_name(machine), sorted(await units_on(call, machine)))
+async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:
+    fleet, pause = call.fleet, STUCK_CHECK_S
+
+    def is_empty() -> bool | None:
+        return (not fleet.has_units(machine) and fleet.revision(ORDERS) >= revision) or None
+
+    while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
+        began = call.actor.now()
+        staying = await _staying(call, machine)
+        if is_empty():
+            return
+        if began >= deadline:
+            raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying))
+        if staying and fleet.units_on(machine) == staying.keys():
+            raise Failed(_still_draining(fleet, machine, staying))
+        pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:
@@ -68,36 +75,39 @@ async def undrain(call: Call, args: MachineArguments) -> Drained:
     return Drained(call.fleet.machine_name(machine), [])
 
 
-def _staying(fleet: FleetMirror, machine: str) -> dict[str, str]:
+async def _staying(call: Call, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
-    snapshot = fleet.placements()
-    stuck, last = {}, {}
-    for unit in sorted(fleet.units_on(machine)):
-        spec = snapshot.units.get(unit)
-        if spec is not None and spec.is_global:
-            last[unit] = "leaves after the others"
-        elif spec is not None and (reason := _why_stuck(spec, unit, machine, snapshot)):
-            stuck[unit] = reason
+    stuck, last, pace = {}, {}, Pace(call.actor)
+    async with view_of(call) as view:
+        for unit in sorted(call.fleet.units_on(machine)):
+            spec = view.state.units.get(unit)
+            if spec is not None and spec.is_global:
+                last[unit] = "leaves after the others"
+            elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
+                stuck[unit] = reason
     return stuck | last if stuck else {}
 
 
-def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements) -> str:
+async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
     """Why a unit can run on no other machine; empty if it can."""
     for volume in spec.volumes:
         if snapshot.volumes.home(volume, unit) == machine:
             how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
             return f"stays with its volume {volume} ({how})"
-    others = [other for other in snapshot.machines.values() if other.id != machine]
-    refusals = sorted((other.name, placement.refusal(spec, other, snapshot)) for other in others)
-    if not all(refusal for _, refusal in refusals):
-        return ""
-    shown = "; ".join(f"{name}: {refusal}" for name, refusal in refusals[:REFUSALS_SHOWN])
+    refusals = []
+    for other in snapshot.machines.values():
+        if other.id != machine:
+            await pace.count(len(snapshot.on.get(other.id, ())))
+            if not (refusal := placement.refusal(spec, other, snapshot)):
+                return ""
+            refusals.append((other.name, refusal))
+    shown = "; ".join(f"{name}: {refusal}" for name, refusal in sorted(refusals)[:REFUSALS_SHOWN])
     return f"can run on no other machine ({shown or 'there is none'})"
 
 
-def _still_draining(fleet: FleetMirror, machine: str) -> str:
+def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -> str:
     """The units that a machine still has, why they stay, and what an operator may do."""
-    name, staying = fleet.machine_name(machine), _staying(fleet, machine)
+    name = fleet.machine_name(machine)
     units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(fleet.units_on(machine))]
     more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
     return (

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from brain import commands
 from brain.commands import Compare, Operation
-from brain.store import prefix_end
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
@@ -20,6 +19,7 @@ from fleet.version import KNOWS_DIALECTS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
+from ...replica.messages import NO_LEADER, ReplicaError
 from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -30,10 +30,18 @@ from .shipped import check_versions
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
+#: The instances of a template that is updated, restarted or scaled as a whole.
+INSTANCES_MAX = 100_000
+#: The records that resolving a name counts for.
+NAME_RECORDS = 2
+#: Seconds that a change waits for the mirror of the units while that is read again.
+MIRROR_S = 6.0
 #: The bytes of unit files in one transaction, which the scheduler parses in one turn.
 EDIT_BATCH_BYTES = 256 * 1024
 #: The bytes of the files of all instances that one command creates.
 INSTANCE_BYTES_MAX = 64 * 1024 * 1024
+#: The units of a cluster.  In sets they take far less of the store's quota than of the voters' memory.
+CLUSTER_UNITS_MAX = 2_000_000
 #: The names in After=, Wants= and the like, of all units of a cluster.
 DEPENDENCIES_MAX = 500_000
 #: The most problems, and the most warnings of a kind, that one command reports.
@@ -44,7 +52,7 @@ EDIT_TRIES = 10
 Edits = dict[str, Operation]
 
 
-def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
+async def unit_names(call: Call, texts: list[str], verb: str = "", *, paths: bool = False) -> list[str]:
     """The full names of units that a command names; ranges are expanded.
 
     With a ``verb`` a template with replicas stands for its instances: for all desired ones
@@ -52,19 +60,21 @@ def unit_names(known: StoredUnits, texts: list[str], verb: str = "", *, paths: b
     clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
     """
     parse = names.parse_name_or_path if paths else names.parse_name
-    out: list[str] = []
+    fleet, pace, out = call.fleet, Pace(call.actor), list[str]()
     named = 0  # also templates without instances
     for text in texts:
         for name in names.expand(text):
-            named += 1
+            await pace.count(NAME_RECORDS)
+            known, named = fleet.stored_units(), named + 1
             unit = known.canonical(parse(name).full)
             count = replicas(known, unit) if verb else None
             if count is None:
                 out.append(unit)
             elif verb == "start":
-                out += [instance(unit, number) for number in range(1, count + 1)]
+                refuse_many_units(count)
+                out += numbered(unit, count)
             else:
-                out += known.all_instances(unit)
+                out += islice(fleet.instances(unit), UNITS_MAX + 1)
             refuse_many_units(max(named, len(out)))
     if not out:
         raise BadRequest("name at least one unit")
@@ -94,6 +104,21 @@ def instance(template: str, number: int) -> str:
     return f"{parsed.prefix}@{number}{parsed.suffix}"
 
 
+def numbered(template: str, count: int) -> list[str]:
+    """The names of the instances from 1 to ``count``."""
+    return [instance(template, number) for number in range(1, count + 1)]
+
+
+def refuse_many_instances(fleet: FleetMirror, units: Iterable[str]) -> None:
+    """Refuse to read all instances of these templates at once, if there are more than :data:`INSTANCES_MAX`."""
+    for unit in units:
+        if "@." in unit and names.parse(unit).is_template and fleet.count_instances(unit) > INSTANCES_MAX:
+            raise BadRequest(
+                f"instances_max: {unit} has more than {INSTANCES_MAX} instances, too many to change as a whole; "
+                "name ranges of them, or divide them among several templates"
+            )
+
+
 def is_timer(unit: str) -> bool:
     """Whether a unit is a timer."""
     return unit.endswith(".timer")
@@ -114,10 +139,11 @@ class CheckedFiles(NamedTuple):
         return CheckedFiles({unit: self.texts[unit]}, {unit: self.services[unit]}, {}, [])
 
 
-async def check_files(call: Call, args: FilesArguments, is_plan: bool = False) -> CheckedFiles:
+async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, is_whole: bool = True) -> CheckedFiles:
     """Merge unit files with their drop-ins, and check them; raises the problems of all files at once.
 
     ``is_plan``: the shipped files and the versions of secrets that they name need not be stored yet.
+    ``is_whole``: the command also changes the instances of the templates.
     """
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
@@ -150,6 +176,8 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False) -
             break
     if problems:
         raise syntax.UnitFileError(problems)
+    if is_whole:
+        refuse_many_instances(fleet, checked.texts)
     await check_versions(call, checked.texts, is_plan)
     warnings = await about_ingress(call, checked.services) + checked.warnings
     return checked._replace(warnings=limits.shortened(warnings, MESSAGES_MAX))
@@ -225,12 +253,17 @@ async def change_units(
     while tries < (EDIT_TRIES if reservation is None else CLAIM_TRIES):
         tries += 1
         await parse_related(call, call.fleet.stored_units(), left)
-        known = await _stored_now(call)
+        await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
+        known = await mirrored_units(call)
         edits: list[tuple[str, Compare, Operation]] = []
-        is_divisible = in_parts and not known.are_related(left)
-        for part in list(batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES)) if is_divisible else [left]:
-            edits += [(unit, known.guard(unit), step) for unit, step in change(known, part).items()]
+        is_divisible = in_parts and not await _are_related(call, known, left)
+        created = 0
+        for part in batches(left, known.size, EDIT_BATCH, EDIT_BATCH_BYTES) if is_divisible else [left]:
+            steps_of = change(known, part)
+            edits += [(unit, known.guard(unit), step) for unit, step in steps_of.items()]
+            created += sum(unit not in known for unit in steps_of)
             await call.actor.sleep(0)
+        _refuse_full_cluster(known, created)
         reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
         for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
             guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]
@@ -247,16 +280,36 @@ async def change_units(
     raise Failed("too many concurrent changes to the same units; nothing more was changed")
 
 
+def _refuse_full_cluster(known: StoredUnits, created: int) -> None:
+    if created and len(known) + created > CLUSTER_UNITS_MAX:
+        raise BadRequest(f"cluster_units_max: a cluster has at most {CLUSTER_UNITS_MAX} units; destroy some first")
+
+
 async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> None:
     """Parse, in short turns, the files that a change of these units consults; ``known`` keeps the results."""
-    created = [unit for unit in units if unit not in known]
-    refuse_large_instances(sum(map(known.size, created)))
-    pace = Pace(call.actor)
-    for unit in known.unparsed(units):
+    pace, created, relating, size = Pace(call.actor), list[str](), list[str](), 0
+    for unit in units:
+        if unit not in known:
+            created.append(unit)
+            size += known.size(unit)
+        if known.may_relate(unit):
+            relating.append(unit)
+        await pace.count(NAME_RECORDS)
+    refuse_large_instances(size)
+    for unit in known.unparsed(relating):
         known.spec(unit)
         await pace.spend(known.size(unit))
-    if created and known.are_related(created):
-        refuse_many_dependencies(known, count_dependencies(map(known.spec, created)))
+    if related := set(created).intersection(relating):
+        refuse_many_dependencies(known, count_dependencies(map(known.spec, related)))
+
+
+async def _are_related(call: Call, known: StoredUnits, units: list[str]) -> bool:
+    pace = Pace(call.actor)
+    for part in parts(units):
+        if known.are_related(part):
+            return True
+        await pace.count(NAME_RECORDS * len(part))
+    return False
 
 
 def count_dependencies(specs: Iterable[UnitSpec | None]) -> int:
@@ -274,7 +327,7 @@ def refuse_many_dependencies(known: StoredUnits, more: int) -> None:
 
 
 def refuse_large_instances(size: int) -> None:
-    """Refuse to create instances of this size in all: each is stored with a copy of its template's file."""
+    """Refuse to create instances of this size in all: each is sent to the leader with a copy of its template's file."""
     if size > INSTANCE_BYTES_MAX:
         raise BadRequest(
             f"instance_bytes_max: the files of the instances that a command creates have at most {INSTANCE_BYTES_MAX} "
@@ -291,13 +344,15 @@ def parts(units: list[str]) -> list[list[str]]:
     return [units[first : first + EDIT_BATCH] for first in range(0, len(units), EDIT_BATCH)]
 
 
-async def _stored_now(call: Call) -> StoredUnits:
-    """The stored units, to be used at once: this host's mirror has them, so a command does not read all of them."""
-    await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
-    if not call.fleet.follows(UNITS):
-        return StoredUnits(await call.read(lambda store: dict(store.range(UNITS, prefix_end(UNITS)))))
+async def mirrored_units(call: Call) -> StoredUnits:
+    """The stored units, at least as new as this replica was at the call.  They follow the store between turns."""
+    fleet = call.fleet
     await call.actor.events_taken()
-    return call.fleet.stored_units()
+    while not (fleet.follows(UNITS) and fleet.is_indexed):
+        if not await call.until(lambda: (fleet.follows(UNITS) and fleet.is_indexed) or None, MIRROR_S):
+            raise ReplicaError(NO_LEADER, "this host is reading the units again; try again")
+        await call.actor.events_taken()
+    return fleet.stored_units()
 
 
 def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desired, again: bool = False) -> Edits:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from msgspec import Struct
@@ -15,9 +16,11 @@ from fleet.volumes import operations
 
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..fleet_view import view_of
+from ..pace import Pace
 from ..verbs.unit import ExplainArguments
 from .edits import finished_run, is_timer
-from .snapshots import take_part, take_snapshot
+from .snapshots import take_part
 
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
@@ -37,32 +40,60 @@ class Explanation(Struct):
 
 async def why(call: Call, args: ExplainArguments) -> Explanation:
     """Why a unit is where it is."""
+    return await _explain(call, call.fleet.known_unit(args.unit), args.brief)
+
+
+async def _explain(call: Call, unit: str, is_brief: bool) -> Explanation:
+    """``is_brief``: the machines are left out, unless the unit waits for one; only then are all units read."""
     fleet = call.fleet
-    unit = fleet.known_unit(args.unit)
-    if args.brief:
-        snapshot = await take_part(call, fleet.placements_of(unit), [unit])
-        record = fleet.unit(unit)
-        is_placed = not snapshot.machines.keys().isdisjoint(fleet.placements_of(unit))
-        if record is None or is_placed or _why_not_wanted(fleet, unit, record) or finished_run(fleet, unit, record):
-            return Explanation(unit, explain(fleet, unit, snapshot).reason)
-    return explain(fleet, unit, await take_snapshot(call))
+    if _is_plain(fleet, unit, is_brief):
+        snapshot = await take_part(call, fleet.machines_of(unit), [unit])
+        return Explanation(unit, _explained(fleet, unit, snapshot, {}).reason)
+    async with view_of(call) as view:
+        return _explained(fleet, unit, view.state, await _verdicts(call, unit, view.state))
+
+
+def _is_plain(fleet: FleetMirror, unit: str, is_brief: bool) -> bool:
+    """Whether the unit's own records explain it."""
+    record = fleet.unit(unit)
+    if record is None or _why_not_wanted(fleet, unit, record):
+        return True
+    is_placed = any(map(fleet.is_alive, fleet.machines_of(unit)))
+    return is_brief and (is_placed or finished_run(fleet, unit, record) is not None)
+
+
+async def _verdicts(call: Call, unit: str, snapshot: Placements) -> dict[str, str]:
+    """By the name of each live machine: why it refuses the unit, or that it does not."""
+    spec, pace, machines = snapshot.units.get(unit), Pace(call.actor), dict[str, str]()
+    if spec is not None:
+        for machine, candidate in sorted(snapshot.machines.items()):
+            machines[candidate.name] = _verdict(unit, spec, machine, snapshot)
+            await pace.count(len(snapshot.on.get(machine, ())))
+    return machines
+
+
+def _verdict(unit: str, spec: UnitSpec, machine: str, snapshot: Placements) -> str:
+    here = snapshot.on.get(machine, set())
+    may_run = "runs it" if unit in here else f"may run it ({len(here)} units)"
+    return placement.refusal(spec, snapshot.machines[machine], snapshot) or may_run
 
 
 def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:
-    """Why a unit is where it is.  Without a ``snapshot``, all units may be parsed at once."""
+    """Why a unit is where it is, in one turn.  Without a ``snapshot``, all units are parsed."""
+    known = snapshot or fleet.placements()
+    spec, machines = known.units.get(unit), sorted(known.machines.items())
+    verdicts = {about.name: _verdict(unit, spec, machine, known) for machine, about in machines} if spec else {}
+    return _explained(fleet, unit, known, verdicts)
+
+
+def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, machines: dict[str, str]) -> Explanation:
     record = fleet.unit(unit)
     if record is None:
         return Explanation(unit, "it was destroyed and is being stopped")
     reason = _why_not_wanted(fleet, unit, record)
     if reason:
         return Explanation(unit, reason)
-    snapshot, placed_on = snapshot or fleet.placements(), fleet.placements_of(unit)
-    spec = snapshot.units.get(unit)
-    machines: dict[str, str] = {}
-    if spec is not None:
-        for machine, candidate in sorted(snapshot.machines.items()):
-            may_run = "runs it" if machine in placed_on else f"may run it ({len(snapshot.on.get(machine, ()))} units)"
-            machines[candidate.name] = placement.refusal(spec, candidate, snapshot) or may_run
+    spec, placed_on = snapshot.units.get(unit), fleet.machines_of(unit)
     alive = [machine for machine in placed_on if machine in snapshot.machines]
     operation, is_running = _volume_operation(spec, snapshot) if spec is not None else ("", False)
     if alive:
@@ -74,12 +105,19 @@ def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -
     return Explanation(unit, _why_nowhere(fleet, unit, record, spec, snapshot, machines), machines)
 
 
-def in_short(fleet: FleetMirror, unit: str) -> str:
-    """An explanation in one line, with the refusals of the first machines."""
-    found = explain(fleet, unit)
+async def in_short(call: Call, units: Sequence[str]) -> list[str]:
+    """An explanation in one line for each unit, with the refusals of the first machines."""
+    fleet = call.fleet
+    if all(_is_plain(fleet, unit, True) for unit in units):
+        return [_line(await _explain(call, unit, True)) for unit in units]
+    async with view_of(call) as view:
+        return [_line(_explained(fleet, unit, view.state, await _verdicts(call, unit, view.state))) for unit in units]
+
+
+def _line(found: Explanation) -> str:
     refusals = [f"{name}: {refusal}" for name, refusal in list(found.machines.items())[:REFUSALS_SHOWN]]
     shown = f" ({'; '.join(refusals)})" if found.reason == NOBODY and refusals else ""
-    return f"{unit}: {found.reason}{shown}"
+    return f"{found.unit}: {found.reason}{shown}"
 
 
 def start_hold(fleet: FleetMirror, unit: str) -> PlaceRecord | None:

@@ -101,8 +101,7 @@ def _units(fleet: FleetMirror, args: SeriesArguments) -> list[str]:
 
 def _machines(fleet: FleetMirror, units: list[str], grid: Grid, notices: list[str]) -> list[str]:
     """The machines that are known to have had the units; in a small fleet also all others that are alive."""
-    stored = fleet.stored_units()
-    named = (one for unit in units for one in stored.all_instances(unit) or [unit])
+    named = (one for unit in units for one in _instances(fleet, unit) or [unit])
     instances = list(islice(named, INSTANCES_MAX + 1))
     homes = (machine for unit in instances[:INSTANCES_MAX] for machine in _homes(fleet, unit, grid.start))
     found = dict.fromkeys(machine for machine in homes if key_of(MACHINES, machine) in fleet.items(MACHINES))
@@ -115,6 +114,10 @@ def _machines(fleet: FleetMirror, units: list[str], grid: Grid, notices: list[st
             "use Prometheus for the sum of all"
         )
     return list(found)[:MACHINES_MAX]
+
+
+def _instances(fleet: FleetMirror, unit: str) -> list[str]:
+    return list(islice(fleet.instances(unit), INSTANCES_MAX + 1)) if names.parse(unit).is_template else []
 
 
 def _homes(fleet: FleetMirror, unit: str, since: float) -> Iterator[str]:

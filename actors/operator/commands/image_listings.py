@@ -42,7 +42,7 @@ class Pruned(Struct, frozen=True):
 
 
 async def _usage(call: Call) -> Usage:
-    return await stored.usage_of(call.actor, await call.read(stored.image_users))
+    return await stored.usage_of(call.actor, call.read)
 
 
 def _rows(call: Call, known: StoredImages, usage: Usage, able: list[str], application: str = "") -> list[ImageRow]:

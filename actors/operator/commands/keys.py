@@ -89,8 +89,13 @@ async def list_keys(call: Call, args: ListKeysArguments) -> KeyList:
     prefix = (args.key or "/").encode()
 
     def read(store: Store) -> KeyList:
-        found = store.range(prefix, prefix_end(prefix), 0, args.limit)
-        return KeyList(store.revision, [_shown(key, item) for key, item in found if not _is_hidden(key, prefix)])
+        end, after_own = prefix_end(prefix), prefix_end(OWN_PREFIX)
+        if _is_hidden(OWN_PREFIX, prefix) and OWN_PREFIX.startswith(prefix):  # there may be millions of them
+            found = [*store.range(prefix, OWN_PREFIX, 0, args.limit), *store.range(after_own, end, 0, args.limit)]
+            found = found[: args.limit] if args.limit > 0 else found
+        else:
+            found = store.range(prefix, end, 0, args.limit)
+        return KeyList(store.revision, [_shown(key, item) for key, item in found])
 
     return await call.read(read, not args.local)
 

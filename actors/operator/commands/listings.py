@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -10,17 +11,19 @@ from msgspec.structs import asdict, replace
 
 from brain.store import Store
 from fleet.figures.values import UnitFigures
-from fleet.records import MOVES, TIMERS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of
+from fleet.records import MOVES, TIMERS, UNITS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
-from kernel.errors import Missing
+from kernel.errors import BadRequest, Missing
 
 from ...replica.messages import ReplicaError
+from ...replica.window import scan
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ExplainArguments, RecordsArguments
 from .edits import is_timer
@@ -31,6 +34,10 @@ from .logs import LogReply, LogRow
 STATUS_SOURCES_MAX = 40
 #: Lines of the log in a status.
 STATUS_LINES = 10
+#: The most units of a cluster whose units are listed in one answer; a message between hosts holds fewer.
+LISTED_MAX = 200_000
+
+T = TypeVar("T")
 
 
 class UnitRow(Struct):
@@ -61,10 +68,43 @@ class UnitRow(Struct):
     network_out_bytes_per_s: float | None = None
 
 
-def list_units(call: Call, _: Arguments) -> list[UnitRow]:
+async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
     """All units but templates."""
-    placed = call.fleet.machines_by_unit()
-    return rows(call.fleet, sorted(u for u in call.fleet.units() if not names.parse(u).is_template or u in placed))
+    fleet, completion = call.fleet, Completion(call.fleet)
+
+    def of_unit(unit: str, _: UnitRecord) -> list[UnitRow]:
+        is_listed = not names.parse(unit).is_template or bool(fleet.machines_of(unit))
+        return as_seen(fleet, rows_of(fleet, unit, completion)) if is_listed else []
+
+    return await _of_all_units(call, of_unit)
+
+
+async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
+    """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
+    fleet, pace = call.fleet, Pace(call.actor)
+    if len(fleet.items(UNITS)) > LISTED_MAX:
+        raise BadRequest(
+            f"listed_max: more than {LISTED_MAX} units are not listed at once; use the console, or name a unit"
+        )
+    found: list[T] = []
+    for key in scan(fleet.items(UNITS)):
+        unit = name_in(UNITS, key)
+        record = fleet.unit(unit)
+        fresh = rows_of_unit(unit, record) if record is not None else []
+        found += fresh
+        await pace.rows(len(fresh))
+    return found
+
+
+async def rows_in_turns(call: Call, units: Iterable[str]) -> list[UnitRow]:
+    """As :func:`rows`, for many units."""
+    fleet, pace, found = call.fleet, Pace(call.actor), list[UnitRow]()
+    completion = Completion(fleet)
+    for unit in units:
+        fresh = as_seen(fleet, rows_of(fleet, unit, completion))
+        found += fresh
+        await pace.rows(len(fresh))
+    return found
 
 
 def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
@@ -145,13 +185,14 @@ class FileRow(Struct):
     machines: list[str]
 
 
-def list_files(call: Call, _: Arguments) -> list[FileRow]:
+async def list_files(call: Call, _: Arguments) -> list[FileRow]:
     """All unit files, templates included."""
     fleet = call.fleet
-    return [
-        FileRow(unit, record.hash, record.desired, sorted(map(fleet.machine_name, fleet.placements_of(unit))))
-        for unit, record in sorted(fleet.units().items())
-    ]
+
+    def of_unit(unit: str, record: UnitRecord) -> list[FileRow]:
+        return [FileRow(unit, record.hash, record.desired, sorted(map(fleet.machine_name, fleet.machines_of(unit))))]
+
+    return await _of_all_units(call, of_unit)
 
 
 class UnitStateRow(Struct):
@@ -176,19 +217,22 @@ class UnitDetails(Struct):
     is_global: bool
 
 
-def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
+async def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
     """All units, for the HTTP APIs that present them in their own formats."""
     fleet = call.fleet
-    found = []
-    for unit, record in sorted(fleet.units().items()):
-        if args.units is None or unit in args.units:
-            machines = sorted(fleet.placements_of(unit))
-            content, states = unmarked(record.content), _states_of(fleet, unit, record)
-            if content != record.content:  # fleet's clients expect the hash of the file that they are shown
-                shown = parser.content_hash(content)
-                states = [replace(state, hash=shown) if state.hash == record.hash else state for state in states]
-            found.append(UnitDetails(unit, content, record.desired, states, machines, len(machines) > 1))
-    return found
+    if args.units is None:
+        return await _of_all_units(call, lambda unit, record: [_details(fleet, unit, record)])
+    records = ((unit, fleet.unit(unit)) for unit in sorted(set(args.units)))
+    return [_details(fleet, unit, record) for unit, record in records if record is not None]
+
+
+def _details(fleet: FleetMirror, unit: str, record: UnitRecord) -> UnitDetails:
+    machines = sorted(fleet.machines_of(unit))
+    content, states = unmarked(record.content), _states_of(fleet, unit, record)
+    if content != record.content:  # fleet's clients expect the hash of the file that they are shown
+        shown = parser.content_hash(content)
+        states = [replace(state, hash=shown) if state.hash == record.hash else state for state in states]
+    return UnitDetails(unit, content, record.desired, states, machines, len(machines) > 1)
 
 
 def _states_of(fleet: FleetMirror, unit: str, record: UnitRecord) -> list[UnitStateRow]:

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import fnmatch
+import re
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
+from itertools import islice
 
 from msgspec import Struct
 
 from fleet.apps.project import NAME_CHARS_MAX
 from fleet.apps.records import APPS, AppRecord, Change, owner_of
-from fleet.records import MOVES, Move, key_of, load_moves
+from fleet.records import MOVES, STATES, UNITS, Move, key_of, load_moves
 from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 
+from ...replica.window import scan
 from ..call import Call
 from ..command import Command
 from ..fleet_mirror import FleetMirror
+from ..pace import TURN_RECORDS, Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import LogsArguments
 from .app_records import contents, find_app
@@ -66,10 +70,9 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
     if args.app:
         check_application(fleet, args.app, [fleet.unit_name(text) for text in args.units])
     texts = args.units or (_units_of(fleet, args.app, args.earlier) if args.app else [])
-    known = fleet.units().keys() | {unit for unit, _ in fleet.states()}
     patterns = {text: _pattern(fleet, text) for text in texts}
     matches = {
-        text: _matching(known, pattern) or _matching(_undone(fleet, text), pattern)
+        text: await _known(call, pattern) or _matching(_undone(fleet, text), pattern)
         for text, pattern in patterns.items()
     }
     units = dict.fromkeys(unit for found in matches.values() for unit in found)
@@ -94,6 +97,21 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
             raise Missing("; ".join([f"unknown unit {text}", *found.notices]))
     found.names |= {f"{unit}@{call.host.machine}" for unit in units if unit not in answered}
     return found
+
+
+async def _known(call: Call, pattern: str) -> list[str]:
+    """The units that match, and are stored or still have a state."""
+    fleet, pace, found = call.fleet, Pace(call.actor), set[str]()
+    if not _is_pattern(pattern):
+        return [pattern] if fleet.unit(pattern) is not None or fleet.has_state(pattern) else []
+    begins = re.split(r"[*?\[]", pattern, maxsplit=1)[0].encode()
+    for keys in (scan(fleet.items(UNITS), UNITS + begins), scan(fleet.items(STATES))):
+        while some := [key.rpartition(b"/")[2].decode() for key in islice(keys, TURN_RECORDS)]:
+            found.update(fnmatch.filter(some, pattern))
+            if len(found) > ALL_SOURCES_MAX:
+                raise BadRequest(f"log_sources_max: {LOG_SOURCES_MAX} logs at a time, these are over {ALL_SOURCES_MAX}")
+            await pace.count(len(some))
+    return sorted(found)
 
 
 async def _search(call: Call, found: Sources, units: list[str], patterns: list[str], only: str) -> None:

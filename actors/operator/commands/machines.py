@@ -24,8 +24,9 @@ from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
+from ..pace import Pace
 from ..verbs.machine import MetadataArguments, RemoveArguments
-from .snapshots import take_part, units_on
+from .snapshots import take_part
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -94,10 +95,11 @@ async def rows(call: Call, records: dict[str, MachineRecord]) -> list[MachineRow
     except Exception:  # the rest of the list is known without a quorum, too
         voters = set()
     found = await conditions(call, records, _members(fleet, records))
-    return [
-        _row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine])
-        for machine, record in records.items()
-    ]
+    made, pace = list[MachineRow](), Pace(call.actor)
+    for machine, record in records.items():
+        made.append(_row(fleet, machine, record, machine in voters, fleet.count_placed(machine), found[machine]))
+        await pace.rows()
+    return made
 
 
 def _members(fleet: FleetMirror, records: dict[str, MachineRecord]) -> list[str]:
@@ -163,7 +165,7 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     fleet = call.fleet
     machine = fleet.find_machine(args.machine)
     record = fleet.machines()[machine]
-    units = sorted(await units_on(call, machine))
+    units = sorted(call.fleet.units_on(machine))
     snapshot = await take_part(call, [machine], units)
     found = await conditions(call, {machine: record}, _members(fleet, {machine: record}))
     if machine not in found:

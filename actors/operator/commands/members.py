@@ -69,6 +69,8 @@ async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
     status = await call.status()
     if status.external != (args.to == EXTERNAL):
         if args.to == EXTERNAL:
+            if await call.read(lambda store: store.is_compact):
+                raise Failed("etcd cannot keep a store in the compact format; run `argosy cluster format plain` first")
             await _change_members(call, ChangeConfig("add_learner", EXTERNAL, (EXTERNAL, "", "")))
             await _change_members(call, ChangeConfig("move_out", EXTERNAL))
         else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -22,12 +22,11 @@ from ..verbs.unit import UnitPageArguments
 from . import listings, machines
 from .listings import UnitRow
 from .machines import MachineRow
-from .snapshots import units_on
 
 #: The most rows of one unit on a page: a global unit has one for each machine.
 COPIES_MAX = 10
 #: The rows that are made in one turn, and the names that are searched.
-TURN_ROWS, TURN_NAMES = 500, 50_000
+TURN_ROWS, TURN_NAMES = 250, 50_000
 #: Seconds for which one command brings the index up to date; the next one continues.
 INDEXING_S = 1.0
 #: The states of machines, the most urgent first.
@@ -63,10 +62,10 @@ async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
     units: Sequence[str]
     if args.unit:
         unit = fleet.unit_name(args.unit)
-        units = fleet.stored_units().all_instances(unit) if names.parse(unit).is_template else [unit]
-        groups = await _read_groups(_Reader(call, machine), units, args.app)
+        named = fleet.instances(unit) if names.parse(unit).is_template else [unit]
+        groups = await _read_groups(_Reader(call, machine), named, args.app)
     elif machine:
-        groups = await _read_groups(_Reader(call, machine), sorted(await units_on(call, machine)), args.app)
+        groups = await _read_groups(_Reader(call, machine), sorted(call.fleet.units_on(machine)), args.app)
     else:
         index = await _updated_index(call)
         groups, pending = _groups_of(index, args.app) if args.app else index.by_state, index.pending
@@ -159,7 +158,7 @@ def _groups_of(index: UnitIndex, app: str) -> dict[str, list[str]]:
     return groups
 
 
-async def _read_groups(reader: _Reader, units: Sequence[str], app: str) -> dict[str, list[str]]:
+async def _read_groups(reader: _Reader, units: Iterable[str], app: str) -> dict[str, list[str]]:
     groups: dict[str, list[str]] = {}
     for unit in units:
         if (entry := reader.entry(unit)) is not None and app in ("", entry.app):

@@ -16,18 +16,19 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps.records import owner_of
 from fleet.deploy import pruning
-from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of
+from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of, name_in
 from fleet.scheduling import placement
+from fleet.scheduling.placement import Placements
 from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
-from fleet.unitfile.spec import UnitSpec
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
-from ...leader.inventory import placements
-from ...leader.stored_units import StoredUnits, new_record
+from ...leader.stored_units import StoredUnits, new_record, unit_record
+from ...replica.window import scan_items
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..fleet_view import view_of
 from ..pace import Pace
 from ..verbs.deploy import ApplyArguments, PlanArguments
 from .edits import (
@@ -36,12 +37,13 @@ from .edits import (
     change_units,
     check_files,
     count_dependencies,
-    instance,
     is_timer,
+    numbered,
     parse_related,
     refuse_cycles,
     refuse_large_instances,
     refuse_many_dependencies,
+    refuse_many_instances,
     refuse_many_units,
     refuse_other_names,
 )
@@ -126,11 +128,13 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     timed = {timer.unit for timer in checked.timers.values()}
     counts = {u: spec.replicas for u, spec in specs.items() if spec.name.is_template and spec.replicas is not None}
     rows: list[PlanRow] = []
+    seen: dict[str, UnitSnapshot] = {}  # each from the turn in which its row is made: the units follow the store
     started = size = related = 0  # of instances
     for unit in sorted(files):
         await pace.spend(len(files[unit]))
         row = _file_row(stored, unit, files[unit])
         rows.append(row)
+        seen[unit] = _seen(stored, unit)
         if unit in timed and row.change == "create":
             row.reason = "a timer starts it"
         if unit in counts:
@@ -142,25 +146,26 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
             refuse_many_units(started)
             refuse_large_instances(size)
             rows += instances
+            seen |= {one.unit: _seen(stored, one.unit) for one in instances if one.unit not in seen}
         elif row.change == "none" and unit not in timed and not names.parse(unit).is_template:
             if units[unit].record.desired is not Desired.LAUNCHED:
                 row.change = "start"
     refuse_many_dependencies(units, related)
     origin = _origin(args)
-    verdict = _judge(units, files, group, origin)
+    verdict = _judge(units, await _of_set(call, files, group, origin, args.prune), files, group, origin)
     warnings = checked.warnings + (_about_kept(units, verdict, group, args.origin is None) if args.prune else [])
     warnings += [
         f"{unit} belongs to the application {owner}, whose next deployment restores its file"
-        for unit in sorted(files.keys() & units.keys())
-        if (owner := owner_of(units[unit].record))
+        for unit in sorted(files)
+        if unit in units and (owner := owner_of(units[unit].record))
     ]
     if args.prune:
         mentioned = {row.unit for row in rows}
         gone = [unit for unit in verdict.gone if unit not in mentioned]
         rows += [PlanRow(unit, "destroy", reason="its file is not there any more") for unit in gone]
+        seen |= {unit: _seen(stored, unit) for unit in gone}
     await _check_routes(call, rows, files, units)
-    await predict(call.fleet, [row for row in rows if row.unit not in timed], checked, units, pace)
-    seen = {unit: _seen(stored, unit) for unit in sorted({row.unit for row in rows})}
+    await predict(call, [row for row in rows if row.unit not in timed], checked)
     hashes = [[unit, parser.content_hash(text)] for unit, text in sorted(files.items())]
     about = [[[row.unit, row.change, row.machine] for row in rows], seen, hashes]
     token = hashlib.sha256(msgspec.json.encode([group, args.prune, about], order="sorted")).hexdigest()[:16]
@@ -219,7 +224,7 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
 def _instance_rows(units: StoredUnits, template: str, count: int) -> list[PlanRow]:
     """What becomes of the instances of a template with Replicas=."""
     rows = []
-    for unit in (instance(template, number) for number in range(1, count + 1)):
+    for unit in numbered(template, count):
         if unit not in units:
             rows.append(PlanRow(unit, "create"))
         elif units[unit].record.desired is not Desired.LAUNCHED:
@@ -248,8 +253,20 @@ def _origin(args: PlanArguments) -> Origin:
     return Origin("", pruning.PATH, named=folders.isdisjoint({"", "..", args.set}) and _group(args) != "default")
 
 
-def _judge(units: StoredUnits, files: dict[str, str], group: str, origin: Origin) -> pruning.Verdict:
-    stored = {unit: pruning.Stored(units[unit].record, units.created(unit)) for unit in units}
+async def _of_set(call: Call, files: dict[str, str], group: str, origin: Origin, prunes: bool) -> list[str]:
+    """The units of the set; ``prunes``: also the instances of its templates that have no file any more."""
+    fleet, pace, found = call.fleet, Pace(call.actor), list[str]()
+    for key, item in scan_items(fleet.items(UNITS)):
+        if pruning.is_member(unit_record(item.value), group, origin):
+            found.append(name_in(UNITS, key))
+        await pace.count()
+    missing = [unit for unit in found if prunes and unit not in files and names.parse(unit).is_template]
+    refuse_many_instances(fleet, missing)
+    return found + [unit for template in missing for unit in fleet.instances(template)]
+
+
+def _judge(units: StoredUnits, of_set: list[str], files: dict[str, str], group: str, origin: Origin) -> pruning.Verdict:
+    stored = {unit: pruning.Stored(units[unit].record, units.created(unit)) for unit in of_set if unit in units}
     hashes = {unit: parser.content_hash(text) for unit, text in files.items()}
     for unit in files.keys() & stored.keys():  # a file that only changes its dialect is still the same file
         if unmarked(files[unit]) == unmarked(stored[unit].record.content):
@@ -282,13 +299,15 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-async def predict(fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, units: StoredUnits, pace: Pace) -> None:
+async def predict(call: Call, rows: list[PlanRow], files: CheckedFiles) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules."""
-    stored: dict[str, UnitSpec | None] = {}
-    for unit in units:
-        stored[unit] = units.spec(unit)
-        await pace.spend(units.size(unit))
-    snapshot = placements(fleet.items, stored, fleet.wall())
+    async with view_of(call) as view:
+        await _predict(call.fleet, rows, files, view.state, Pace(call.actor))
+
+
+async def _predict(
+    fleet: FleetMirror, rows: list[PlanRow], files: CheckedFiles, snapshot: Placements, pace: Pace
+) -> None:
     for row in rows:
         if row.change == "destroy":
             for machine in list(snapshot.where.get(row.unit, ())):

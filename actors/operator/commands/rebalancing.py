@@ -5,13 +5,14 @@ from __future__ import annotations
 from msgspec import Struct
 
 from brain import commands
-from fleet.records import REBALANCE, RebalancePlan
+from fleet.records import REBALANCE, PlannedMove, RebalancePlan
 from fleet.scheduling import placement
 from kernel.errors import BadRequest
 
 from ..call import Call
+from ..fleet_view import view_of
+from ..pace import Pace
 from ..verbs.cluster import PER_MINUTE, RebalanceArguments
-from .snapshots import take_snapshot
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
@@ -40,7 +41,11 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     per_minute, name = args.per_minute or PER_MINUTE, call.fleet.machine_name
     if not 1 <= per_minute <= PER_MINUTE_MAX:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
-    moves = placement.rebalance(await take_snapshot(call))
+    moves, pace = list[PlannedMove](), Pace(call.actor)
+    async with view_of(call) as view:
+        for move in placement.rebalancing(view.state):
+            moves += [move] if move is not None else []
+            await pace.count(len(view.state.machines))
     if args.apply and moves:
         await call.change(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
     return Rebalance([MoveRow(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

@@ -13,12 +13,13 @@ from fleet.version import RESTARTS_IN_STEPS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
+from ...replica.messages import TIMED_OUT, ReplicaError
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.unit import ChangeArguments
-from .edits import EDIT_TRIES, is_timer, parts, unit_names
+from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
 from .explanations import in_short
-from .listings import UnitRow, rows
+from .listings import UnitRow, rows_in_turns
 
 #: The most templates in one command: their restarts begin in one transaction.
 TEMPLATES_MAX = 100
@@ -32,26 +33,24 @@ async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = Fa
     for _ in range(EDIT_TRIES):
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()
-        groups = _groups(fleet, args.units)
+        groups = _groups(fleet, await unit_names(call, args.units, paths=True))
         if revision := await call.transaction(*_begin(fleet, groups, call.wall(), is_alone)):
             break
     else:
         raise Failed("too many concurrent changes to the same units; nothing was changed")
     await fleet.catch_up(RESTARTS, revision)
-    if not args.no_block:
-        await fleet.until(lambda: _is_over(fleet, groups) or None, args.within, lambda: _why_not(fleet, groups))
-    found: list[UnitRow] = []
-    for part in parts([unit for units in groups.values() for unit in units if fleet.unit(unit) is not None]):
-        found += rows(fleet, part)
-        await call.actor.sleep(0)
-    return found
+    if not args.no_block and not await call.until(lambda: _is_over(fleet, groups) or None, args.within):
+        if records := _records(fleet, groups):
+            raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
+    return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
 
 
-def _groups(fleet: FleetMirror, texts: list[str]) -> dict[str, list[str]]:
+def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
     """The launched units that a command names, by the name of their restart."""
     known = fleet.stored_units()
     named: list[str] = []
-    for unit in unit_names(known, texts, paths=True):
+    refuse_many_instances(fleet, full_names)
+    for unit in full_names:
         is_template = names.parse(unit).is_template
         units = known.instances(unit) if is_template else [unit]
         _check(fleet, known, unit, units)
@@ -66,7 +65,7 @@ def _groups(fleet: FleetMirror, texts: list[str]) -> dict[str, list[str]]:
 
 def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) -> None:
     """Refuse a unit, or a template with these instances, that cannot be restarted in steps."""
-    if name not in known and not set(units).intersection(known):
+    if name not in known and not any(unit in known for unit in units):
         raise Missing(f"unknown unit {name}")
     if is_timer(name):
         raise BadRequest(f"{name} is a timer: restart it without --rolling")
@@ -109,9 +108,8 @@ def _is_over(fleet: FleetMirror, groups: dict[str, list[str]]) -> bool:
     return not records
 
 
-def _why_not(fleet: FleetMirror, groups: dict[str, list[str]]) -> str:
-    record = _records(fleet, groups)[0]
-    now = in_short(fleet, record.restarted[0]) if record.restarted else "waiting for other instances to be healthy"
+async def _why_not(call: Call, record: RestartRecord) -> str:
+    now = "".join(await in_short(call, record.restarted[:1])) or "waiting for other instances to be healthy"
     return f"not done in time, and the cluster goes on with it: {now}; still to be restarted: {_some(record)}"
 
 

@@ -20,7 +20,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
-from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_other_names
+from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
 from .route_claims import reserve
 from .shipped import require_stored
 from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
@@ -97,6 +97,7 @@ def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedCh
 async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     """Return to the version before: during a rollout the one that it began from, else the last good one."""
     unit, to = _rollout_name(call.fleet, args.unit), args.to
+    refuse_many_instances(call.fleet, [unit])
 
     def change(stored: StoredVersions) -> PlannedChange[Begun]:
         active = stored.active(unit)

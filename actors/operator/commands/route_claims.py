@@ -7,6 +7,7 @@ Every transaction that adds a claim writes one key, and requires that it has not
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from brain import commands
@@ -21,6 +22,7 @@ from kernel.errors import BadRequest
 
 from ...ingress.route_keeper import stored_claims
 from ...leader.stored_units import StoredUnits, unit_record
+from ...replica.parts import in_parts
 from ..call import Call
 from ..pace import Pace
 
@@ -52,8 +54,11 @@ class _Snapshot(NamedTuple):
 
 
 def _with(store: Store, prefix: bytes, text: str) -> dict[bytes, Item]:
-    mark = text.encode()
-    return {key: item for key, item in store.range(prefix, prefix_end(prefix)) if mark in item.value}
+    return dict(store.live.containing(prefix, prefix_end(prefix), text.encode()))
+
+
+def _with_routes(store: Store, low: bytes, high: bytes) -> list[tuple[bytes, Item]]:
+    return store.live.containing(low, high, MARK.encode())
 
 
 def _snapshot(store: Store) -> _Snapshot:
@@ -64,7 +69,7 @@ def _snapshot(store: Store) -> _Snapshot:
         for unit, item in versions.items()
         if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
     ]
-    return _Snapshot(last.mod if last is not None else 0, _with(store, UNITS, MARK), rollouts, _releases(store))
+    return _Snapshot(last.mod if last is not None else 0, {}, rollouts, _releases(store))
 
 
 def _releases(store: Store) -> list[Item]:
@@ -111,6 +116,8 @@ async def reserve(
     if not new:
         return None
     snapshot = await call.read(_snapshot)
+    # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
+    snapshot.units.update(await in_parts(call.actor, partial(call.read, linearizable=False), UNITS, _with_routes))
     held = [claim for claim in await _held(snapshot, pace) if claim.unit not in gone]
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
@@ -120,10 +127,14 @@ async def reserve(
 async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:
     """Check the edits that create units or replace their files, as :func:`reserve` does."""
     files, gone = dict[str, str](), set[str]()
+    pace = Pace(call.actor)
     for unit, step in edits.items():
+        await pace.count()
         value = commands.PutView(step).value if commands.name_of(step) == commands.PUT else None
         if value is None:
             gone.add(unit)
+        elif MARK.encode() not in value and unit not in known:
+            continue
         elif unit not in known or known[unit].record.hash != unit_record(value).hash:
             files[unit] = unit_record(value).content
     return await reserve(call, files, gone | files.keys())

@@ -17,6 +17,7 @@ from kernel.host_port import join_host_port
 from ...ingress.messages import INGRESS, OUTDATED, CountInstances
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
+from ...replica.window import PAGE_KEYS, scan_items
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -143,7 +144,9 @@ def _note_outdated(fleet: FleetMirror, proxies: list[ProxyRow]) -> None:
 async def _claims(call: Call) -> tuple[dict[str, list[Claim]], dict[str, int]]:
     """The claims by route, and the revision that created each of their units."""
     pace, claims, created = Pace(call.actor), dict[str, list[Claim]](), dict[str, int]()
-    for key, item in list(call.fleet.items(UNITS).items()):
+    for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
+        if number % PAGE_KEYS == 0:
+            await call.actor.sleep(0)
         for claim in stored_claims(name_in(UNITS, key), item):
             claims.setdefault(claim.route, []).append(claim)
             created[claim.unit] = item.create

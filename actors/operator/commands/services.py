@@ -9,13 +9,16 @@ from msgspec import Struct
 from brain.store import Store, prefix_end
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.records import CONFIG, NetworkConfig
-from fleet.network.services import MAY_SERVE, SERVICES, ServiceRecord, is_service
+from fleet.network.services import SERVICES, ServiceRecord, is_service
 from fleet.records import UNITS, EndpointRecord, StateRecord, name_in
 from kernel.host_port import join_host_port
 
+from ...network.service_records import may_serve
+from ...replica.window import scan_items
 from ..arguments import Arguments
 from ..call import Call
-from ..fleet_mirror import FleetMirror
+from ..fleet_mirror import CHECK_S, FleetMirror
+from ..pace import Pace
 
 
 class EndpointRow(Struct):
@@ -39,11 +42,17 @@ class ServiceRow(Struct):
 async def list_services(call: Call, _: Arguments) -> list[ServiceRow]:
     """All services, as this host knows them: the listing needs no quorum."""
     containers, addresses = await call.read(_network, linearizable=False)
-    fleet, stored = call.fleet, call.fleet.stored_units()
+    fleet, pace = call.fleet, Pace(call.actor)
+    while not fleet.is_indexed:
+        await call.actor.sleep(CHECK_S)
     found: dict[str, list[EndpointRow]] = {}
-    for key, item in fleet.items(UNITS).items():
+    for key, item in scan_items(fleet.items(UNITS)):
+        if not may_serve(item.value):
+            await pace.count()
+            continue
+        await pace.spend(len(item.value))
         unit = name_in(UNITS, key)
-        spec = stored.spec(unit) if MAY_SERVE.search(item.value) else None
+        spec = fleet.stored_units().spec(unit) if key in fleet.items(UNITS) else None
         if spec is not None and is_service(spec):
             found.setdefault(spec.service, [])
             for machine, state in fleet.states_of(unit).items():

@@ -5,44 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from brain.store import Item
-from fleet.records import MACHINES, MOVES, PLACES, STATES, key_of, names_in
+from fleet.records import MACHINES, MOVES, PLACES, STATES, key_of
 from fleet.scheduling.placement import Placements
 
 from ...leader.inventory import placements
 from ..call import Call
 from ..pace import Pace
-
-#: The keys that are compared in one turn.
-TURN_KEYS = 50_000
-
-
-async def take_snapshot(call: Call) -> Placements:
-    """Like :meth:`FleetMirror.placements`, but the files of the units are parsed in short turns."""
-    fleet, pace = call.fleet, Pace(call.actor)
-    parsed = {}
-    for unit in list(fleet.stored_units()):
-        stored = fleet.stored_units()
-        if unit in stored:
-            parsed[unit] = stored[unit].record.hash, stored.spec(unit)
-            await pace.spend(stored.size(unit))
-    stored = fleet.stored_units()
-    specs = {
-        unit: known[1] if (known := parsed.get(unit)) and known[0] == stored[unit].record.hash else stored.spec(unit)
-        for unit in stored
-    }
-    return placements(fleet.items, specs, fleet.wall())
-
-
-async def units_on(call: Call, machine: str) -> set[str]:
-    """Like :meth:`FleetMirror.units_on`, in short turns."""
-    found = set()
-    for prefix in (PLACES, STATES):
-        keys, start = list(call.fleet.items(prefix)), key_of(prefix, machine, "")
-        for at in range(0, len(keys), TURN_KEYS):
-            if at:
-                await call.actor.sleep(0)
-            found |= {names_in(prefix, key)[1] for key in keys[at : at + TURN_KEYS] if key.startswith(start)}
-    return found
 
 
 async def take_part(call: Call, machines: Iterable[str], units: Iterable[str]) -> Placements:

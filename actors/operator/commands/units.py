@@ -16,13 +16,16 @@ from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
 from ...leader.stored_units import StoredUnits, new_record
+from ...replica.messages import TIMED_OUT, ReplicaError
 from ...unit.messages import Reload
 from ..arguments import UnitArguments, UnitsArguments
 from ..call import Call
-from ..fleet_mirror import FleetMirror
+from ..fleet_mirror import CHECK_S, FleetMirror
+from ..pace import Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ChangeArguments, SubmitArguments
 from .edits import (
+    EDIT_BATCH,
     Edits,
     change_units,
     check_files,
@@ -37,10 +40,12 @@ from .edits import (
     want_with_others,
 )
 from .explanations import in_short, start_hold
-from .listings import UnitRow, rows
+from .listings import UnitRow, rows_in_turns
 
 #: Units that are explained when a change takes too long.
 EXPLAINED_MAX = 10
+#: Between two passes over many units that it waits for, a command rests so many times as long as one took.
+PASS_REST, PASS_REST_S_MAX = 4.0, 1.0
 
 
 # -- files -------------------------------------------------------------------------------------------
@@ -62,7 +67,7 @@ class Destroyed(Struct):
 
 async def submit(call: Call, args: SubmitArguments) -> Submitted:
     """Check and store unit files."""
-    checked = await check_files(call, args)
+    checked = await check_files(call, args, is_whole=False)
     files, warnings = checked.texts, checked.warnings + (await new_meanings(call, checked) if args.replace else [])
     changes: dict[str, str] = {}
     kept: dict[str, str] = {}  # warnings, by unit
@@ -114,8 +119,7 @@ def _refuse_rollout(fleet: FleetMirror, unit: str) -> None:
 
 async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
     """Stop units and delete their files."""
-    fleet = call.fleet
-    units = unit_names(fleet.stored_units(), args.units)
+    fleet, units = call.fleet, await unit_names(call, args.units)
     stopped: set[str] = set()
 
     def delete(known: StoredUnits, left: list[str]) -> Edits:
@@ -128,13 +132,9 @@ async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
         stopped.update(stops)
         return stops | gone
 
-    revision = await change_units(call, units, delete)
-    if not args.no_block:
-        await fleet.until(
-            lambda: (fleet.revision(UNITS) >= revision and all(_is_gone(fleet, unit) for unit in units)) or None,
-            args.within,
-            lambda: "still stopping: " + ", ".join(units),
-        )
+    revision = await change_units(call, units, delete, in_parts=True)
+    if not args.no_block and await _wait_for(call, units, revision, _is_gone, args.within) is not None:
+        raise ReplicaError(TIMED_OUT, "still stopping: " + ", ".join(units))
     return Destroyed(units, sorted(stopped.difference(units))) if args.report else True
 
 
@@ -174,31 +174,54 @@ async def _set_desired(
     ``verb``: what this means for units that depend on them (``start``, ``stop`` or ``restart``).
     """
     fleet, is_start = call.fleet, desired is Desired.LAUNCHED
-    units = unit_names(fleet.stored_units(), args.units, verb, paths=True)
+    units = await unit_names(call, args.units, verb, paths=True)
     revision = await change_units(
         call, units, lambda known, left: want_with_others(fleet, known, left, verb, desired), in_parts=True
     )
 
-    def settled() -> bool | None:
-        if fleet.revision(UNITS) < revision:
-            return None
-        if args.no_block:
-            return True
-        failures = [why for unit in units if (why := _start_failure(fleet, unit))] if is_start else []
+    if args.no_block:
+        left = await _wait_for(call, [], revision, is_done, args.within)
+    else:
+        left = await _wait_for(call, units, revision, is_done, args.within, is_start)
+    if left is not None:
+        raise ReplicaError(TIMED_OUT, "not done in time: " + "; ".join(await in_short(call, left[:EXPLAINED_MAX])))
+    return await rows_in_turns(call, units)
+
+
+async def _wait_for(
+    call: Call,
+    units: list[str],
+    revision: int,
+    is_done: Callable[[FleetMirror, str], bool],
+    seconds: float,
+    is_start: bool = False,
+) -> list[str] | None:
+    """Wait until a change shows here and the units are done: None, or those that are not when the time is up.
+
+    Of many units, one that was seen to be done is not looked at again.
+    """
+    fleet, pace, deadline = call.fleet, Pace(call.actor), call.actor.now() + seconds
+
+    def waiting(some: list[str]) -> list[str]:
+        failures = [why for unit in some if (why := _start_failure(fleet, unit))] if is_start else []
         if failures:
             raise Failed("; ".join(failures))
-        return all(is_done(fleet, unit) for unit in units) or None
+        return [unit for unit in some if not is_done(fleet, unit)]
 
-    def why_not() -> str:
-        left = [unit for unit in units if not is_done(fleet, unit)]
-        return "not done in time: " + "; ".join(in_short(fleet, unit) for unit in left[:EXPLAINED_MAX])
-
-    await fleet.until(settled, args.within, why_not)
-    found: list[UnitRow] = []
-    for part in parts(units):
-        found += rows(fleet, part)
-        await call.actor.sleep(0)
-    return found
+    if not await call.until(lambda: fleet.revision(UNITS) >= revision or None, seconds):
+        return units
+    while len(units) > EDIT_BATCH:
+        began, left = call.actor.now(), list[str]()
+        for part in parts(units):
+            left += waiting(part)
+            await pace.rows(len(part))
+        if (units := left) and call.actor.now() >= deadline:
+            return units
+        if len(units) > EDIT_BATCH:
+            rest = max(CHECK_S, PASS_REST * (call.actor.now() - began))
+            await call.actor.sleep(min(rest, PASS_REST_S_MAX, deadline - call.actor.now()))
+    is_over = await call.until(lambda: not waiting(units) or None, deadline - call.actor.now())
+    return None if is_over else waiting(units) or None
 
 
 def _current_states(fleet: FleetMirror, unit: str) -> list[StateRecord]:
@@ -255,7 +278,7 @@ async def reload(call: Call, args: UnitsArguments) -> list[dict[str, str]]:
     """Run ExecReload=, or what stands for it, on every machine where the units run."""
     fleet = call.fleet
     running = []
-    for unit in unit_names(fleet.stored_units(), args.units, paths=True):
+    for unit in await unit_names(call, args.units, paths=True):
         machines = [machine for machine, state in fleet.states_of(unit).items() if state.active == "active"]
         if not machines:
             fleet.known_unit(unit)

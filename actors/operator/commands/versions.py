@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Generic, TypeVar
@@ -33,7 +33,7 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
 from ..call import Call
-from .edits import EDIT_TRIES
+from .edits import EDIT_TRIES, mirrored_units
 from .route_claims import CLAIM_TRIES, reserve
 
 #: The most versions of a unit that are retained, and their bytes; the newest two are always retained.
@@ -65,11 +65,11 @@ NO_GATE = Gate()
 
 @dataclass(slots=True)
 class StoredVersions:
-    """Units with their versions and rollouts, at one revision of the store."""
+    """Versions and rollouts at one revision; the units are no older, and follow the store between turns."""
 
     units: StoredUnits
-    rollouts: dict[bytes, Item]
-    versions: dict[bytes, Item]
+    rollouts: Mapping[bytes, Item]
+    versions: Mapping[bytes, Item]
 
     def rollout(self, unit: str) -> RolloutRecord | None:
         """The last rollout of a unit."""
@@ -119,18 +119,14 @@ class PlannedChange(Generic[T]):
     files: dict[str, str] = field(default_factory=dict)
 
 
-def _read(store: Store) -> StoredVersions:
-    units, rollouts, versions = (
-        dict(store.range(prefix, prefix_end(prefix))) for prefix in (UNITS, ROLLOUTS, VERSIONS)
-    )
-    return StoredVersions(StoredUnits(units), rollouts, versions)
+def _read(store: Store) -> list[dict[bytes, Item]]:
+    return [dict(store.range(prefix, prefix_end(prefix))) for prefix in (ROLLOUTS, VERSIONS)]
 
 
 async def read_stored(call: Call) -> StoredVersions:
-    """Read units, versions and rollouts together."""
-    stored = await call.read(_read)
-    stored.units.adopt_specs(call.fleet.stored_units())
-    return stored
+    """Read versions and rollouts together, and the units from the mirror."""
+    rollouts, versions = await call.read(_read)
+    return StoredVersions(await mirrored_units(call), rollouts, versions)
 
 
 async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:

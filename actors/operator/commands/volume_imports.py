@@ -18,6 +18,7 @@ from ...blobs.kinds import VOLUME
 from ...leader.volume_work import VolumeWork
 from ...volume_worker import Workers
 from ..call import Call
+from ..fleet_view import view_of
 from ..verbs.volume import ImportArguments, ImportPieceArguments
 from .edits import check_files
 from .shipped import refuse_older_machines
@@ -38,7 +39,8 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
         parser.load_shared(unit.replace("@", "@1", 1), checked.texts[unit]) if names.parse(unit).is_template else spec
         for unit, spec in checked.services.items()
     ]
-    target = plans.first_home(call.fleet.placements(), specs, args.volume)
+    async with view_of(call) as view:
+        target = plans.first_home(view.state, specs, args.volume)
     draft = draft_operation(call, "import", args.volume, "", target)
     return await begin_operation(call, replace(draft, total_bytes=max(args.size, 0)))
 

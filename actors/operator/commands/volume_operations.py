@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Container
 from typing import Literal
 
 from msgspec import Struct
@@ -29,6 +29,7 @@ from ...leader import inventory
 from ...repositories import open_repository
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..fleet_view import FleetView, view_of
 from ..verbs.volume import OperationArguments, RestoreArguments, StartMoveArguments, VolumeArguments
 from .explanations import in_short
 from .volume_backups import is_too_old, repository_of
@@ -39,7 +40,7 @@ ATTEMPTS_MAX = 5
 #: The most units for which an answer explains why they have not started.
 _EXPLAINED_MAX = 3
 
-_PLANNERS: dict[str, Callable[[Placements, Collection[str], str, str, str], plans.Plan]] = {
+_PLANNERS: dict[str, Callable[[Placements, Container[str], str, str, str, Collection[str]], plans.Plan]] = {
     "move": plans.move,
     "restore": plans.restore,
     "import": plans.fill,
@@ -150,15 +151,16 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
         await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
         for other in running_on(fleet, draft.volume):
             if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
-                return _row(fleet, other)
-        operation = _planned(fleet, draft)
+                return await _row(call, other)
+        async with view_of(call) as view:
+            operation = _planned(fleet, view, draft)
         guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
         record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
         if revision := await call.transaction(
             [guard], [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode())]
         ):
             await fleet.catch_up(VOLUME_OPERATIONS, revision)
-            return _row(fleet, operation)
+            return await _row(call, operation)
     raise Failed("other operations on volumes are beginning right now; try again")
 
 
@@ -166,7 +168,18 @@ def _request(operation: VolumeOperation) -> tuple[str, ...]:
     return operation.kind, operation.source, operation.target, operation.repository, operation.snapshot
 
 
-def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
+class _Wanted:
+    """The units that should be placed."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+
+    def __contains__(self, unit: object) -> bool:
+        record = self._fleet.unit(str(unit))
+        return record is not None and record.desired is not Desired.INACTIVE
+
+
+def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
     stored = inventory.volume_operations(fleet.items)
     # One that waits for a lost machine gives way to a restore on another.
     running = [one for one in stored if not one.phase.is_over]
@@ -176,11 +189,11 @@ def _planned(fleet: FleetMirror, draft: VolumeOperation) -> VolumeOperation:
         raise Failed(
             f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
         )
-    wanted = {unit for unit, record in fleet.units().items() if record.desired is not Desired.INACTIVE}
-    state = fleet.placements()
-    if draft.target not in state.machines:
+    if draft.target not in view.state.machines:
         raise Failed(f"{draft.target_name} is lost")
-    plan = _PLANNERS[draft.kind](state, wanted, draft.volume, draft.source, draft.target)
+    plan = _PLANNERS[draft.kind](
+        view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
+    )
     refuse_busy([one for one in running if not set(plan.volumes).isdisjoint(one.volumes)])
     for one in stored:
         if not set(plan.volumes).isdisjoint(one.volumes) and any(map(fleet.is_alive, one.leftovers)):
@@ -212,7 +225,7 @@ async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
             raise Failed(f"it is too late to cancel: {operations.summary(operation)}")
         changed = replace(operation, canceled=True)
         if await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, changed.dump())]):
-            return _row(fleet, changed)
+            return await _row(call, changed)
     raise Failed(f"volume {args.volume} is being changed right now; try again")
 
 
@@ -235,10 +248,11 @@ async def show(call: Call, args: OperationArguments) -> OperationRow:
     if item is None:
         raise Missing(f"unknown operation {args.id}; 'argosy volume list' shows the volumes")
     await call.fleet.catch_up(VOLUME_OPERATIONS, item.mod)
-    return _row(call.fleet, VolumeOperation.load(item.value))
+    return await _row(call, VolumeOperation.load(item.value))
 
 
-def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
+async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
+    fleet = call.fleet
     home = operation.target if operation.phase is VolumePhase.DONE else operation.source
     units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
     lost = {
@@ -264,8 +278,8 @@ def _row(fleet: FleetMirror, operation: VolumeOperation) -> OperationRow:
         notes=(*operation.notes, *waiting[:_EXPLAINED_MAX]),
         canceled=operation.canceled,
         cleaning=any(map(fleet.is_alive, operation.leftovers)),
-        starting=tuple(in_short(fleet, unit) for unit in starting[:_EXPLAINED_MAX]),
-        failing=tuple(in_short(fleet, unit) for unit in failing[:_EXPLAINED_MAX]),
+        starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
+        failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
     )
 
 

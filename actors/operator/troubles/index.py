@@ -21,13 +21,14 @@ from fleet.troubles.ledger import Entry, Ledger
 from fleet.troubles.trouble import Trouble
 from kernel.turns import Turns
 
+from ...replica.window import scan
 from ..conditions import MachineCondition
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 
 #: Records that are examined in one turn, and seconds between two looks at the progress.
 TURN_KEYS, POLL_S = 200, 0.01
-#: If more changes than this wait, and more than there are units, nobody is asking: they are forgotten.
+#: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
 _FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE)
 
@@ -55,7 +56,7 @@ class TroubleIndex:
         """Note that a mirrored key has changed."""
         if self._pass is not None and prefix in _FOLLOWED:
             self._changed[key] = self._fleet.wall()
-            if len(self._changed) > BACKLOG_MIN + 4 * len(self._fleet.items(UNITS)):
+            if len(self._changed) > BACKLOG_MIN + len(self._fleet.items(UNITS)) // 10:
                 self.reset()
 
     def tell(self, told: dict[str, MachineCondition]) -> None:
@@ -108,8 +109,8 @@ class TroubleIndex:
     def _all_keys(self) -> Iterator[bytes]:
         """A copy that has a state has a placement, or no trouble."""
         for prefix in (MACHINES, APPS, ROLLOUTS, UNITS):
-            yield from list(self._fleet.items(prefix))
-        for key in list(self._fleet.items(PLACES)):
+            yield from scan(self._fleet.items(prefix))
+        for key in scan(self._fleet.items(PLACES)):
             yield STATES + key[len(PLACES) :]
 
     def _spread(self, key: bytes, at: float) -> None:

@@ -16,6 +16,7 @@ from fleet.unitfile import parser
 from fleet.volumes import backups
 
 from ...leader.stored_units import unit_record
+from ...replica.window import scan_items
 from ..call import Call
 from ..commands.edits import is_timer
 from ..fleet_mirror import FleetMirror
@@ -57,12 +58,10 @@ async def survey(call: Call) -> Services:
 
 async def _candidates(call: Call) -> tuple[list[str], list[str]]:
     timers, services = list[str](), dict[tuple[bytes, str], str]()
-    for number, key in enumerate(list(call.fleet.items(UNITS)), 1):
+    for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
         if key.endswith(b".timer"):
             timers.append(name_in(UNITS, key))
-        elif (item := call.fleet.items(UNITS).get(key)) and (
-            record := unit_record(item.value)
-        ).desired is Desired.LAUNCHED:
+        elif (record := unit_record(item.value)).desired is Desired.LAUNCHED:
             services.setdefault((key.partition(b"@")[0], record.hash), name_in(UNITS, key))
         if number % TURN_UNITS == 0:
             await call.actor.sleep(0)

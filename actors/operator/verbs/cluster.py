@@ -68,6 +68,12 @@ class HistoryArguments(Arguments, frozen=True):
     age_s: int = 0
 
 
+class FormatArguments(Arguments, frozen=True):
+    """``to``: ``plain``, or ``auto`` for the compact format when the store needs it; empty changes nothing."""
+
+    to: str = ""
+
+
 class RebalanceArguments(Arguments, frozen=True):
     """``apply``: make the moves, at a rate of ``per_minute``."""
 
@@ -82,6 +88,8 @@ STATUS = Verb("cluster.status", Arguments)
 RAFT_STATUS = Verb("raft.status", Arguments)
 VOTERS = Verb("cluster.voters", VotersArguments)
 HISTORY = Verb("cluster.history", HistoryArguments)
+FORMAT = Verb("cluster.format", FormatArguments)
+FORMAT_HERE = Verb("host.format", Arguments)
 REBALANCE = Verb("cluster.rebalance", RebalanceArguments)
 MOVE_STORE = Verb("cluster.move-store", StoreArguments)
 PROMOTE = Verb("cluster.promote", MachineArguments)

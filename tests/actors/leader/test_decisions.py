@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 
 import pytest
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from actors.leader.leaving import drain, drop_unwanted, rebalance
 from actors.leader.losses import Losses
 from actors.leader.placing import place_missing
 from actors.leader.stored_units import new_record
-from actors.leader.view import View
+from actors.leader.view import CHECKS_MAX, View
 from brain.store import Item
 from fleet.records import (
     ALIVE,
@@ -94,20 +95,45 @@ def test_units_leave_a_drained_machine() -> None:
     assert changes(turn) == [("delete", "m2/b.service")] and turn.moved["drain"] == 1
 
 
-@pytest.mark.parametrize("most", [1, 2])
-def test_a_drain_stops_as_many_instances_at_once_as_their_template_allows(most: int) -> None:
+def draining(instances: int, most: int) -> Stored:
+    """Instances that run on a drained machine; ``most`` may be unavailable."""
     stored = Stored()
     text = f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nMaxUnavailable={most}\n"
     record = replace(new_record(text), desired=Desired.LAUNCHED)
-    for unit in ("api@1.service", "api@2.service", "api@3.service"):
+    for unit in [f"api@{number}.service" for number in range(instances)]:
         stored.put(key_of(UNITS, unit), record)
         stored.put(key_of(PLACES, "m2", unit), PlaceRecord(text, record.hash, True))
         state = StateRecord(unit, "loaded", "active", "running", "success", "none", 0, record.hash, 0, 1, 1, {}, 0.0)
         stored.put(key_of(STATES, "m2", unit), state)
     stored.put(key_of(ORDERS, "m2"), Orders(drain=Drain(900.0, 2000.0, "maintenance")))
-    turn = stored.begin()
+    return stored
+
+
+@pytest.mark.parametrize("most", [1, 2])
+def test_a_drain_stops_as_many_instances_at_once_as_their_template_allows(most: int) -> None:
+    turn = draining(3, most).begin()
     drain(turn)
     assert turn.moved["drain"] == most
+
+
+def test_a_drain_checks_a_few_instances_in_each_pass_and_then_only_those_that_change() -> None:
+    stored = draining(CHECKS_MAX + 1, 1)
+    stored.below = lru_cache(stored.below)  # type: ignore[method-assign]
+    view = stored.begin().view
+
+    def moves() -> int:
+        view.begin(1000.0)
+        turn = Pass(view, [], Losses())
+        drain(turn)
+        return turn.moved["drain"]
+
+    assert moves() == 0 and view.is_checking
+    assert moves() == 1 and not view.is_checking
+    state = key_of(STATES, "m2", "api@7.service")
+    del stored.below(STATES)[state]
+    view.update(state)
+    view.begin(1000.0)
+    assert list(view.unavailable("api@.service")) == ["api@7.service"]
 
 
 def test_the_last_ten_moves_of_a_unit_are_kept() -> None:

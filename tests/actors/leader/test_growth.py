@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from functools import lru_cache
 
 import pytest
 from msgspec.structs import replace
 
 from actors.leader.decisions import Pass
+from actors.leader.leaving import drain
 from actors.leader.losses import Losses
 from actors.leader.placing import place_missing
 from actors.leader.stored_units import new_record
@@ -18,7 +20,7 @@ from fleet.scheduling import dependencies
 from fleet.unitfile import parser
 
 from ...work import TOLERANCE, growth
-from .test_decisions import Stored
+from .test_decisions import Stored, draining
 
 #: Lines of the instances of a template; ``{}`` is the instance before.
 RULES = [
@@ -53,3 +55,12 @@ def test_units_are_taken_in_placed_and_stopped_at_linear_cost(rule: str) -> None
         return run
 
     assert growth(prepare, 6) < TOLERANCE
+
+
+def test_a_drain_has_linear_cost() -> None:
+    def prepare(count: int) -> Callable[[], None]:
+        stored = draining(count, 1)
+        stored.below = lru_cache(stored.below)  # type: ignore[method-assign]
+        return lambda: drain(stored.begin())
+
+    assert growth(prepare, 10) < TOLERANCE

@@ -25,7 +25,7 @@ def test_the_peer_whose_store_differs_is_quarantined(odd: str) -> None:
         assert [cluster.replica(name).quarantine for name in "abc"] == [""] * 3, "nothing differs yet"
         assert cluster.peer(leader).comparison.done
         store = cluster.replica(victim).store
-        store.live[b"k"] = replace(store.live[b"k"], value=b"flipped")
+        store.live.loose[b"k"] = replace(store.live[b"k"], value=b"flipped")
         store.hash ^= 1 << 7  # as if that had been so when it was hashed
         cluster.ref(leader).ask(Propose(["put", b"other", b"", 0], 5.0), block=False)
         cluster.world.run(COMPARE_S * 2 + 3)

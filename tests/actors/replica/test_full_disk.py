@@ -201,7 +201,7 @@ def test_a_follower_with_a_full_disk_is_not_sent_snapshots_repeatedly(monkeypatc
         disk = HeldDisk(cluster, away)
         made = []
         real = snapshots.Image
-        monkeypatch.setattr(snapshots, "Image", lambda store: made.append(cluster.world.now) or real(store))
+        monkeypatch.setattr(snapshots, "Image", lambda *a, **k: made.append(cluster.world.now) or real(*a, **k))
         cluster.world.cut = set()
         cluster.world.run(ROOM_S * 3)
         assert 1 <= len(made) <= 4

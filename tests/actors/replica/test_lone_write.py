@@ -97,6 +97,25 @@ def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches(
 
 
 @pytest.mark.thorough
+def test_idle_followers_apply_a_stream_in_bulk_and_a_reader_waits_for_one_batch_at_most() -> None:
+    cluster, leader, followers = _streaming()
+    applied: dict[str, set[int]] = {name: set() for name in followers}
+    committed: list[tuple[float, int]] = []
+    for number in range(100):
+        _write(cluster, leader, b"%d" % number)
+        now = cluster.world.now
+        committed.append((now, cluster.raft(leader).log.commit))
+        due = max((index for at, index in committed if at < now - BATCH_S - 0.001), default=0)
+        for name in followers:
+            assert cluster.raft(name).log.applied >= due
+            applied[name].add(cluster.raft(name).log.applied)
+    assert all(len(indexes) < 20 for indexes in applied.values())
+    reads = [cluster.ref(name).ask(Range(b"k", linearizable=True), block=False) for name in followers]
+    cluster.world.run(BATCH_S + 0.001)
+    assert [[item.value for _, item in read.value[1]] for read in reads] == [[b"99"], [b"99"]]
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("use", ["read", "query", "write"])
 def test_nothing_is_held_back_from_a_follower_with_clients(use: str) -> None:
     cluster, leader, followers = _streaming()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brain.raft import Config, HardState, Kind, Message, ProposalDroppedError, Raft, Settings
+from brain.raft import IDLE, Config, HardState, Kind, Message, ProposalDroppedError, Raft, Settings
 from brain.raftlog import RaftLog
 
 from .cores import SETTINGS, Network, ack, candidate, drive, entry, established, follower, leader, raft
@@ -172,3 +172,22 @@ def test_flow_a_restored_peer_continues_after_its_snapshot() -> None:
     assert (reply.kind, reply.to, reply.index) == (Kind.APPEND_REPLY, "2", 10)
     core.step(Message(Kind.APPEND, "2", "1", 3, 10, 3, 11, (entry(3, b"next"),)))
     assert drive(core).applied == [(11, entry(3, b"next"))]
+
+
+def test_flow_in_a_batch_an_idle_follower_learns_of_commits_at_its_end() -> None:
+    """It gets entries at once, because the quorum needs it.  A follower with clients learns of each commit."""
+    core = established()
+    before = core.log.commit
+    core.step(Message(Kind.APPEND_REPLY, "2", "1", core.term, before, context=IDLE))
+    core.begin_batch()
+    sent: list[Message] = []
+    for _ in range(3):
+        index = core.propose([b"a"])
+        sent += drive(core).kinds(Kind.APPEND)
+        core.step(Message(Kind.APPEND_REPLY, "2", "1", core.term, index, context=IDLE))
+        ack(core, "3")
+        sent += drive(core).kinds(Kind.APPEND)
+    assert [(len(m.entries), m.commit) for m in sent if m.to == "2"] == [(1, before)] * 3
+    assert {m.commit for m in sent if m.to == "3"} == set(range(before, before + 4))
+    core.end_batch()
+    assert [(m.to, m.commit) for m in drive(core).messages] == [("2", before + 3)]

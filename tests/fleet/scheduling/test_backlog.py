@@ -18,7 +18,8 @@ def test_important_units_come_first_and_each_is_ranked_once() -> None:
 
 
 def test_idle_units_wait_for_all_others() -> None:
-    backlog = Backlog(idle=["aaa", "bbb"])
+    backlog = Backlog()
+    backlog.set_idle(["bbb", "aaa"])
     backlog.add(["c"])
     assert backlog.take(2, len) == ["c", "bbb"] and backlog
     assert backlog.take(2, len) == ["aaa"] and not backlog

@@ -34,9 +34,9 @@ def test_keys_of_units_come_in_the_order_in_which_they_were_added() -> None:
     """Random additions and removals, beside a dictionary of dictionaries."""
     rng = random.Random(2)
     keys = UnitKeys()
-    plain: dict[str, dict[bytes, None]] = {}
+    plain: dict[str, dict[str, None]] = {}
     for _ in range(5_000):
-        unit, key = rng.choice("abc"), rng.choice([b"1", b"2", b"3"])
+        unit, key = rng.choice("abc"), rng.choice("123")
         if rng.random() < 0.5:
             keys.add(unit, key)
             plain.setdefault(unit, {})[key] = None

@@ -328,6 +328,18 @@ def test_series_give_each_machine_as_many_instances_as_single_choices(loads: lis
     assert Counter(chosen) == Counter(place(second, one) for one in units)
 
 
+def test_series_do_not_shrink_while_the_waiting_instances_are_placed() -> None:
+    """Each pass of the scheduler makes a new series."""
+    units = [spec(f"u@{n}.service") for n in range(2_000)]
+    state, chosen = cluster(*units, machines=200), []
+    for first in range(0, 1_000, 100):
+        series = placement.Series(state)
+        for number in range(first, first + 100):
+            chosen.append(series.choose(units[number], len(units) - number).machine)
+            state.place(units[number].name.full, chosen[-1])
+    assert set(Counter(chosen).values()) == {10}
+
+
 @pytest.mark.parametrize(
     ("name", "count", "rules"),
     [("u@", 999, ""), ("u", 1_010, ""), ("u@", 1_010, "Conflicts=u@*"), ("u@", 1_010, "[X-Argosy]\nSpread=machine")],

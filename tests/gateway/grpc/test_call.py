@@ -7,6 +7,7 @@ import pytest
 from gateway.grpc.call import GrpcCall
 from gateway.grpc.server import GrpcServer
 from gateway.v3.convert import V3Error
+from gateway.v3.exchange import Header
 from kernel.errors import Grpc
 
 from ..server import Server, until, with_server
@@ -28,7 +29,7 @@ async def test_an_error_reaches_the_client_unchanged_and_does_not_cancel_the_han
     assert (call.message()["key"], call.authorization, call.path) == (b"k", "secret", "/v3/kv/put")
     call.on_close(lambda: canceled.append(True))
     call.refuse(V3Error(Grpc.OUT_OF_RANGE, 'a "text"\nof 100%'))
-    call.answer({})
+    call.answer(Header(1, 1, 1, 1), {})
     assert await client.outcome() == (b"", Grpc.OUT_OF_RANGE, 'a "text"\nof 100%')
     assert (canceled, server.requests) == ([], [])
 

@@ -8,9 +8,10 @@ import pytest
 
 from brain.kv import Found
 from brain.store import Item
-from gateway.grpc.protobuf import CLASSES, from_document, to_document, to_fields
+from gateway.grpc.protobuf import CLASSES, AnswerEncoder, from_document, to_document, to_fields
 from gateway.v3 import convert
 from gateway.v3.encoding import BadMessage, Form, lean, read
+from gateway.v3.exchange import Header
 
 _PUT = {"key": b"\xff", "value": b"v", "lease": -1, "prev_kv": True}
 _TXN: dict[str, Any] = {
@@ -71,3 +72,22 @@ def test_answers_are_the_same() -> None:
 
     for (name, plain), (_, document) in zip(answers(dict), answers(lean), strict=True):
         assert CLASSES[name](**plain) == from_document(name, document), plain
+
+
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("PutResponse", {"prev_kv": None}),
+        ("PutResponse", {"prev_kv": {"key": b"a"}}),
+        ("RangeResponse", {"kvs": [], "more": False, "count": 0}),
+        ("RangeResponse", {"kvs": [], "more": False, "count": 2}),
+        ("DeleteRangeResponse", {"deleted": 1, "prev_kvs": []}),
+        ("TxnResponse", {"succeeded": False, "responses": [{"response_put": {}}]}),
+    ],
+)
+def test_an_answer_has_nothing_of_the_header_before_it(name: str, fields: dict[str, Any]) -> None:
+    encoder = AnswerEncoder()
+    for numbers in [(0, 0, 0, 0), (2**64 - 1, 1, 5, 1), (2**64 - 1, 1, 0, 1), (2, 1, 6, 1), (2, 3, 6, 1), (2, 3, 6, 2)]:
+        header = dict(zip(("cluster_id", "member_id", "revision", "raft_term"), numbers, strict=True))
+        expected = CLASSES[name](header=header, **fields).SerializeToString()
+        assert encoder.encode(name, Header(*numbers), fields) == expected

@@ -42,6 +42,15 @@ def test_a_repeated_header_block_is_cached() -> None:
     assert decoder.request(encoder.encode(REQUEST)).fields == dict(REQUEST)
 
 
+def test_trailers_that_change_the_table_change_the_meaning_of_a_cached_block() -> None:
+    encoder, decoder = Encoder(), HeaderDecoder()
+    decoder.request(encoder.encode([*REQUEST, (b"token", b"old")]))
+    newest = encode(REQUEST) + bytes([0x80 | 62])  # the first entry of the dynamic table
+    assert decoder.request(newest).fields[b"token"] == b"old"
+    decoder.fields(encoder.encode([(b"token", b"new")]))
+    assert decoder.request(newest).fields[b"token"] == b"new"
+
+
 @given(_FIELDS)
 def test_answers_are_read_by_hpack(fields: Headers) -> None:
     """Without a table."""

@@ -24,7 +24,7 @@ from gateway.grpc.protobuf import CLASSES
 from gateway.grpc.server import GrpcServer
 from gateway.http import budget, http2
 from gateway.http.frames import PREFACE, Code, frame
-from gateway.http.headers import encode
+from gateway.http.headers import FixedHeaders, encode
 from gateway.http.http2 import Http2
 from gateway.http.stream import STREAM_BYTES, Stream
 
@@ -362,7 +362,9 @@ async def test_a_smaller_header_table_is_acknowledged_in_the_next_block(
         client.request()
         await until(lambda: len(server.streams) > number, "the request")
         if at_once:
-            server.streams[number].answer([(b":status", b"200")], b"body", [(b"last", b"1")])
+            server.streams[number].answer(
+                FixedHeaders([(b":status", b"200")]), b"body", FixedHeaders([(b"last", b"1")])
+            )
         else:
             server.streams[number].begin([(b":status", b"200")], True)
         await client.until(h2.events.StreamEnded)

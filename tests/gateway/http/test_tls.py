@@ -13,6 +13,7 @@ import pytest
 
 from gateway.http.clients import HEAD_S_MAX
 from gateway.http.frames import PREFACE
+from gateway.http.gate import Gate
 from gateway.http.tls import PROTOCOLS, ClientTls
 from transport import ca
 from transport.user_tls import TlsSettings, UserTls
@@ -72,6 +73,14 @@ async def test_large_bodies_pass_in_both_directions(server: Server, secure: Secu
     assert (await asyncio.to_thread(ask)).endswith(body)
     await until(lambda: not server.http.connections, "the end of the connection")
     assert (server.http.bytes.kept, server.http.clients.kept) == (0, 0)
+
+
+@with_server
+async def test_handshakes_that_arrive_together_take_turns(server: Server, secure: Secure) -> None:
+    await secure.open(server)
+    server.http.handshakes = Gate(1)
+    answers = await asyncio.gather(*(secure.answer(secure.alice) for _ in range(6)))
+    assert [answer[:12] for answer in answers] == [b"HTTP/1.1 200"] * 6
 
 
 @with_server

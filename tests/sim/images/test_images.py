@@ -84,9 +84,9 @@ def test_a_lost_copy_is_replaced_and_agents_get_the_image_meanwhile(open_yard: O
     yard = open_yard(agents=1)
     lost, kept = yard.push("web:1", BASE, TOP)["machines"]
     yard.machines[lost].crash()
-    assert yard.download("a1", digest_of(BASE)).data == BASE
     yard.world.run(8)
     assert [(row["state"], row["machines"]) for row in yard.images()] == [("degraded", [kept])]
+    assert yard.download("a1", digest_of(BASE)).data == BASE
     yard.wait(lambda: yard.images()[0]["state"] == "ok")
     assert yard.having() == ["m1", "m2", "m3"]
     yard.machines[lost].start()

@@ -11,6 +11,7 @@ from actors.leader import scheduler
 from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
 from actors.local.store import StoreAccess
 from actors.machine import Machine
+from actors.operator.commands import listings
 from actors.replica.expiry import REVOKE_KEYS
 from actors.replica.messages import Propose, TransferLeadership
 from actors.store_client import StoreClient
@@ -134,3 +135,23 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
         assert len(store.range(PLACES, prefix_end(PLACES))) == 12 + 4
         world.run(3 * scheduler.UNCONFIRMED_S)
         assert len(store.range(PLACES, prefix_end(PLACES))) == 24
+
+
+def test_long_listings_take_many_turns_and_show_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(2, Faults()) as world:
+        stage = Stage(world, 2, size=1)
+        stage.put(web_="", idle="")
+        stage.do("unit.start", *(f"web@{number}" for number in range(11)))
+        verbs = ("unit.list", "unit.files", "unit.records")
+
+        def listed() -> list[list[tuple[str, str]]]:
+            return [[(row["unit"], row["desired"]) for row in stage.fleet.do(verb)] for verb in verbs]
+
+        at_once, steps, rows_of = listed(), [], listings.rows_of
+        monkeypatch.setattr("actors.operator.pace.TURN_ROWS", 3)
+        monkeypatch.setattr("actors.replica.window.PAGE_KEYS", 4)
+        monkeypatch.setattr("actors.operator.control.TURN_ROWS", 5)
+        monkeypatch.setattr(listings, "rows_of", lambda *given: steps.append(world.steps) or rows_of(*given))
+        assert listed() == at_once
+        assert list(map(len, at_once)) == [12, 13, 13]
+        assert max(map(steps.count, steps)) == 3

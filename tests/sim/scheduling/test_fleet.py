@@ -14,7 +14,7 @@ from actors.unit.messages import Report
 from fleet.records import STATES
 from kernel.sim import Faults, World
 
-from ..fleet import UNIT, Fleet, FleetFailure, play
+from ..fleet import PACKED_EVERY, UNIT, Fleet, FleetFailure, play
 from ..seeds import few_of
 
 #: Each of these found a bug once; the name says which.
@@ -32,7 +32,8 @@ FOUND = {
 @pytest.mark.parametrize("seed", few_of(sorted({*FOUND, *range(2, 24)}), 4))
 def test_no_unit_ever_has_two_copies_and_all_run_in_the_end(seed: int) -> None:
     """Three machines under crashes, pauses, partitions and operators; see ``fleet.play``."""
-    play(seed)
+    outcome = play(seed)
+    assert bool(outcome.packed) == bool(outcome.compact) == (seed % PACKED_EVERY == 2)
 
 
 @pytest.mark.parametrize("seed", few_of(range(12), 2))
@@ -78,7 +79,7 @@ def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 0), (_ignore_holders, 17)])
+@pytest.mark.parametrize(("plant", "seed"), [(_long_fence, 2), (_ignore_holders, 18)])
 def test_a_planted_bug_is_caught(
     plant: Callable[[pytest.MonkeyPatch], None], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

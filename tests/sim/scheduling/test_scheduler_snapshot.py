@@ -9,8 +9,9 @@ import pytest
 
 from actors.leader import scheduler
 from actors.leader.scheduler import Scheduler
-from actors.leader.view import View
+from actors.leader.view import View, spec_of
 from fleet.records import STATES
+from kernel.actor import Actor
 from kernel.sim import Faults, World
 
 from ..fleet import FleetFailure, play
@@ -27,8 +28,8 @@ def decision_inputs(view: View) -> dict[str, Any]:
     state = view.placements
     return {
         "units": view.units,
-        "specs": view.specs,
-        "places": view.places,
+        "specs": dict(view.specs),
+        "timers": [view.timers_of, view.stored.timers, view.stored.aliases],
         "alive": view.alive,
         "lost and drained": [view.lost, view.draining],
         "missing": view.missing,
@@ -42,7 +43,7 @@ def decision_inputs(view: View) -> dict[str, Any]:
         "leaving": _filled(state.leaving),
         "machines": {m: c.metadata for m, c in state.machines.items()},
         "draining": {m for m, c in state.machines.items() if c.draining},
-        "placed specs": state.units,
+        "loads": {m: vars(state.load(m)) for m in state.machines},
         "states": {unit: view.states(unit) for unit in view.units},
         "kinds": [view.related, view.followers, view.globals, view.watched],
         "by load": list(state.by_load())
@@ -73,14 +74,12 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> Compared:
     seen = Compared()
 
     def look(self: Scheduler) -> View:
-        was_kept = self._view is not None
         view = original(self)
-        if was_kept:
-            seen.count += 1
-            kept, anew = decision_inputs(view), decision_inputs(View(self.items, self._spec, view.now))
-            seen.differences += [
-                f"{what}: kept {kept[what]}, anew {value}" for what, value in anew.items() if kept[what] != value
-            ]
+        seen.count += 1
+        kept, anew = decision_inputs(view), decision_inputs(View(self.items, spec_of, view.now))
+        seen.differences += [
+            f"{what}: kept {kept[what]}, anew {value}" for what, value in anew.items() if kept[what] != value
+        ]
         return view
 
     monkeypatch.setattr(Scheduler, "_current_view", look)
@@ -123,17 +122,17 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
 
 @pytest.mark.thorough
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the new leader of a large fleet reads it, while the store changes."""
+    """As a voter of a large fleet reads it after its start, while the store changes."""
     monkeypatch.setattr(scheduler, "READ_KEYS_MAX", 1)
-    original, waits = Scheduler._is_ready, []
+    monkeypatch.setattr(Scheduler, "sleep", lambda self, seconds: Actor.sleep(self, seconds or 0.02))
+    original, waits = Scheduler.on_change, []
 
-    def is_ready(self: Scheduler) -> bool:
-        ready = original(self)
-        waits.append(self.may_decide and not ready)
-        return ready
+    def on_change(self: Scheduler, *change: Any) -> None:
+        waits.append(self._is_reading)
+        original(self, *change)
 
-    monkeypatch.setattr(Scheduler, "_is_ready", is_ready)
-    for seed in range(4):  # not each of them changes the leader
+    monkeypatch.setattr(Scheduler, "on_change", on_change)
+    for seed in range(4):  # not each of them restarts a voter while units change
         play(seed)
     assert any(waits) and not compared.differences
 

@@ -1,0 +1,135 @@
+"""The thread that watches a real event loop, and the meter of its turns."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+import uvloop
+
+from host import watchdog
+from kernel.actor import Actor
+from kernel.dispatch import LoopDispatcher
+from kernel.system import System
+from runners.machine import turn_meter
+from runners.machine.turn_meter import LONG_S, TurnMeter
+from tests.transport.nets import PATIENCE_S, Cluster, Loopback, until
+from transport.tcp import TcpNet
+
+
+class Echo:
+    """A stand-in that is always active, and sends each frame back."""
+
+    def __init__(self, net: TcpNet) -> None:
+        self._net = net
+        self.is_hung = False
+
+    def tick(self) -> bool:
+        return True
+
+    def see(self, sender: str, frame: bytes) -> None:
+        self._net.send_now(sender, frame)
+
+
+class Runner(Actor):
+    """Calls what it is sent."""
+
+    def on_receive(self, message: Callable[[], None]) -> None:
+        message()
+
+
+def compute_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE_S
+    while not condition():
+        assert time.monotonic() < deadline
+
+
+def _watched(tmp_path: Any, test: Callable[..., Coroutine[Any, Any, None]]) -> None:
+    async def run() -> None:
+        loop, loopback = asyncio.get_running_loop(), Loopback(Cluster(tmp_path))
+        one, two = await loopback.pair()
+        dispatcher, echo = LoopDispatcher(loop), Echo(two.net)
+        meter = TurnMeter(loop, dispatcher)
+        dog = watchdog.Watchdog(echo, two.net, meter)
+        try:
+            await test(one=one, two=two, echo=echo, meter=meter, dispatcher=dispatcher)
+        finally:
+            dog.close()
+            await loopback.close()
+
+    uvloop.run(run())
+
+
+def test_frames_are_answered_while_the_loop_computes(tmp_path: Any) -> None:
+    async def test(one: Any, two: Any, **_: Any) -> None:
+        answers: list[bytes] = []
+        one.net.tap = lambda sender, frame: answers.append(frame)
+        one.net.send_now("m2", b"ping")
+        compute_until(lambda: one.net.attend(0.001) or answers)
+        assert (answers, two.frames) == ([b"ping"], [])
+        await until(lambda: two.frames == [("m1", b"ping")], "the loop's copy")
+
+    _watched(tmp_path, test)
+
+
+def test_a_blocked_loop_gets_no_stand_in(tmp_path: Any) -> None:
+    async def test(two: Any, **_: Any) -> None:
+        await until(lambda: two.net.tap, "the stand-in")
+
+        def observe() -> None:
+            deadline = time.monotonic() + PATIENCE_S
+            while two.net.tap is not None and time.monotonic() < deadline:
+                time.sleep(0.01)
+            stopped.append(two.net.tap is None)
+
+        stopped: list[bool] = []
+        observer = threading.Thread(target=observe)
+        observer.start()
+        observer.join()
+        assert stopped == [True]
+        await until(lambda: two.net.tap, "its return")
+
+    _watched(tmp_path, test)
+
+
+def test_a_long_turn_is_measured_and_named(
+    tmp_path: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(logging.getLogger("argosy"), "propagate", True)  # the fuzzed gateway turns it off
+
+    async def test(meter: TurnMeter, dispatcher: LoopDispatcher, **_: Any) -> None:
+        def parse_a_large_file() -> None:
+            meter._quiet_until, began = 0.0, time.monotonic()
+            compute_until(lambda: "parse_a_large_file" in meter.calls and time.monotonic() - began > 2 * LONG_S)
+
+        system = System("m2", {"loop": dispatcher})
+        system.spawn(Runner, name="control").tell(parse_a_large_file)
+        await until(lambda: "parse_a_large_file" in caplog.text, "the line in the log")
+        system.crash()
+        longest, long_turns = meter.metrics()
+        assert longest.value > 2 * LONG_S
+        assert long_turns.value.count >= 1
+
+    with caplog.at_level(logging.INFO, "argosy.loop"):
+        _watched(tmp_path, test)
+    assert "a turn of the event loop took" in caplog.text
+
+
+def test_no_garbage_is_collected_while_frames_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In Python 3.11, that could crash the process."""
+    monkeypatch.setattr(turn_meter, "_calls_of", lambda frame: f"collecting: {gc.isenabled()}")
+
+    async def test() -> None:
+        loop = asyncio.get_running_loop()
+        meter = TurnMeter(loop, LoopDispatcher(loop))
+        compute_until(meter.look)
+        meter.close()
+        assert (meter.calls, gc.isenabled()) == ("collecting: False", True)
+
+    asyncio.run(test())
