@@ -30,6 +30,8 @@ from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.unitfile.spec import UnitSpec
 
+from ..local.lease import LEASE_S
+
 #: Why units left machines, where that matters for later decisions.
 LOST, FAILED_THERE = "its machine was lost", "it failed there"
 #: A machine that was lost so many times within so many seconds is avoided.
@@ -83,8 +85,15 @@ class Setbacks:
             self._failures[unit] = failures
 
     def flapping(self, now: float) -> set[str]:
-        """Machines that were lost repeatedly in the last minutes."""
-        losses = Counter([machine for machine, time in self._losses if now - time < FLAP_WINDOW_S])
+        """Machines that were lost repeatedly in the last minutes.
+
+        The units of one loss may move in several passes.  Another loss takes at least a lease.
+        """
+        losses, last_machine, last_time = Counter[str](), "", 0.0
+        for machine, time in sorted([loss for loss in self._losses if now - loss[1] < FLAP_WINDOW_S]):
+            if machine != last_machine or time - last_time >= LEASE_S:
+                losses[machine] += 1
+            last_machine, last_time = machine, time
         return {machine for machine, count in losses.items() if count >= FLAPS}
 
     def failed_on(self, now: float) -> dict[str, set[str]]:

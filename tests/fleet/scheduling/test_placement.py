@@ -272,7 +272,7 @@ def test_preemption_evicts_the_fewest_and_least_important_units() -> None:
 
 def test_a_flapping_machine_is_chosen_last() -> None:
     """By what is stored of moves; and one on which a unit failed, for that unit."""
-    rows = [[100.0 + n, "m1", "m2", inventory.LOST] for n in range(3)] + [
+    rows = [[100.0 + 5 * n, "m1", "m2", inventory.LOST] for n in range(3)] + [
         [200.0, "m2", "", f"{inventory.FAILED_THERE}: exit-code"]
     ]
     moves = {MOVES + b"u.service": Item(json.dumps(rows).encode(), 1, 1, 1, 0, 0)}
@@ -286,6 +286,12 @@ def test_a_flapping_machine_is_chosen_last() -> None:
     state.machines["m1"] = Candidate("m1", "m1", flapping=True)
     state.failed_on = {"u.service": {"m2"}}
     assert choose(one, state)[0] == "m3"
+
+
+def test_one_loss_whose_units_move_in_several_passes_is_no_flapping() -> None:
+    rows = {f"u@{n}.service": [[100.0 + n / 2, "m1", "m2", inventory.LOST]] for n in range(30)}
+    moves = {MOVES + unit.encode(): Item(json.dumps(row).encode(), 1, 1, 1, 0, 0) for unit, row in rows.items()}
+    assert not inventory.Setbacks(moves).flapping(300.0)
 
 
 @pytest.mark.parametrize(
