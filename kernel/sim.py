@@ -422,6 +422,13 @@ class _File:
         self.unsynced: list[tuple[int, bytes]] = []
 
 
+def _write(content: bytearray, offset: int, data: bytes) -> None:
+    end = offset + len(data)
+    if len(content) < end:
+        content.extend(bytes(end - len(content)))
+    content[offset:end] = data
+
+
 Changes = list[tuple[str, str, _File | None]]
 
 
@@ -514,15 +521,14 @@ class SimDisk(Disk):
         elif verb == "write":
             file = self._files[name]
             offset, data = operation[2], operation[3]
-            if len(file.cached) < offset + len(data):
-                file.cached.extend(bytes(offset + len(data) - len(file.cached)))
-            file.cached[offset : offset + len(data)] = data
+            _write(file.cached, offset, data)
             file.unsynced.append((offset, data))
         elif verb == "keep":
             pass  # nothing frees space here
         elif verb == "sync":
             file = self._files[name]
-            file.durable = bytearray(file.cached)
+            for offset, data in file.unsynced:
+                _write(file.durable, offset, data)
             file.unsynced.clear()
         elif verb == "rename":
             after = operation[2]
@@ -567,8 +573,5 @@ class SimDisk(Disk):
         while at < len(data):
             stop = min(((offset + at) // SECTOR + 1) * SECTOR - offset, len(data))
             if fate > 0.7 or rng.random() < 0.5:  # kept whole, or torn sector by sector
-                end = offset + stop
-                if len(file.durable) < end:
-                    file.durable.extend(bytes(end - len(file.durable)))
-                file.durable[offset + at : end] = data[at:stop]
+                _write(file.durable, offset + at, data[at:stop])
             at = stop

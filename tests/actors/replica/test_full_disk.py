@@ -212,6 +212,7 @@ def test_a_follower_with_a_full_disk_is_not_sent_snapshots_repeatedly(monkeypatc
 
 def test_a_snapshot_that_failed_for_lack_of_space_stays_due(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not only after as much log again."""
+    monkeypatch.setattr(snapshots, "LOG_BYTES", 0)
     cluster = Cluster("abc", settings=PeerSettings(snapshot_entries=100_000, snapshot_bytes=20_000))
     with cluster.world:
         leader = cluster.leader()
