@@ -151,6 +151,7 @@ class View:
         #: by template (empty: none), units that are wanted and on no live machine
         self.missing: Members = {}
         self._setbacks = Setbacks(items(MOVES))
+        self._flapping = self._setbacks.flapping(now)
         self._availability: dict[str, Availability] = {}  # by template, of those whose instances are to move
         self._checks_left = CHECKS_MAX
         #: whether a decision of this pass waits for :meth:`unavailable`
@@ -220,10 +221,10 @@ class View:
                 of: one for of, one in self._availability.items() if now - one.used_at < CHECKS_KEPT_S
             }
             self.placements.failed_on = self._setbacks.failed_on(now)
-            unsteady = self._setbacks.flapping(now)
-            for machine, known in list(self.placements.machines.items()):
-                if known.flapping != (machine in unsteady):
-                    self.placements.set_machine(replace(known, flapping=machine in unsteady))
+            before, self._flapping = self._flapping, self._setbacks.flapping(now)
+            for machine in before ^ self._flapping:
+                if (known := self.placements.machines.get(machine)) is not None:
+                    self.placements.set_machine(replace(known, flapping=machine in self._flapping))
 
     def update(self, key: bytes) -> set[str]:
         """Apply a change of a key.  Returns the units to examine again."""
@@ -357,13 +358,11 @@ class View:
         self.draining.discard(machine)
         if item is not None and key_of(MACHINES, machine) in self._items(MACHINES):
             self.alive[machine] = item
-            known = self.placements.machines.get(machine)
-            self.placements.set_machine(candidate(self._items, machine, known is not None and known.flapping))
+            self.placements.set_machine(candidate(self._items, machine, machine in self._flapping))
             if self.placements.machines[machine].draining:
                 self.draining.add(machine)
-            if known is None:
+            if not was_alive:
                 self.placements.prepare([machine])
-                self._avoided_polled_at = 0.0
         else:
             self.alive.pop(machine, None)
             self.placements.drop_machine(machine)

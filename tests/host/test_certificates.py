@@ -97,6 +97,7 @@ def test_links_are_opened_for_eleven_years(tmp_path: Path, years: float) -> None
     assert not cluster.hosts["agent"].keys
 
 
+@pytest.mark.thorough
 def test_a_host_that_was_off_for_ten_months_finds_its_cluster(tmp_path: Path) -> None:
     """Whenever that was: a new authority signs nothing before all certificates without it have ended."""
     cluster = Years(tmp_path, 11 * 365)

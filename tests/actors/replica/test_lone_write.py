@@ -86,6 +86,7 @@ def _streaming() -> tuple[Cluster, str, list[str]]:
     return cluster, leader, sorted(set("abc") - {leader})
 
 
+@pytest.mark.thorough
 def test_in_a_stream_a_write_takes_two_messages_and_the_rest_follows_in_batches() -> None:
     cluster, leader, followers = _streaming()
     seen = _raft_messages(cluster)

@@ -111,6 +111,7 @@ def test_a_container_outlives_its_host_process(cluster: Cluster, shared_engine: 
     assert numbers == list(range(1, len(numbers) + 1))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "service", "wanted", "result"),
     [

@@ -571,6 +571,7 @@ def test_a_hanging_engine_does_not_hide_a_running_container(make_host: Callable[
 
 
 # a connection that the engine's crash cut in the middle of a request is left to the collector by the library
+@pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("how", [EngineHere.stop, EngineHere.crash])
 def test_exits_are_reported_after_a_restart_of_the_engine(

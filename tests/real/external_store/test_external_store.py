@@ -68,6 +68,7 @@ def running(cluster: Cluster) -> list[dict[str, Any]]:
     return [row for row in cluster.units() if row["active"] == "active"]
 
 
+@pytest.mark.thorough
 def test_one_host_is_enough(cluster: Cluster) -> None:
     """Two of three are lost: writes go on, nothing acknowledged is lost, and the others catch up."""
     cluster.submit("s@", "[Service]\nExecStart=/bin/sleep 1000\n")

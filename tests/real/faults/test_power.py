@@ -45,6 +45,7 @@ def test_power_cut(cluster: Cluster, run_log: RunLog, who: str) -> None:
         run_log.assert_never_two(unit)
 
 
+@pytest.mark.thorough
 def test_host_process_is_frozen(cluster: Cluster, run_log: RunLog) -> None:
     """After SIGSTOP to a host, its shims stop its units before they start elsewhere, even if they ignore SIGTERM.
 

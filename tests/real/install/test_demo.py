@@ -98,6 +98,7 @@ def test_an_installation_copies_the_examples_and_overwrites_nothing(installed: P
     assert "examples exists and is not an empty folder" in again.stderr
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("demo", ["demo", "demo-update"])
 def test_a_demo_leaves_the_cluster_of_a_user_alone(demo: str, one_machine: Cluster) -> None:
     host = one_machine.host_pid("m1")
@@ -107,6 +108,7 @@ def test_a_demo_leaves_the_cluster_of_a_user_alone(demo: str, one_machine: Clust
     assert one_machine.context.exists()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("demo", ["demo", "demo-update"])
 def test_a_demo_names_the_folder_that_it_cannot_create(demo: str, tmp_path: Path) -> None:
     (tmp_path / "file").touch()

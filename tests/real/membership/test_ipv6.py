@@ -42,6 +42,7 @@ def test_an_interface_name_resolves_to_its_ipv6_address(hosts: Apart) -> None:
     assert [row["address"] for row in hosts.json("machine", "list")] == ["[fd77::1]:7001", "[fd77::2]:7001"]
 
 
+@pytest.mark.thorough
 def test_a_healthy_unit_is_reached_at_the_address_that_it_is_announced_with(hosts: Apart) -> None:
     site = hosts.folder / "site"
     site.mkdir()

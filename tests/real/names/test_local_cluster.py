@@ -32,6 +32,7 @@ def test_the_settings_of_the_resolver() -> None:
             settings(dns_forward=servers)
 
 
+@pytest.mark.thorough
 def test_names_lead_to_the_instances(tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
 

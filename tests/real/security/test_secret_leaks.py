@@ -143,6 +143,7 @@ def test_no_page_shows_a_secret(host: HostWithSecrets) -> None:
         host.assert_kept(page, answer.text)
 
 
+@pytest.mark.thorough
 def test_no_error_message_shows_a_secret(host: HostWithSecrets) -> None:
     """Whatever is wrong with a request that has one."""
     cluster, user = host.cluster, {"name": "root", "password": WRONG}

@@ -90,6 +90,7 @@ def test_no_file_of_a_machine_holds_a_secret_in_plain_text(one: Cluster) -> None
     one.destroy("v")
 
 
+@pytest.mark.thorough
 def test_a_unit_keeps_its_secrets_while_its_host_process_is_replaced(one: Cluster) -> None:
     set_secret(one, "db", VALUE)
     folder = started(one, "w")

@@ -49,6 +49,7 @@ def test_the_examples_are_accepted(cluster: Cluster) -> None:
     assert [row["problems"] for row in found] == [[] for _ in files]
 
 
+@pytest.mark.thorough
 def test_the_fleet_examples_run(cluster: Cluster) -> None:
     """They cover one instance per machine, sidekicks, global units and timers."""
     cluster.ok("unit", "submit", *_files("fleet"))

@@ -36,6 +36,7 @@ def test_one_holder_at_a_time_and_its_token(cluster: Cluster) -> None:
     assert cluster.ok("lock", "release", "alpha", "--group", "a").strip() == "was not held"
 
 
+@pytest.mark.thorough
 def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
     """It waits in the queue, and gets the lock when its predecessor releases it."""
     token = cluster.json("lock", "acquire", "alpha", "--group", "q")["token"]

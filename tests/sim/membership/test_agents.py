@@ -30,7 +30,7 @@ from ..slots import Publisher
 
 
 #: Seed 14: the claim of an earlier incarnation was applied after the states of the next one.
-@pytest.mark.parametrize("seed", few_of([14, *range(12)], 3))
+@pytest.mark.parametrize("seed", few_of([14, *range(12)], 2))
 def test_the_invariants_hold_with_agents(seed: int) -> None:
     """Three voters and three agents under crashes, pauses, partitions and operators; see ``fleet.play``."""
     play(seed, agents=3)

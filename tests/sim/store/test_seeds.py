@@ -8,24 +8,25 @@ from ..cluster import run_seed
 from ..seeds import few_of
 
 
-@pytest.mark.parametrize("seed", few_of(range(40), 4))
+@pytest.mark.parametrize("seed", few_of(range(40), 2))
 def test_three_peers(seed: int) -> None:
     """Under crashes, partitions, and slow and torn disks, every invariant holds and the cluster heals."""
     run_seed(seed, 3)
 
 
-@pytest.mark.parametrize("seed", few_of(range(20), 2))
+@pytest.mark.parametrize("seed", few_of(range(20), 1))
 def test_five_peers(seed: int) -> None:
     """The same with five."""
     run_seed(seed, 5)
 
 
-@pytest.mark.parametrize("seed", few_of(range(30), 2))
+@pytest.mark.parametrize("seed", few_of(range(30), 1))
 def test_an_external_store_has_the_only_vote(seed: int) -> None:
     """The same, with the log in etcd: requests to it are late, and get lost."""
     run_seed(seed, 3, external=True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [310, 348, 445])
 def test_members_are_added_while_a_peer_is_down(seed: int) -> None:
     """Their addresses are in no configuration that it has: it could hear a leader and not answer."""

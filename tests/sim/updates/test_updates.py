@@ -129,6 +129,7 @@ def test_a_broken_version_rolls_back_once_and_a_newer_one_is_installed(
     stage.wait(lambda: set(publisher.versions().values()) == {"3.0"}, 300)
 
 
+@pytest.mark.thorough
 def test_a_floor_is_never_skipped(world: World, tmp_path: Path) -> None:
     """From the first version through the second to the third, though the third was asked for."""
     stage, publisher = updatable(world, tmp_path)
@@ -265,6 +266,7 @@ def test_the_lock_is_kept_until_the_machine_is_healthy(world: World, tmp_path: P
     stage.wait(lambda: set(publisher.versions().values()) == {"2.0"} and not _holders(stage), 300)
 
 
+@pytest.mark.thorough
 def test_a_machine_that_stays_unhealthy_keeps_the_lock(world: World, tmp_path: Path) -> None:
     """This holds after a rollback too: the next machine to update would fail the same way."""
     stage, publisher = rolling(world, tmp_path)
@@ -456,6 +458,7 @@ def test_only_the_release_that_was_named_is_taken(world: World, tmp_path: Path) 
     assert all("expired" in row["reason"] for row in stage.fleet.do("release.status")["machines"])
 
 
+@pytest.mark.thorough
 def test_an_acknowledged_or_forgotten_failure_blocks_no_machine(world: World, tmp_path: Path) -> None:
     """resume skips the machines that failed; forget lets one try again; a removed machine does not count."""
     stage, publisher = updatable(world, tmp_path)
