@@ -296,15 +296,20 @@ class Machines:
         actors.figures.monitor.SAMPLE_S = interval_s(FLEET)  # type: ignore[attr-defined]
 
     async def start(self, first: int, end: int) -> None:
-        """Start machines one after another, each when few others are without a lease."""
-        joining: list[Ref] = []
+        """Start machines one after another, each when few others lack their lease or a link."""
+        joining: list[int] = []
         for number in range(first, end):
-            joining.append(self._start(number))
+            self._start(number)
+            joining.append(number)
             while len(joining) >= JOINING_MAX:
-                await asyncio.sleep(0.01)
-                joining = [machine for machine in joining if not machine.view.held]
+                await asyncio.sleep(0.02)
+                joining = [one for one in joining if not self._has_joined(one)]
 
-    def _start(self, number: int) -> Ref:
+    def _has_joined(self, number: int) -> bool:
+        net, host_actors, _ = self._running[number]
+        return bool(host_actors.machine.view.held) and net.counters.connects >= len(self._seeds)
+
+    def _start(self, number: int) -> None:
         machine, name, rng = machine_id(number), f"hollow{number}", RealRng()
         net = TcpNet(
             self._loop, self._cluster, machine, rng.token(), rng.below, None, self._client_tls(machine), role=AGENT
@@ -319,8 +324,6 @@ class Machines:
         host_actors = boot_agent(environment, identity, self._seeds)
         net.on_link(host_actors.router.link_changed)
         self._running[number] = net, host_actors, place
-        assert host_actors.machine is not None
-        return host_actors.machine
 
     def _units_of(self, number: int) -> Collection[str]:
         machine = self._running[number][1].machine.actor_inbox.actor if number in self._running else None

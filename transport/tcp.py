@@ -13,18 +13,17 @@ from __future__ import annotations
 import asyncio
 import logging
 import resource
-import select
 import socket
 import ssl
 import struct
 import threading
-import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 
 from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
 
+from .attendant import Attendant
 from .codec import FrameError
 from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
@@ -97,7 +96,6 @@ class _Link:
         self.peer: Hello | None = None
         self.name = ""
         self.sender = ""  # of its frames, once it is a control link of a machine
-        self.attended_at = 0.0  # when another thread last served it
         self.client = ClientIdentity()
         self._held: deque[bytes] = deque()  # received, and not delivered yet
         self._held_bytes = 0  # counted against HELD_BYTES_MAX
@@ -270,11 +268,6 @@ def _sender_of(link: _Link) -> str:
     return link.peer.machine if link.peer.role == MACHINE else link.name
 
 
-def _turn_of(link: _Link) -> tuple[bool, float]:
-    """Voters come first, because their heartbeats cannot wait; then whoever has waited longest."""
-    return link.peer is not None and link.peer.role == AGENT, link.attended_at
-
-
 class _Peer:
     """An outgoing link, which is opened again whenever it is lost."""
 
@@ -386,6 +379,7 @@ class TcpNet:
         #: sees each frame of a control link as it is read, on whichever thread: ``tap(sender, frame)``
         self.tap: Callable[[str, bytes], None] | None = None
         self.held_bytes = 0
+        self._attendant = Attendant(self.lock)
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
         self._inbound: set[_Link] = set()
@@ -473,28 +467,7 @@ class TcpNet:
 
     def attend(self, seconds: float) -> None:
         """Serve the control links for this time, in place of the loop; no longer, however many have frames."""
-        until, poll = time.monotonic() + seconds, select.poll()
-        watched: dict[int, tuple[_Link, Stream]] = {}
-
-        def watch(link: _Link, stream: Stream) -> None:
-            watched[stream.descriptor] = link, stream
-            poll.register(stream.descriptor, select.POLLIN | (select.POLLOUT if stream.unsent_bytes else 0))
-
-        for link in [*self._callers.copy().values(), *(peer.link for peer in self._peers.copy().values())]:
-            if link is not None and link.sender and link.stream is not None:
-                watch(link, link.stream)
-        while True:
-            ready = [watched[descriptor] for descriptor, _ in poll.poll(max(0.0, until - time.monotonic()) * 1000)]
-            for link, stream in sorted(ready, key=lambda pair: _turn_of(pair[0])):
-                if stream.serve():
-                    watch(link, stream)
-                else:
-                    poll.unregister(stream.descriptor)
-                link.attended_at = time.monotonic()
-                if link.attended_at >= until:
-                    return
-            if not ready:
-                return
+        self._attendant.attend(seconds)
 
     # -- serving ------------------------------------------------------------------------
 
@@ -571,6 +544,8 @@ class TcpNet:
         assert link.peer is not None
         if link.peer.role in (MACHINE, AGENT) and (link.lane if link.outgoing_to else link.peer.lane) == CONTROL:
             link.sender = _sender_of(link)
+            assert link.stream is not None
+            self._attendant.add(link.stream, link.peer.role == AGENT)
         if link.outgoing_to is not None:
             peer = self._peers.get((link.outgoing_to, link.lane))
             if peer is not None:
@@ -628,6 +603,8 @@ class TcpNet:
         """A connection ended."""
         if link.deadline is not None:
             link.deadline.cancel()
+        if link.stream is not None:
+            self._attendant.remove(link.stream)
         self._inbound.discard(link)
         self._strangers.pop(link, None)
         self._guests.pop(link, None)
@@ -680,6 +657,7 @@ class TcpNet:
             link.close()
         self._peers.clear()
         self.tls_thread.close()
+        self._attendant.close()
 
 
 __all__ = ["BULK", "CLIENT", "CONTROL", "GUEST", "Counters", "TcpNet"]

@@ -151,6 +151,22 @@ async def test_many_agents_delay_no_heartbeat(loopback: Loopback) -> None:
 
 
 @scenario
+async def test_quiet_agents_cost_the_thread_nothing(loopback: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A voter with thousands of them would never catch up."""
+    one, seen, looked_at = loopback.plain("m1"), [], set()
+    await one.serve()
+    peers = [await loopback.stranger(one) for _ in range(20)]
+    for number, peer in enumerate(peers):
+        peer.send(Hello("c1", f"a{number}", "i1", AGENT, tcp.CONTROL).encode())
+    await until(lambda: len(one.inbound()) == len(peers), "the links")
+    one.net.tap = lambda sender, payload: seen.append(sender)
+    monkeypatch.setattr(Stream, "unsent_bytes", property(lambda stream: looked_at.add(stream) or len(stream._unsent)))
+    peers[7].send(b"frame")
+    _attend(lambda: seen, one)
+    assert seen == ["agent-a7"] and len(looked_at) == 1
+
+
+@scenario
 async def test_a_link_that_never_runs_dry_gets_its_share_of_each_turn(loopback: Loopback) -> None:
     pieces: list[bytes] = []
     one, other = socket.socketpair()
