@@ -44,6 +44,8 @@ ROOM_S = 10.0
 IDLE_S = 2 * CHUNK_S
 #: Bytes of log that are kept for a follower while a snapshot is being sent to it.
 HELD_BYTES_MAX = 256 * 1024 * 1024
+#: Entries that are dropped from the log in one turn.
+DROPPED_ENTRIES_MAX = 10_000
 #: A snapshot is due when the log has grown by the store's size.  The log stays in memory: beyond so many bytes, it is
 #: due at that size divided by the other number.
 LOG_BYTES, SHARE_OF_STORE = 256 * 1024 * 1024, 4
@@ -174,7 +176,8 @@ class Snapshots:
             self._saving = 0
         if is_saved:
             self.note_stored(meta.index, image.revision, image.is_compact)
-            self._compact_log(meta.index)
+            while self._compact_log(meta.index):
+                await self._runtime.sleep(SLICE_S)
 
     async def _write(self, meta: Meta, image: Image, part: str) -> bool:
         """Write a snapshot of this moment; false if one of the leader's was installed meanwhile."""
@@ -196,14 +199,16 @@ class Snapshots:
     def _write_part(self, part: str, offset: int, data: bytes, last: bool) -> Wait[None]:
         return self._runtime.on_disk(lambda done: self._replica.journal.write_part(part, offset, data, done, last))
 
-    def _compact_log(self, index: int) -> None:
+    def _compact_log(self, index: int) -> bool:
+        """Drop some of the entries that a snapshot has made needless; whether there are more."""
         log, settings = self._replica.raft.log, self._replica.settings
         keep_from = log.back_from(index, settings.trailing_entries, settings.trailing_bytes)
         sent = min(self._sending.values(), default=keep_from)
         if sent < keep_from:  # the follower that receives that snapshot needs the entries after it
             keep_from = max(sent, log.back_from(index, index, HELD_BYTES_MAX))
-        if keep_from > log.snapshot_index:
-            log.compact(keep_from, log.term(keep_from))
+        step = min(keep_from, log.snapshot_index + DROPPED_ENTRIES_MAX)
+        log.compact(step, log.term(step))
+        return step < keep_from
 
     # -- to a follower -----------------------------------------------------------------------
 

@@ -13,10 +13,10 @@ import time
 from collections.abc import Callable, Mapping
 
 #: Seconds of CPU time at which a collection counts as slow.
-SLOW_S = 0.025
+SLOW_S = 0.015
 #: New objects until the youngest generation is collected, and its collections until each older one is.  So a
-#: collection of the middle one visits 12,000 objects, and a full one 130,000 more than the previous one has left.
-THRESHOLDS = (3_000, 2, 10)
+#: collection of the middle one visits 9,000 objects, and a full one 54,000 more than the previous one has left.
+THRESHOLDS = (3_000, 1, 5)
 #: New objects until the first collection, while a program starts: its modules are not garbage.
 STARTING_THRESHOLD = 100_000
 
