@@ -28,6 +28,11 @@ MAILBOX_BUDGET: Final = 64
 RUNS_PER_TURN_MAX: Final = 128
 #: Seconds after which a turn begins no other run, so that busy actors do not delay I/O for longer.
 TURN_S_MAX: Final = 0.001
+#: When mailboxes have waited for longer than ``WAIT_S``, their turn lasts so many times the excess, up to a limit.
+#: Otherwise thousands of busy links would be read faster than their messages are handled, and each would time out.
+WAIT_S: Final = 0.005
+CATCH_UP_TIMES: Final = 4
+CATCH_UP_S_MAX: Final = 0.1
 #: Seconds by which a timer of the event loop may be early.
 LOOP_TIMER_S: Final = 0.001
 #: Cancelled deadlines that are kept in any case.
@@ -144,6 +149,7 @@ class LoopDispatcher:
         self._loop = loop
         self._ready: deque[Runnable] = deque()
         self._armed = False
+        self._armed_at = 0.0
         self._thread_id = get_ident()
         self._deadlines = Deadlines()
         self._alarm: asyncio.TimerHandle | None = None
@@ -161,7 +167,7 @@ class LoopDispatcher:
         """Queue the mailbox and wake the loop if needed."""
         self._ready.append(mailbox)
         if not self._armed:
-            self._armed = True
+            self._armed, self._armed_at = True, self.clock()
             if get_ident() == self._thread_id:
                 self._loop.call_soon(self._drain)
             else:
@@ -175,9 +181,10 @@ class LoopDispatcher:
         turn = current.turn = self._turn
         self.turns += 1
         turn.now = self.clock()
-        end = turn.now + TURN_S_MAX
+        more_s = min(max(0.0, CATCH_UP_TIMES * (turn.now - self._armed_at - WAIT_S)), CATCH_UP_S_MAX)
+        end = turn.now + TURN_S_MAX + more_s
         try:
-            for _ in range(RUNS_PER_TURN_MAX):
+            for _ in range(RUNS_PER_TURN_MAX * (1 + int(more_s / TURN_S_MAX))):
                 if not ready or turn.now >= end:
                     break
                 mailbox, began = ready.popleft(), turn.now
@@ -190,7 +197,7 @@ class LoopDispatcher:
         finally:  # whatever escapes, the others must get their turn
             self._armed = False
             if ready and not self._armed:
-                self._armed = True
+                self._armed, self._armed_at = True, turn.now
                 self._loop.call_soon(self._drain)
 
     def take_longest_run(self) -> tuple[float, str]:

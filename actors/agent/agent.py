@@ -146,7 +146,7 @@ class Agent(Actor):
     def _move_watches(self) -> None:
         """Follow all ranges at the new voter: the last one may be cut off, and still keep them waiting.
 
-        This waits for its first answer: if all voters are overloaded, moving watches would add to the load.
+        This waits for an answer of its actors: if all voters are overloaded, moving watches would add to the load.
         """
         self._has_failed_over = False
         for watch in list(self._follows):
@@ -197,7 +197,10 @@ class Agent(Actor):
             raise _NoAnswer(error, bool(code) or was_not_sent) from None
         self._refused_at.clear()
         if self._has_failed_over and voter == self._voters.asked:
-            self._move_watches()
+            if type(message) is KeepAlive:  # the stand-in of an overloaded voter answers these, too
+                self.start_task(self._poll())
+            else:
+                self._move_watches()
         return answer
 
     def _note_refusal(self, voter: str) -> None:
@@ -212,13 +215,15 @@ class Agent(Actor):
                 self._follow(watch)
         if self.now() < self._status_due:
             return
+        self._status_due = self.now() + STATUS_S
         try:
             status = convert(await self._ask(AgentStatus(), STATUS_S), ReplicaStatus)
         except (ReplicaError, StoreError, ValidationError) as error:
             logger.debug("no voter reported the members: %s", error)
             return
         self._voters.status = status
-        self._status_due = self.now() + VOTERS_S - POLL_S / 2  # the nearest poll
+        if not self._has_failed_over:
+            self._status_due = self.now() + VOTERS_S - POLL_S / 2  # the nearest poll
         voters = {m: status.info[m].address for m in status.voters if m in status.info and status.info[m].address}
         if voters and voters != self._voters.addresses:
             self._voters.addresses = voters

@@ -69,3 +69,7 @@ def of_request(request: Request, seconds: float) -> bytes:
 def of_answer(answer: Answer) -> bytes:
     """The answer to a renewal."""
     return encode([REPLY, answer.number, True, pack(answer.ttls)])
+
+
+#: How an agent's renewal begins: all but its lease, its number and its timeout, each of which takes one byte here.
+AGENT_RENEWAL = of_request(Request("desk", 0, [0]), 0)[:-3]

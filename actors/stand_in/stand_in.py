@@ -154,6 +154,8 @@ class StandIn:
 
     def see(self, sender: str, frame: bytes) -> None:
         """A frame has arrived on a control link; ``sender`` as the net port names it."""
+        if sender.startswith(_AGENT) and not frame.startswith(frames.AGENT_RENEWAL):
+            return  # a voter that is behind has no time to decode all requests twice
         seen = frames.read(frame)
         if seen is None:
             return

@@ -230,6 +230,8 @@ def test_a_pool_timer_that_fails_does_not_end_the_others(pool: PoolDispatcher) -
 class _Run:
     """Stands for a mailbox whose run is any function."""
 
+    path = "run"
+
     def __init__(self, action: Any, clock: Any = time.monotonic) -> None:
         self._action = action
         self.clock = clock
@@ -258,6 +260,31 @@ def test_a_turn_of_the_loop_ends_after_a_time(loop_thread: LoopThread) -> None:
     dispatcher.enqueue(mailbox)
     assert done.wait(PATIENCE_S)
     assert dispatcher.turns - before >= 49
+
+
+def test_actors_keep_up_with_many_busy_links(loop_thread: LoopThread) -> None:
+    """In each turn of the loop, 200 links are read; to handle a message takes twice as long as to read it."""
+    dispatcher, now, waiting, done = loop_thread.dispatcher, [0.0], [0], threading.Event()
+    dispatcher.clock = lambda: now[0]
+
+    def handle() -> None:
+        now[0] += 0.0002
+        waiting[0] -= 1
+
+    def read_links(turns: int) -> None:
+        if not turns:
+            waiting.append(waiting[0])
+            done.set()
+            return
+        for _ in range(200):
+            now[0] += 0.0001
+            waiting[0] += 1
+            dispatcher.enqueue(_Run(handle, dispatcher.clock))  # type: ignore[arg-type]
+        loop_thread.loop.call_soon(read_links, turns - 1)
+
+    loop_thread.call(lambda: read_links(10))
+    assert done.wait(PATIENCE_S)
+    assert waiting[1] == 0
 
 
 def test_the_pool_grows_when_the_only_idle_thread_is_already_spoken_for(pool: PoolDispatcher) -> None:

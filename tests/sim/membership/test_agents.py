@@ -11,7 +11,7 @@ import pytest
 from actors.agent import agent, follows, server
 from actors.agent import rights as agent_rights
 from actors.agent.errors import NotAllowed
-from actors.agent.messages import AgentFollow
+from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
 from actors.agent.rights import check_command, check_range, permitted
 from actors.operator.command import Command
 from actors.replica.messages import KeepAlive, Propose, Query, Range, TimeToLive
@@ -579,6 +579,19 @@ def test_another_voter_continues_quiet_watches_without_a_new_read(monkeypatch: p
         world.run(5)
         assert _asked(fleet).asked != voter and _requests(fleet, "AgentRange") == reads
         _unit_on_agent(fleet)
+
+
+def test_voters_that_only_renew_leases_get_no_new_watches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So do the stand-ins of overloaded voters."""
+    with World(1, Faults()) as world:
+        fleet = _fleet(world, agents=1)
+        world.run(1)
+        before = _requests(fleet, "AgentFollow")
+        monkeypatch.setitem(server._SERVES, AgentRange, lambda *_: Promise())
+        monkeypatch.setitem(server._SERVES, AgentStatus, lambda *_: Promise())
+        fleet.machines[-1].host.raft.ask(Range(ALIVE), block=False)
+        world.run(8)
+        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentFollow") == before
 
 
 def test_voters_that_cannot_answer_get_no_new_watches() -> None:
