@@ -35,7 +35,7 @@ from .waiting import until
 VOTERS = 3
 UNIT = "[Service]\nExecStart=/bin/serve\n"
 #: Units that one command of the operator changes, and commands that run at a time.
-BATCH, OPERATORS = 1_000, 8
+BATCH, OPERATORS = 1_000, 16
 #: Seconds for which such a command is tried.
 START_S = 180.0
 #: Processes that the machines are divided among, at least one for so many machines.

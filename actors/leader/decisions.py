@@ -100,6 +100,8 @@ class Pass:
         #: placed units that the next pass need not check, unless something else changes first
         self.final: set[str] = set()
         self.placed = 0
+        #: the machines on which units were placed
+        self.targets: set[str] = set()
         self.moved = Counter[Reason]()  # units that left machines, by reason
 
     def leave(self, unit: str, machine: str, why: str, reason: Reason) -> None:
@@ -136,6 +138,7 @@ class Pass:
         self.steps.add(conditions, changes, is_independent=unit not in view.followers and unit not in view.involved)
         view.assume(unit, machine)
         self.placed += 1
+        self.targets.add(machine)
 
     def update_place(self, unit: str, machine: str, item: Item) -> None:
         """Write a unit's placement if its value has changed."""

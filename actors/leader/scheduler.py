@@ -13,7 +13,7 @@ unit has ended; the state of a lost machine ends with its lease.
 from __future__ import annotations
 
 import logging
-from collections import Counter, OrderedDict, deque
+from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
@@ -37,6 +37,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
+from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.version import KEEPS_VOLUMES, older_voters
 from kernel.actor import Timer, handles
 from kernel.stats import Histogram
@@ -69,6 +70,9 @@ RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 PASS_UNITS_MAX = 500
 #: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
 UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
+#: Machines that a pass should reach, and those with unconfirmed placements that make the next one wait.  Each costs the
+#: voters three requests, however few units it gets: thousands at once would delay all commands.
+PASS_MACHINES, UNCONFIRMED_MACHINES_MAX = 100, 100
 #: Units of the last changes that every voter remembers: the previous leader may not have acted on these.
 RECENT_MAX = 20_000
 #: Keys that are read into a new view in one turn.
@@ -114,7 +118,8 @@ class Scheduler(LeaderActor):
         self._recent: deque[str] = deque(maxlen=RECENT_MAX)
         self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
         self._final: set[str] = set()  # those that need no check, unless something else changes first
-        self._unconfirmed: OrderedDict[str, float] = OrderedDict()  # when units without a state were placed
+        self._unconfirmed = Unconfirmed()
+        self._units_per_machine = 1  # examined by the last large pass, for each machine that it gave some
         self._waiting: set[str] = set()  # units to examine again after a delay
         self._is_pending = False  # another pass is due after a delay
         self._machines_changed = False  # global units may belong elsewhere
@@ -162,7 +167,7 @@ class Scheduler(LeaderActor):
         self._losses, self._recovering, self.unplaced = Losses(), {}, {}
         self._due, self._waiting, self._just_placed = Backlog(), set(), set()
         self._final, self._refused, self._upheld = set(), set(), {}
-        self._unconfirmed.clear()
+        self._unconfirmed = Unconfirmed()
         self._is_view_new = True
 
     def on_current(self) -> None:
@@ -196,7 +201,8 @@ class Scheduler(LeaderActor):
             self._final = set()
         is_placed = item is not None and key.startswith(PLACES)
         if is_placed and before is None:
-            self._unconfirmed.setdefault(names_in(PLACES, key)[1], self.now())
+            machine, unit = names_in(PLACES, key)
+            self._unconfirmed.add(unit, machine, self.now())
         if is_placed or is_own:
             self._just_placed.update(touched)
         else:
@@ -213,7 +219,7 @@ class Scheduler(LeaderActor):
 
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
-        self._unconfirmed.pop(unit, None)
+        self._unconfirmed.remove(unit)
         is_watched = self._view is not None and unit in self._view.watched
         if item is None or self._is_draining or is_watched or unit in self._involved:
             self._room_changed = self._room_changed or item is None
@@ -280,10 +286,8 @@ class Scheduler(LeaderActor):
 
     def _is_ahead(self) -> bool:
         """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
-        unconfirmed, oldest = self._unconfirmed, self.now() - UNCONFIRMED_S
-        while unconfirmed and next(iter(unconfirmed.values())) < oldest:
-            unconfirmed.popitem(last=False)
-        return len(unconfirmed) >= UNCONFIRMED_MAX
+        self._unconfirmed.expire(self.now() - UNCONFIRMED_S)
+        return self._unconfirmed.units >= UNCONFIRMED_MAX or self._unconfirmed.machines > UNCONFIRMED_MACHINES_MAX
 
     def _decide(self, silent: set[int]) -> Pass:
         view = self._current_view()
@@ -326,7 +330,8 @@ class Scheduler(LeaderActor):
             self._room_changed = False
             self._due.add([*self._unplaced_again(view), *sorted(self._waiting)])
             self._waiting = set()
-        units = self._due.take(PASS_UNITS_MAX, view.importance)
+        most = PASS_MACHINES * self._units_per_machine if len(view.alive) > PASS_MACHINES else PASS_UNITS_MAX
+        units = self._due.take(min(most, PASS_UNITS_MAX), view.importance)
         for unit in units:
             if unit not in view.units:
                 self._recovering.pop(unit, None)
@@ -365,6 +370,8 @@ class Scheduler(LeaderActor):
         self._is_draining = bool(turn.view.draining)
         self._involved = turn.view.involved
         self.placements += turn.placed
+        if len(turn.units) >= PASS_MACHINES:
+            self._units_per_machine = len(turn.units) // (len(turn.targets) or 1) or 1
         self.reschedules += turn.moved
         for unit, seconds in turn.recovering.items():
             self._recovering.setdefault(unit, self.now() - seconds)

@@ -137,6 +137,26 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
         assert len(store.range(PLACES, prefix_end(PLACES))) == 24
 
 
+def test_few_machines_get_placements_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each costs the voters as many requests for one unit as for a series."""
+    monkeypatch.setattr(scheduler, "PASS_MACHINES", 1)
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MACHINES_MAX", 1)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, 3)
+        stage.put(web_="")
+        store = stage.fleet.machines[0].host.raft.view.store
+        began = world.now
+        stage.do("unit.start", "web@{1..6}")
+        assert world.now - began < scheduler.UNCONFIRMED_S
+
+        monkeypatch.setattr(Machine, "_supervise", lambda machine, unit: None)
+        stage.do("unit.start", "web@{7..12}", no_block=True)
+        world.run(scheduler.UNCONFIRMED_S / 2)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 6 + 2
+        world.run(3 * scheduler.UNCONFIRMED_S)
+        assert len(store.range(PLACES, prefix_end(PLACES))) == 12
+
+
 def test_long_listings_take_many_turns_and_show_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
     with World(2, Faults()) as world:
         stage = Stage(world, 2, size=1)
