@@ -30,7 +30,7 @@ from .renewals import Forwarder, Renewal
 
 #: Seconds between two calls of :meth:`StandIn.tick`.
 TICK_S = 0.05
-#: Seconds by which an actor's regular work may be late, and messages that may wait for the agent server.
+#: Seconds by which an actor's regular work may be late, and messages that may wait that long for the agent server.
 LATE_S, BACKLOG_MAX = 0.15, 200
 #: Seconds for which the stand-in continues after the actors have caught up.
 LINGER_S = 0.5
@@ -56,6 +56,7 @@ class StandIn:
         self._forwarder = Forwarder(send, now())
         self._waiting: list[Renewal] = []
         self._until = self._renewed_at = -math.inf
+        self._short_queue_at = now()  # when few messages last waited for the agent server
         self._leader = (0, "")  # term and sender of the newest heartbeat
         self._is_unanswered = False  # the last renewal of this machine's lease
         self._failovers = 0
@@ -75,7 +76,9 @@ class StandIn:
     def tick(self) -> bool:
         """Do what is due; whether the stand-in is active, and needs the frames that arrive."""
         now, late, desk = self._now(), self._late_s(), self._actors.desk
-        if late > LATE_S or (desk is not None and len(desk.actor_inbox.user) > BACKLOG_MAX):
+        if desk is None or len(desk.actor_inbox.user) <= BACKLOG_MAX:
+            self._short_queue_at = now
+        if max(late, now - self._short_queue_at) > LATE_S:
             self._until = now + LINGER_S
         renewals, self._waiting = self._waiting, []
         if self._is_hung(late, now) or now >= self._until:
