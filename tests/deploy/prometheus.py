@@ -15,11 +15,22 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
+import yaml
+
+RULES = Path(__file__).resolve().parents[2] / "deploy" / "alerts.yml"
 Vector = list[dict[str, Any]]
 
 
 class QueryError(Exception):
     """Prometheus refused a query; the text says why."""
+
+
+def check_rules(case: dict[str, Any], folder: Path) -> None:
+    """Run one of promtool's unit tests on the alerts."""
+    path = folder / "test.yml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": [case]}))
+    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def free_port() -> int:

@@ -22,7 +22,7 @@ from fleet.ingress.records import UNIT
 
 from ..real.cluster import Cluster, Writer, port_offset
 from ..waiting import PATIENCE_S, wait_until
-from .prometheus import Prometheus, QueryError, running
+from .prometheus import Prometheus, QueryError, check_rules, running
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 DASHBOARD = DEPLOY / "grafana" / "argosy.json"
@@ -43,7 +43,13 @@ AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
 #: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
 OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
 #: Alerts that depend on what else the machine of the tests does; other tests check them.
-OF_THIS_MACHINE = {"ArgosyDiskFilling", "ArgosyMachineMemoryLow", "ArgosyMachineBusy", "ArgosyEventLoopHeld"}
+OF_THIS_MACHINE = {
+    "ArgosyDiskFilling",
+    "ArgosyMachineMemoryLow",
+    "ArgosyMachineBusy",
+    "ArgosyEventLoopHeld",
+    "ArgosySlowSync",
+}
 #: The comparison that ends a line of a rule's expression.
 COMPARISON = re.compile(r"\s*(?:==|!=|>=|<=|>|<)\s*-?[0-9.e]+$", re.IGNORECASE)
 NAME = re.compile(r"\b((?:argosy|etcd|process)_[a-z0-9_]+|up)\b(?:\{([^}]*)\})?")
@@ -105,10 +111,23 @@ def test_a_voter_that_cannot_write_raises_alerts_and_lowers_the_margin(tmp_path:
             {"expr": firing, "eval_time": "15m", "exp_samples": raised},
         ],
     }
-    path = tmp_path / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
-    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    check_rules(case, tmp_path)
+
+
+def test_only_a_slow_disk_raises_an_alert(tmp_path: Path) -> None:
+    _needs("promtool")
+    buckets = {"fast": {"0.1": 999, "1": 1000, "+Inf": 1000}, "slow": {"0.1": 900, "1": 1000, "+Inf": 1000}}
+    series = [
+        {"series": f'argosy_raft_sync_seconds_bucket{{instance="{host}", le="{bound}"}}', "values": f"0+{syncs}x10"}
+        for host, counts in buckets.items()
+        for bound, syncs in counts.items()
+    ]
+    check = {
+        "expr": 'count by (instance) (ALERTS{alertname="ArgosySlowSync", alertstate="firing"})',
+        "eval_time": "10m",
+        "exp_samples": [{"labels": '{instance="slow"}', "value": 1}],
+    }
+    check_rules({"interval": "1m", "input_series": series, "promql_expr_test": [check]}, tmp_path)
 
 
 def test_only_recurring_long_turns_raise_an_alert(tmp_path: Path) -> None:
@@ -128,10 +147,7 @@ def test_only_recurring_long_turns_raise_an_alert(tmp_path: Path) -> None:
             }
         ],
     }
-    path = tmp_path / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
-    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    check_rules(case, tmp_path)
 
 
 def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_not(tmp_path: Path) -> None:
@@ -155,10 +171,7 @@ def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_
             }
         ],
     }
-    path = tmp_path / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(DEPLOY / "alerts.yml")], "tests": [case]}))
-    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    check_rules(case, tmp_path)
 
 
 def _panels() -> list[dict[str, Any]]:
@@ -382,7 +395,9 @@ def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
     def calm() -> bool:
         firing = _alerts(watched.prometheus, "firing")
         assert not firing, firing
-        return not _alerts(watched.prometheus, "pending")
+        if pending := _alerts(watched.prometheus, "pending"):
+            raise ValueError(f"pending: {sorted(pending)}")
+        return True
 
     wait_until("no alert that is about to fire", calm)
 

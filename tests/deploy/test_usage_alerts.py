@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
-import yaml
 
-RULES = Path(__file__).resolve().parents[2] / "deploy" / "alerts.yml"
+from .prometheus import check_rules
+
 #: The metric of each alert, and the one that it is a share of.
 ALERTS = {
     "ArgosyDiskFilling": ("machine_disk_used_ratio", "machine_disk_size_bytes"),
@@ -35,7 +34,4 @@ def test_only_a_lasting_shortage_raises_alerts(tmp_path: Path) -> None:
         "exp_samples": [{"labels": f'{{alertname="{alert}", instance="short"}}', "value": 1} for alert in ALERTS],
     }
     case = {"interval": "1m", "input_series": series, "promql_expr_test": [check]}
-    path = tmp_path / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": [case]}))
-    done = subprocess.run(["promtool", "test", "rules", str(path)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    check_rules(case, tmp_path)
