@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from actors.agent.agent import Voters
 from kernel.address import Address
-from metrics.exporter import CONTENT_TYPE, Exporter
+from metrics.exporter import Exporter
 from transport.router import Router
 
 from . import probes
@@ -18,6 +18,7 @@ from .http.request import Request
 from .http.tls import TlsAddresses
 from .listener import ListeningActor
 from .policy import FleetAccess, is_scrape
+from .scrapes import Scrapes
 from .status import EXCLUDE_MACHINE
 
 
@@ -38,11 +39,11 @@ class AgentProxy(ListeningActor):
         super().__init__(loop, addresses, fleet, on_open, self._dispatch, tls)
         self._agent = agent_ref
         self._router = router
-        self._exporter = exporter
+        self._scrapes = Scrapes(exporter)
 
     def _dispatch(self, request: Request) -> None:
         if is_scrape(request):
-            request.answer(200, self._exporter.render(), CONTENT_TYPE)
+            self._scrapes.answer(request)
             return
         if request.method == "GET" and request.path.startswith("/livez") and request.path in probes.CHECKS:
             probes.answer_probe(request, probes.CHECKS[request.path], {})  # with or without a voter

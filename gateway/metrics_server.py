@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from kernel.address import Address
-from metrics.exporter import CONTENT_TYPE, Exporter
+from metrics.exporter import Exporter
 
 from . import probes, status
 from .http.request import Request
 from .http.server import HttpServer
+from .scrapes import Scrapes
 
 
 class MetricsServer:
@@ -15,7 +16,7 @@ class MetricsServer:
 
     def __init__(self, peer: Address, exporter: Exporter) -> None:
         self._peer = peer
-        self._exporter = exporter
+        self._scrapes = Scrapes(exporter)
         self.http = HttpServer(self._dispatch)
         #: whether the member serves its clients
         self.is_serving = False
@@ -27,7 +28,7 @@ class MetricsServer:
         elif request.method != "GET" and (request.method, path) != ("HEAD", "/metrics"):
             request.answer(405, b"Method Not Allowed\n", status.TEXT, {"Allow": "GET"})
         elif path == "/metrics":
-            request.answer(200, self._exporter.render(), CONTENT_TYPE)
+            self._scrapes.answer(request)
         elif path == "/health":
             status.serve_health(self._peer, request, {})
         else:

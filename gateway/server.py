@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from actors.replica.messages import ReplicaUp
 from kernel.actor import handles
 from kernel.address import Address
-from metrics.exporter import CONTENT_TYPE, Exporter
+from metrics.exporter import Exporter
 from metrics.sample import Sample
 
 from . import fleet_api, fleetlock, probes, status, web
@@ -23,6 +23,7 @@ from .http.tls import TlsAddresses
 from .listener import ListeningActor
 from .policy import FleetAccess
 from .public_views import PublicViews
+from .scrapes import Scrapes
 from .settings import ApiSettings
 from .v2.admin import AdminRequest
 from .v2.keys import Keys
@@ -51,7 +52,7 @@ class Gateway(ListeningActor):
         """``fleet``: None if only the store runs: then etcd's rules apply, and there is no fleet API."""
         super().__init__(loop, addresses, fleet, on_open, admitting(settings, self._dispatch), tls, settings)
         self._status_headers = status.CORS if settings.origins is None else {}
-        self._exporter = exporter
+        self._scrapes = Scrapes(exporter)
         self.backend = Backend(
             self, loop, raft_ref, cluster, secure, fleet, self.server.bytes, self.server.backlog, settings
         )
@@ -123,7 +124,7 @@ class Gateway(ListeningActor):
             _PAGES[path](self, request)
 
     def _metrics(self, request: Request) -> None:
-        request.answer(200, self._exporter.render(), CONTENT_TYPE)
+        self._scrapes.answer(request)
 
     def _version(self, request: Request) -> None:
         status.answer_version(request, self._status_headers)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from .catalogue import CATALOGUE
@@ -18,13 +18,21 @@ _FAMILIES = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily, "histog
 Source = Callable[[], Iterable[Sample]]
 
 
+class _Family:
+    """A collector of one metric."""
+
+    def __init__(self, metric: Metric) -> None:
+        self._metric = metric
+
+    def collect(self) -> list[Metric]:
+        return [self._metric]
+
+
 class Exporter:
     """Renders what its sources measure, in the order of the catalogue."""
 
     def __init__(self, *sources: Source) -> None:
         self._sources = sources
-        self._registry = CollectorRegistry(auto_describe=False)
-        self._registry.register(self)  # type: ignore[arg-type]
 
     def describe(self) -> list[Metric]:
         """Nothing is known before it is collected."""
@@ -50,6 +58,11 @@ class Exporter:
                     families[name].add_metric(labels, number)  # type: ignore[attr-defined]
                 yield families[name]
 
+    def pieces(self) -> Iterator[bytes]:
+        """The page, a metric at a time; all values are those of the moment at which the first is taken."""
+        for metric in self.collect():
+            yield generate_latest(_Family(metric))
+
     def render(self) -> bytes:
         """The whole page."""
-        return generate_latest(self._registry)
+        return b"".join(self.pieces())
